@@ -46,9 +46,12 @@ impl RoundTrip {
         self.0 = Some(self.0.map_or(sample, |usual| (usual * 7 + sample) / 8));
     }
 
-    /// How long to wait for an answer after asking so many times.
+    /// How long to wait for an answer after asking so many times. It doubles in case answers take longer than is thought,
+    /// but not beyond [`LONGEST`]: by then the answer is lost, and all that follows the packet waits for it.
     pub(crate) fn patience(self, asked: u32) -> Duration {
-        (self.get() * 2 + Duration::from_micros(200)) * (1 << asked.saturating_sub(1).min(5))
+        let first = self.get() * 2 + Duration::from_micros(200);
+        let doubled = first * (1 << asked.saturating_sub(1).min(5));
+        doubled.min(LONGEST).max(first)
     }
 
     /// How long one of many waits before it asks. Most wait long and a few ask early, so that one of them is heard by the

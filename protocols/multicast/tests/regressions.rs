@@ -323,6 +323,30 @@ fn the_answer_to_a_nack_is_lost_and_asked_for_again_until_it_comes() {
 }
 
 #[test]
+fn on_a_slow_network_a_packet_that_was_often_lost_is_asked_for_again_within_two_seconds() {
+    let loses_up_to = |last: u64| {
+        move |_: NodeId, _: NodeId, message: &Message| match message {
+            Message::Data { packet, .. } if packet.number <= last => Fate::Lost,
+            _ => Fate::Late(Duration::from_millis(200)),
+        }
+    };
+    let mut table = Table::new(2, |config| config.silent_heartbeats = 75);
+    // Who has not had an answer yet expects one within milliseconds, and asks many times.
+    table.network(loses_up_to(2));
+    table.cast(1, Order::Fifo, &["one"]);
+    table.cast(1, Order::Fifo, &["two"]);
+    table.run(1000);
+    // The second packet shows how long an answer takes.
+    table.network(loses_up_to(1));
+    table.run(1000);
+    assert_eq!(table.engine(2).counts().repaired, 1);
+    assert_eq!(table.heard(2), [""; 0], "the second waits for the first");
+    table.network(loses_up_to(0));
+    table.run(2500);
+    assert_eq!(table.heard(2), ["n1: one", "n1: two"]);
+}
+
+#[test]
 fn what_a_dead_member_said_is_repaired_by_who_heard_it() {
     let mut table = Table::new(4, |_| {});
     table.network(|from, to, message| match message {
