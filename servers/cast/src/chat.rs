@@ -114,9 +114,14 @@ impl Chat {
         self.lines.is_empty()
     }
 
-    /// Says something to all, oneself too. It leaves while [`next`](Self::next) is waited for.
+    /// Says something to all, oneself too. It leaves at once; or, if too much is under way, while [`next`](Self::next) is
+    /// waited for.
     pub fn say(&mut self, text: impl Into<String>) {
         self.lines.push_back(text.into());
+        // `next` returns only with something to show: until then its caller would not learn that there is room again.
+        if self.group.has_room() {
+            self.send();
+        }
     }
 
     /// Leaves, once everybody has what was said here. Nothing is shown any more after that.

@@ -161,6 +161,11 @@ impl Group {
         self.ask(Request::Leave).await.ok();
     }
 
+    /// Whether there is room for something to say.
+    pub(crate) fn has_room(&self) -> bool {
+        self.requests.as_ref().is_some_and(|requests| requests.capacity() > 0)
+    }
+
     /// Waits until there is room for something to say.
     pub(crate) async fn ready(&self) {
         if let Some(requests) = &self.requests {

@@ -128,6 +128,17 @@ async fn nobody_is_shown_an_answer_before_its_question() {
 }
 
 #[tokio::test]
+async fn a_line_does_not_wait_until_the_last_one_is_shown() {
+    let host = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let mut chat = Chat::join(Order::Total, Config::new(0, [host])).unwrap();
+    for line in ["a", "b", "c"] {
+        chat.say(line);
+        assert!(chat.has_room(), "after {line}");
+    }
+    assert_eq!(chat.report().sent, 3);
+}
+
+#[tokio::test]
 async fn who_says_much_at_once_waits_and_loses_nothing() {
     let [first, second, third] = three(Order::Fifo, Faults::default()).await;
     for _ in 0..20_000 {
