@@ -62,8 +62,10 @@ impl Talk {
 
     fn spawn(&self, process: usize, weather: [&str; 2], config: &str) -> (Child, ChildStdin) {
         let out = File::create(self.dir.path().join(process.to_string())).unwrap();
+        let err = File::create(self.dir.path().join(format!("{process}.err"))).unwrap();
         let mut command = self.command(process, weather, config);
-        let mut child = command.arg("--json").stdin(Stdio::piped()).stdout(out).spawn().unwrap();
+        command.arg("--json").stdin(Stdio::piped()).stdout(out).stderr(err);
+        let mut child = command.spawn().unwrap();
         let input = child.stdin.take().unwrap();
         (child, input)
     }
@@ -75,6 +77,11 @@ impl Talk {
 
     fn told(&self, process: usize) -> String {
         std::fs::read_to_string(self.dir.path().join(process.to_string())).unwrap()
+    }
+
+    /// What a process wrote to standard error.
+    fn noted(&self, process: usize) -> String {
+        std::fs::read_to_string(self.dir.path().join(format!("{process}.err"))).unwrap()
     }
 
     /// What a process was shown, in its order.
@@ -112,7 +119,7 @@ impl Drop for Talk {
     fn drop(&mut self) {
         for process in 0..self.running.len() {
             if std::thread::panicking() {
-                eprintln!("== {process}\n{}", self.told(process));
+                eprintln!("== {process}\n{}{}", self.told(process), self.noted(process));
             }
             if self.running[process].is_some() {
                 self.kill(process);
