@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use synod::network::Network;
 
 /// Longest wait for anything; far beyond what any of it takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The time limit of a command that must succeed: the usual one is over after three slow syncs.
 pub(crate) const AMPLE: [&str; 2] = ["--timeout-ms", "30000"];

@@ -5,10 +5,14 @@ use std::path::{Path, PathBuf};
 
 use synod::engines::EngineName;
 
-use crate::cluster::{Cluster, Ran, run, synod, until};
+use crate::cluster::{Cluster, PATIENCE, Ran, run, synod, until};
 
-fn start(cluster: &Cluster, node: usize) -> Ran {
-    run(synod(Path::new(".")).args(["node", "--config"]).arg(cluster.config(node)))
+/// Starts a node that should refuse to run. One that runs all the same fails the test, and is not waited for for ever.
+async fn start(cluster: &Cluster, node: usize) -> Ran {
+    let mut command = tokio::process::Command::from(synod(Path::new(".")));
+    command.args(["node", "--config"]).arg(cluster.config(node)).kill_on_drop(true);
+    let output = tokio::time::timeout(PATIENCE, command.output()).await;
+    Ran::of(output.expect("the node refuses to run").unwrap())
 }
 
 fn repair(cluster: &Cluster, node: usize, flags: &[&str]) -> Ran {
@@ -59,7 +63,7 @@ pub(crate) async fn a_node_with_a_damaged_log_comes_back_as_a_newcomer_that_nobo
     assert_says(&repair(&cluster, 3, &["--dry-run"]), 1, &["live records", "Nothing is damaged"]);
     let file = damage(&cluster, "node3/log");
     let file = file.display().to_string();
-    assert_says(&start(&cluster, 3), 6, &[&file, "damaged at offset", "nothing was changed"]);
+    assert_says(&start(&cluster, 3).await, 6, &[&file, "damaged at offset", "nothing was changed"]);
 
     let before = identity(&cluster, 3);
     assert_says(&repair(&cluster, 3, &["--dry-run"]), 0, &[&file, "Nothing was changed"]);
@@ -173,18 +177,19 @@ pub(crate) async fn a_damaged_or_missing_snapshot_is_told_and_repaired(engine: E
         assert_eq!(cluster.patiently(&["kv", "put", &key, "v"]).code, Some(0));
     }
     let blobs = cluster.path("node1/blobs");
-    until("a snapshot is written, and those before it are gone", async || {
-        let is_written = cluster.status(1).await?.log.snapshot.0 > 0;
+    until("the last snapshot is written, and those before it are gone", async || {
+        let log = cluster.status(1).await?.log;
+        let is_written = log.last.0 - log.snapshot.0 < 10;
         (is_written && std::fs::read_dir(&blobs).unwrap().count() == 1).then_some(())
     })
     .await;
     cluster.kill(1);
     let file = damage(&cluster, "node1/blobs");
     let file = file.display().to_string();
-    assert_says(&start(&cluster, 1), 6, &[&file, "synod repair", "nothing was changed"]);
+    assert_says(&start(&cluster, 1).await, 6, &[&file, "synod repair", "nothing was changed"]);
     assert_says(&repair(&cluster, 1, &["--dry-run"]), 0, &[&file]);
     std::fs::remove_dir_all(blobs).unwrap();
-    assert_says(&start(&cluster, 1), 6, &["it is missing", "synod repair"]);
+    assert_says(&start(&cluster, 1).await, 6, &["it is missing", "synod repair"]);
     assert_says(&repair(&cluster, 1, &[]), 0, &["damaged-1", "incarnation"]);
     std::fs::remove_dir_all(cluster.path("node1/damaged-1")).unwrap();
 }
@@ -205,7 +210,7 @@ async fn a_log_that_is_gone_is_damage_even_where_nobody_was_met() {
     assert_eq!(cluster.patiently(&["kv", "put", "k", "v"]).code, Some(0));
     cluster.kill(1);
     std::fs::remove_dir_all(cluster.path("node1/log")).unwrap();
-    assert_says(&start(&cluster, 1), 6, &["log is empty or gone", "nothing was changed"]);
+    assert_says(&start(&cluster, 1).await, 6, &["log is empty or gone", "nothing was changed"]);
     assert_says(&repair(&cluster, 1, &["--dry-run"]), 0, &["empty or gone"]);
     assert_says(&repair(&cluster, 1, &[]), 0, &["a member of nothing"]);
     // The only node of a group that is gone founds none by itself.
@@ -247,5 +252,5 @@ async fn a_service_is_added_to_a_cluster_that_runs_and_taken_out_again() {
     assert_says(&repair(&cluster, 1, &["--dry-run"]), 1, &words);
     let file = std::fs::read_to_string(cluster.config(1)).unwrap();
     std::fs::write(cluster.config(1), file.replace("[\"kv\"]", "[\"kv\", \"tea\"]")).unwrap();
-    assert_says(&start(&cluster, 1), 2, &["no service \"tea\", but kv, queue"]);
+    assert_says(&start(&cluster, 1).await, 2, &["no service \"tea\", but kv, queue"]);
 }
