@@ -16,9 +16,10 @@ pub use synod_network as network;
 #[cfg(feature = "tools")]
 pub use synod_simulations::{compare, lab_tests, sim};
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
+use clap::{CommandFactory, FromArgMatches};
 use synod_cli::{exit, output};
 
 /// Which program this is: its version and, where the build knew it, the commit.
@@ -40,8 +41,9 @@ fn run() -> ExitCode {
     let words = std::env::args_os();
     #[cfg(feature = "job")]
     let words = synod_job_cli::hadoop::translated(words);
-    let words = words::in_order(words, &cli::Cli::command());
-    let cli = match cli::Cli::try_parse_from(words) {
+    let command = cli::Cli::command();
+    let words = words::in_order(words, &command);
+    let cli = match parse(command, words) {
         Ok(cli) => cli,
         Err(mut error) => {
             words::hint(&mut error, &cli::Cli::command());
@@ -65,6 +67,12 @@ fn run() -> ExitCode {
             failure.exit.into()
         }
     }
+}
+
+/// As `Cli::try_parse_from`, which would describe all commands a second time.
+fn parse(mut command: clap::Command, words: Vec<OsString>) -> Result<cli::Cli, clap::Error> {
+    let mut matches = command.try_get_matches_from_mut(words)?;
+    cli::Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
 }
 
 /// What was typed makes no sense, or asks for help: says so as usual, or to programs in their way.
