@@ -52,7 +52,7 @@ pub(super) fn table(seeds: u64) -> Table {
 }
 
 fn outage<L: Measured>(members: u64, transport: Transport, seed: u64) -> Outage {
-    let mut setting = Setting { transport, seed, ..Setting::of(members) };
+    let mut setting = Setting { transport, seed, in_detail: false, ..Setting::of(members) };
     setting.knobs.forward_proposals = Some(false);
     let mut stand = Stand::<L>::new(&setting);
     // At any time between two heartbeats.

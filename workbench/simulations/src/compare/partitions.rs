@@ -189,8 +189,8 @@ fn aftermath<L: Measured>(
     transport: Transport,
     seed: u64,
 ) -> Aftermath {
-    let mut stand =
-        Stand::<L>::new(&Setting { transport, seed, notice: NOTICE, ..Setting::of(members) });
+    let setting = Setting { transport, seed, notice: NOTICE, ..Setting::of(members) };
+    let mut stand = Stand::<L>::new(&Setting { in_detail: false, ..setting });
     stand.sim.run_for(Duration::from_secs(1));
     shape.strike(&mut stand);
     let (first, began, led) = (stand.next(), stand.sim.now(), stand.reigns());

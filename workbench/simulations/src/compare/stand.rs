@@ -43,6 +43,8 @@ pub(super) struct Setting {
     /// Whether anything but the engines' own timeouts is left to chance: what arrives at the same moment is
     /// one batch, and a sync takes up to half as long again. Otherwise each input is its own batch.
     pub(super) batches: bool,
+    /// Whether the bytes and kinds of messages are counted, or only their number.
+    pub(super) in_detail: bool,
     pub(super) seed: u64,
 }
 
@@ -51,7 +53,7 @@ impl Setting {
     pub(super) fn of(members: u64) -> Self {
         let knobs = LogKnobs { forward_proposals: Some(true), ..LogKnobs::default() };
         let (sync, transport, notice) = (SYNC, Transport::Sessions, DELAY);
-        Self { members, sync, transport, notice, knobs, batches: false, seed: 1 }
+        Self { members, sync, transport, notice, knobs, batches: false, in_detail: true, seed: 1 }
     }
 
     /// No heartbeat and no timeout falls into the time that is measured.
@@ -101,7 +103,7 @@ impl<L: Measured> Stand<L> {
                 Part { node, initial_voters: Some(Voters::new(ids.clone())), incarnation: None };
             (node, L::config(part, &setting.knobs, Sound))
         });
-        let sim = Sim::new(setting.plan(), engines, (), Tally::default(), ());
+        let sim = Sim::new(setting.plan(), engines, (), Tally::new(setting.in_detail), ());
         let heartbeat = Duration::from_millis(setting.knobs.heartbeat_ms.unwrap_or(50));
         let mut stand = Self { sim, members: setting.members, heartbeat, tokens: 0 };
         stand.settle();

@@ -10,6 +10,8 @@ use synod_engine::{Effect, Engine, Invariants, NodeId, To, Violation};
 #[derive(Default)]
 pub(super) struct Tally {
     spent: Spent,
+    /// Whether bytes and kinds are counted, too, which takes longer than all else that a message sets off.
+    in_detail: bool,
     buffer: Vec<u8>,
 }
 
@@ -27,6 +29,10 @@ pub(super) struct Spent {
 }
 
 impl Tally {
+    pub(super) fn new(in_detail: bool) -> Self {
+        Self { in_detail, ..Self::default() }
+    }
+
     pub(super) fn spent(&self) -> &Spent {
         &self.spent
     }
@@ -55,9 +61,12 @@ where
         if *to == node {
             return Ok(());
         }
+        self.spent.messages += 1;
+        if !self.in_detail {
+            return Ok(());
+        }
         self.buffer.clear();
         synod_codec::encode(message, &mut self.buffer);
-        self.spent.messages += 1;
         self.spent.bytes += self.buffer.len() as u64;
         let mut kind = FirstWord(String::new());
         // It wants no more than one word, and says so by an error.
