@@ -10,7 +10,7 @@ use synod_engine::{Effect, Engine, Invariants, NodeId, To, Violation};
 #[derive(Default)]
 pub(super) struct Tally {
     spent: Spent,
-    /// Whether bytes and kinds are counted, too, which takes longer than all else that a message sets off.
+    /// Whether bytes and kinds are counted, too, for which each message is encoded and printed.
     in_detail: bool,
     buffer: Vec<u8>,
 }
