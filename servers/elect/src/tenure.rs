@@ -30,8 +30,11 @@ pub(crate) struct Tenure {
     /// By then it must have stopped.
     end: Instant,
     stop: Duration,
+    /// The command's process group, while anything may be left of it.
     group: Option<Pid>,
+    status: Option<ExitStatus>,
     was_stopped: bool,
+    was_killed: bool,
     defies: bool,
 }
 
@@ -78,7 +81,9 @@ impl Tenure {
             end: until,
             stop: config.stop(),
             group: None,
+            status: None,
             was_stopped: false,
+            was_killed: false,
             defies: false,
         })
     }
@@ -103,32 +108,39 @@ impl Tenure {
         }
     }
 
-    /// Waits until nothing of the command is left.
+    /// Waits until nothing of the command is left. Safe to cancel.
     pub(crate) async fn ended(&mut self) -> Ended {
-        let status = loop {
+        while self.status.is_none() {
             tokio::select! {
                 word = self.words.next() => match word {
                     Some(Word::Runs(group)) => self.group = Pid::from_raw(group),
                     Some(Word::Stops) => self.was_stopped = true,
                     Some(Word::Defies) => self.defies = true,
-                    Some(Word::Ended(status)) => break Some(ExitStatus::from_raw(status)),
-                    None => break None,
+                    Some(Word::Ended(status)) => {
+                        (self.status, self.group) = (Some(ExitStatus::from_raw(status)), None);
+                    }
+                    None => break,
                 },
-                () = sleep_until((self.end + LATE).into()) => break None,
+                // It may be this node that stood still, so what the watchdog has said is still heard out.
+                () = sleep_until((self.end + LATE).into()), if !self.was_killed => self.kill(),
             }
-        };
-        if status.is_none()
-            && let Some(group) = self.group
-        {
-            kill_process_group(group, Signal::KILL).ok();
         }
-        // It has nothing more to do.
-        self.watchdog.kill().await.ok();
-        match status {
+        self.kill();
+        self.watchdog.wait().await.ok();
+        match self.status {
             _ if self.defies => Ended::Never,
             None => Ended::Killed,
             Some(status) if self.was_stopped || self.until.is_none() => Ended::Stopped(status),
             Some(status) => Ended::ByItself(status),
+        }
+    }
+
+    /// Kills what may be left. The watchdog goes first, or it would tell that the command ended by itself.
+    fn kill(&mut self) {
+        self.was_killed = true;
+        self.watchdog.start_kill().ok();
+        if let Some(group) = self.group.take() {
+            kill_process_group(group, Signal::KILL).ok();
         }
     }
 }
@@ -161,5 +173,53 @@ async fn renew(mut watchdog: Saying, mut until: watch::Receiver<Instant>) {
         if !watchdog.say(moment).await {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use synod_consensus::Epoch;
+    use synod_engine::NodeId;
+
+    use super::*;
+
+    /// A tenure until `end`, whose watchdog has said that the command ended with exit code 3, and has hung up.
+    fn over(end: Instant) -> Tenure {
+        let (ours, mut theirs) = UnixStream::pair().unwrap();
+        writeln!(theirs, "{}", serde_json::json!(Word::Ended(3 << 8))).unwrap();
+        Tenure {
+            reign: Reign { epoch: Epoch(1), leader: NodeId(1) },
+            watchdog: Command::new("sleep").arg("600").kill_on_drop(true).spawn().unwrap(),
+            words: ends(ours).unwrap().0,
+            until: Some(watch::Sender::new(end)),
+            end,
+            stop: Duration::ZERO,
+            group: None,
+            status: None,
+            was_stopped: false,
+            was_killed: false,
+            defies: false,
+        }
+    }
+
+    #[tokio::test]
+    async fn how_a_command_ended_is_not_forgotten_when_the_node_attends_to_something_else() {
+        let mut tenure = over(Instant::now() + Duration::from_secs(600));
+        let ended = loop {
+            tokio::select! {
+                biased;
+                ended = tenure.ended() => break ended,
+                () = std::future::ready(()) => tokio::task::yield_now().await,
+            }
+        };
+        assert!(matches!(ended, Ended::ByItself(status) if status.code() == Some(3)), "{ended}");
+    }
+
+    #[tokio::test]
+    async fn a_node_that_stood_still_hears_what_its_watchdog_said_meanwhile() {
+        let ended = over(Instant::now() - 10 * LATE).ended().await;
+        assert!(matches!(ended, Ended::ByItself(status) if status.code() == Some(3)), "{ended}");
     }
 }
