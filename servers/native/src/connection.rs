@@ -224,6 +224,10 @@ async fn converse(
                 if count? == 0 {
                     return Ok(End::Gone);
                 }
+                // The time in which it was owed nothing does not count as a stall.
+                if unsent.is_empty() {
+                    progress = Instant::now();
+                }
                 submit(shared, &outbox, (&mut permit, &mut watches, &mut queue), input, &mut output)?;
             }
             () = place.wanted(), if rests => {

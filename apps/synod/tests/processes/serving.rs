@@ -76,8 +76,7 @@ fn said(page: &str) -> Value {
 pub(crate) async fn take_places(address: &str, count: usize) -> Vec<TcpStream> {
     let mut asks = Vec::new();
     Hello { protocol: PROTOCOL, cluster: None }.write(&mut asks);
-    let watch = Watch { keys: Span::all(), from: None, seen: 0, filter: Filter::All, prev: false };
-    write_watch(1, &watch, &mut asks);
+    write_watch(1, &watch_all(), &mut asks);
     let mut taken = Vec::new();
     for _ in 0..count {
         taken.push(until("there is a place", async || welcomed(address, &asks)).await);
@@ -85,18 +84,27 @@ pub(crate) async fn take_places(address: &str, count: usize) -> Vec<TcpStream> {
     taken
 }
 
+fn watch_all() -> Watch {
+    Watch { keys: Span::all(), from: None, seen: 0, filter: Filter::All, prev: false }
+}
+
 /// A connection on which this was said, unless it is turned away.
 fn welcomed(address: &str, asks: &[u8]) -> Option<TcpStream> {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.write_all(asks).ok()?;
-    let (mut heard, mut chunk) = (BytesMut::new(), [0; 4096]);
-    loop {
-        if let Some(first) = FromServer::read(&mut heard).unwrap() {
-            return matches!(first, FromServer::Welcome(_)).then_some(stream);
+    hears(&mut stream, |said| matches!(said, FromServer::Welcome(_))).then_some(stream)
+}
+
+/// Whether the node says something of this kind before it hangs up. Nothing beyond that is read.
+fn hears(stream: &mut TcpStream, is_it: fn(&FromServer) -> bool) -> bool {
+    let (mut heard, mut byte) = (BytesMut::new(), [0]);
+    while stream.read_exact(&mut byte).is_ok() {
+        heard.extend_from_slice(&byte);
+        if FromServer::read(&mut heard).unwrap().as_ref().is_some_and(is_it) {
+            return true;
         }
-        let count = stream.read(&mut chunk).ok().filter(|count| *count > 0)?;
-        heard.extend_from_slice(&chunk[..count]);
     }
+    false
 }
 
 /// Waits until the node there is ready, which it is not while it answers slowly.
@@ -131,6 +139,21 @@ async fn a_client_that_never_reads_its_answers_is_disconnected() {
     })
     .await;
     assert!(clerk.get("large").await.unwrap().is_some(), "others are served");
+}
+
+#[tokio::test]
+async fn a_client_that_asked_nothing_for_long_has_not_stalled() {
+    let cluster = Cluster::start_with(1, "[limits]\nstall_timeout_ms = 500").await;
+    let (mut hello, mut ask) = (Vec::new(), Vec::new());
+    Hello { protocol: PROTOCOL, cluster: None }.write(&mut hello);
+    write_watch(1, &watch_all(), &mut ask);
+    let rested: Vec<_> = (0..10).map(|_| welcomed(&cluster.clients[0], &hello).unwrap()).collect();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    for mut stream in rested {
+        stream.write_all(&ask).unwrap();
+        let is_told = hears(&mut stream, |said| matches!(said, FromServer::Told(1, _)));
+        assert!(is_told, "it was cut off");
+    }
 }
 
 #[tokio::test]
