@@ -100,6 +100,8 @@ async fn show(
             say_to.clear();
         }
         let is_complete = here.iter().all(|here| *here == count);
+        // To wait for room would be to wait for ever: a process takes no lines while nobody hears it.
+        let reads = has_more && sentences.is_empty() && say_to[next % count].capacity() > 0;
         tokio::select! {
             told = told.recv() => match told {
                 Some(Told::Shown(member, Shown::Said { by, text })) => {
@@ -124,7 +126,7 @@ async fn show(
                 }
             }
             // Once they have said what they had to say.
-            line = lines.next(), if has_more && sentences.is_empty() => match line.as_deref() {
+            line = lines.next(), if reads => match line.as_deref() {
                 None | Some("/quit") => has_more = false,
                 Some(line) => {
                     say_to[next % count].send(line.to_owned()).await.ok();
@@ -133,6 +135,7 @@ async fn show(
             },
             () = stop.asked() => {
                 has_more = false;
+                sentences.clear();
                 say_to.clear();
             }
         }

@@ -6,6 +6,7 @@ use std::net::UdpSocket;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::cluster::{Ran, run, synod, three_ports, until};
@@ -290,4 +291,54 @@ fn the_demonstration_shows_one_order_in_all_columns() {
     let ran = run(synod(dir.path()).args(["chat", "--demo", "3", "0.01", "0.3"]));
     assert!(ran.code == Some(0), "{ran:?}");
     assert!(ran.out.contains("all 3 saw the same 6 messages in the same order"), "{ran:?}");
+}
+
+/// A demonstration that reads a file and writes to one.
+struct Demo {
+    dir: TempDir,
+    child: Child,
+}
+
+impl Demo {
+    fn start(arguments: &[&str], typed: &str) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("in"), typed).unwrap();
+        let mut command = synod(dir.path());
+        command.args(["chat", "--demo"]).args(arguments);
+        command.stdin(File::open(dir.path().join("in")).unwrap());
+        let out = File::create(dir.path().join("out")).unwrap();
+        command.stderr(out.try_clone().unwrap()).stdout(out);
+        Self { child: command.spawn().unwrap(), dir }
+    }
+
+    fn shown(&self) -> String {
+        std::fs::read_to_string(self.dir.path().join("out")).unwrap()
+    }
+
+    async fn ends_well(&mut self) {
+        let status = until("it ends", async || self.child.try_wait().unwrap()).await;
+        assert_eq!(status.code(), Some(0), "{}", self.shown());
+    }
+}
+
+impl Drop for Demo {
+    fn drop(&mut self) {
+        self.child.kill().unwrap();
+        self.child.wait().unwrap();
+    }
+}
+
+#[tokio::test]
+async fn the_demonstration_takes_more_lines_than_can_wait_anywhere() {
+    let mut demo = Demo::start(&["3", "0", "0"], &"line\n".repeat(2_000));
+    demo.ends_well().await;
+    assert!(demo.shown().contains("all 3 saw the same 2006 messages in the same order"));
+}
+
+#[tokio::test]
+async fn the_demonstration_is_interrupted_before_all_have_said_hello() {
+    let mut demo = Demo::start(&["9", "0.1", "0"], "");
+    until("one has said hello", async || demo.shown().contains("hello").then_some(())).await;
+    kill_process(Pid::from_child(&demo.child), Signal::INT).unwrap();
+    demo.ends_well().await;
 }
