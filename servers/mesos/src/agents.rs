@@ -14,7 +14,7 @@ use synod_tasks::Link;
 use synod_tasks::master::{Input, Output};
 use synod_tasks_client::link::{Down, PROTOCOL, Piece, Read, Reader, Up, Writer, halves};
 use synod_tasks_client::random;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::pump::{Front, Session, locked};
@@ -45,6 +45,33 @@ impl Readers {
     }
 }
 
+/// The reads that one agent has not answered yet.
+#[derive(Default)]
+struct Owed {
+    replies: Mutex<HashMap<u64, Reply>>,
+    answered: Notify,
+}
+
+impl Owed {
+    /// The next read, once there is room for it, and its number. Safe to cancel.
+    async fn next(&self, reads: &mut mpsc::Receiver<(Read, Reply)>) -> Option<(u64, Read)> {
+        while locked(&self.replies).len() >= MAX_READS {
+            self.answered.notified().await;
+        }
+        let ((read, reply), number) = (reads.recv().await?, random());
+        locked(&self.replies).insert(number, reply);
+        Some((number, read))
+    }
+
+    fn answer(&self, number: u64, piece: Result<Piece, String>) {
+        if let Some(reply) = locked(&self.replies).remove(&number) {
+            // Whoever asked may have given up.
+            reply.send(piece).ok();
+            self.answered.notify_one();
+        }
+    }
+}
+
 pub(crate) async fn upgrade(AtMaster(front, visit): AtMaster, request: Request) -> Response {
     let headers = [(CONNECTION, "upgrade"), (UPGRADE, PROTOCOL)];
     if request.headers().get(UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
@@ -58,7 +85,7 @@ pub(crate) async fn upgrade(AtMaster(front, visit): AtMaster, request: Request) 
     tokio::spawn(async move {
         let Ok(upgraded) = upgraded.await else { return };
         let ((reader, writer), mut session) = (halves(upgraded), front.open(true));
-        let (link, owed, (sender, reads)) = (session.link, Mutex::default(), mpsc::channel(1));
+        let (link, owed, (sender, reads)) = (session.link, Owed::default(), mpsc::channel(1));
         locked(&front.readers.0).insert(link.0, sender);
         let ended = tokio::select! {
             ended = listen(&front, link, reader, &owed) => ended,
@@ -72,16 +99,11 @@ pub(crate) async fn upgrade(AtMaster(front, visit): AtMaster, request: Request) 
     (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
 }
 
-async fn listen(
-    front: &Arc<Front>,
-    link: Link,
-    mut reader: Reader,
-    owed: &Mutex<HashMap<u64, Reply>>,
-) -> io::Result<()> {
+async fn listen(front: &Arc<Front>, link: Link, mut reader: Reader, owed: &Owed) -> io::Result<()> {
     loop {
         match timeout(SILENCE, reader.receive()).await?? {
             Up::Message(message) => front.send(Input::Agent(link, message)).await,
-            Up::Piece(number, piece) => drop(locked(owed).remove(&number).map(|it| it.send(piece))),
+            Up::Piece(number, piece) => owed.answer(number, piece),
         }
     }
 }
@@ -90,20 +112,15 @@ async fn speak(
     session: &mut Session,
     mut writer: Writer,
     mut reads: mpsc::Receiver<(Read, Reply)>,
-    owed: &Mutex<HashMap<u64, Reply>>,
+    owed: &Owed,
 ) -> io::Result<()> {
     loop {
-        let may_read = locked(owed).len() < MAX_READS;
         let message = tokio::select! {
             output = session.next() => match output {
                 Some(Output::Agent(message)) => Down::Message(message),
                 _ => return Ok(()),
             },
-            Some((read, reply)) = reads.recv(), if may_read => {
-                let number = random();
-                locked(owed).insert(number, reply);
-                Down::Read(number, read)
-            }
+            Some((number, read)) = owed.next(&mut reads) => Down::Read(number, read),
         };
         if !writer.push(&message) || !session.has_more() {
             writer.flush().await?;

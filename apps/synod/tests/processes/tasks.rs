@@ -5,7 +5,10 @@
 mod mesos;
 
 use std::fs;
-use std::process::Command;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde_json::Value;
@@ -268,4 +271,38 @@ async fn who_waits_for_an_app_hears_of_that_alone_and_whether_it_ran() {
         let ran = waits.join().unwrap();
         assert!(ran.code == Some(1) && ran.err.contains("stopped before it ran"), "{ran:?}");
     });
+}
+
+#[tokio::test]
+async fn many_who_read_logs_at_a_slow_agent_are_all_answered() {
+    let cluster = start(1, "").await;
+    let first = json(&cluster, "agents").remove(0);
+    fs::create_dir(cluster.path("slow")).unwrap();
+    fs::write(cluster.path("slow/tasks.toml"), "[agent]\ncgroups = []\nreserve_bytes = 0").unwrap();
+    let mut command = cluster.command(&["tasks", "agent", "--dir", "slow"]);
+    command.stderr(Stdio::null());
+    let slow = tokio::process::Command::from(command).kill_on_drop(true).spawn().unwrap();
+    let pid = Pid::from_raw(slow.id().unwrap() as i32).unwrap();
+    let other = async || json(&cluster, "agents").into_iter().find(|it| it["id"] != first["id"]);
+    let agent = until("it is there", other).await;
+    let ask = |_| {
+        let mut stream = TcpStream::connect(&cluster.https[0]).unwrap();
+        let path = format!("/tasks/log?agent={}&container=1", agent["id"].as_str().unwrap());
+        write!(stream, "GET {path} HTTP/1.1\r\nhost: synod\r\nconnection: close\r\n\r\n").unwrap();
+        stream
+    };
+    // Only the agent knows that there is no such log.
+    let is_answered = |mut stream: TcpStream| {
+        let mut page = String::new();
+        stream.read_to_string(&mut page).unwrap();
+        page.starts_with("HTTP/1.1 404")
+    };
+    until("a hundred at once are answered", async || {
+        kill_process(pid, Signal::STOP).unwrap();
+        let asked: Vec<_> = (0..100).map(ask).collect();
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        kill_process(pid, Signal::CONT).unwrap();
+        asked.into_iter().all(is_answered).then_some(())
+    })
+    .await;
 }
