@@ -21,7 +21,7 @@ use synod_tasks_client::read::Field;
 use synod_tasks_client::recordio::Events;
 use synod_tasks_client::write::{self, id, typed};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::api::ROUTE;
 
@@ -142,13 +142,14 @@ impl Executor {
         changed: &mut mpsc::Receiver<(TaskId, Status)>,
     ) -> io::Result<()> {
         let carried: Vec<_> = self.unacknowledged_updates.iter().map(|(_, it)| it.uuid).collect();
+        let again = Instant::now() + 5 * AGAIN;
         while !(self.is_ending && self.tasks.is_empty() && self.unacknowledged_updates.is_empty()) {
             // What the subscription carried may have been refused: it goes again, and nothing overtakes it.
             let is_behind =
                 self.unacknowledged_updates.iter().any(|(_, it)| carried.contains(&it.uuid));
             tokio::select! {
                 event = events.next() => self.hear(Field("event", &event?)).map_err(io::Error::other)?,
-                () = sleep(5 * AGAIN), if is_behind => return Ok(()),
+                () = sleep_until(again), if is_behind => return Ok(()),
                 Some((task, status)) = changed.recv(), if !is_behind => {
                     let update = self.note(task, status);
                     if !self.call("UPDATE", json!({ "status": update })).await?.status().is_success() {
@@ -222,5 +223,50 @@ impl Executor {
         let update = write::status(&task, None, None, &status);
         self.unacknowledged_updates.push((task, status));
         update
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_tasks::Source;
+    use synod_tasks_client::recordio::record;
+    use tokio::io::AsyncWriteExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_update_that_is_not_acknowledged_goes_again_however_much_else_is_heard() {
+        let agent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (changes, mut changed) = mpsc::channel(1);
+        let mut executor = Executor {
+            port: agent.local_addr().unwrap().port(),
+            ids: (id("framework"), id("executor")),
+            sandbox: PathBuf::new(),
+            tasks: BTreeMap::new(),
+            unacknowledged_tasks: BTreeSet::new(),
+            unacknowledged_updates: Vec::new(),
+            changes,
+            is_ending: false,
+        };
+        executor.note("task".into(), Status::new(State::Finished, Source::Executor, 0));
+        let chatter = async {
+            let (mut stream, _) = agent.accept().await.unwrap();
+            stream.readable().await.unwrap();
+            stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+            for _ in 0..3_000 {
+                // It may have hung up just now.
+                stream.write_all(&record(&json!({ "type": "MESSAGE" }))).await.ok();
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let listen = async {
+            let events = Events::of(executor.subscribe().await.unwrap());
+            executor.listen(events, &mut changed).await.unwrap();
+        };
+        tokio::select! {
+            () = listen => {}
+            () = chatter => panic!("it never subscribes again"),
+        }
     }
 }
