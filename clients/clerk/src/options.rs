@@ -24,7 +24,7 @@ pub struct Options {
     /// a place. 2,048: as many writes as the store takes from one session before it is answered.
     pub max_in_flight: usize,
     /// How long the session outlives the last word from this clerk, in replicated time. 60 s: the
-    /// process may be suspended that long without a write becoming unknown.
+    /// process may be suspended that long and keep it. A write under way still ends with `timeout_ms`.
     pub lease_ms: u64,
 }
 
