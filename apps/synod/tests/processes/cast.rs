@@ -1,5 +1,6 @@
 //! `synod cast`: one sender, some receivers, and a network that loses.
 
+use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -28,6 +29,14 @@ impl Place {
 
     fn receive(&self, words: &[&str]) -> Child {
         let mut command = self.command(&[&["receive"], words].concat());
+        command.stdout(Stdio::null()).spawn().unwrap()
+    }
+
+    /// A receiver that the group does not reach.
+    fn receive_apart(&self, words: &[&str]) -> Child {
+        let elsewhere = self.group.replace(".71:", ".73:");
+        let mut command = synod(self.dir.path());
+        command.args(["cast", "receive", "--group", &elsewhere, "--json"]).args(words);
         command.stdout(Stdio::null()).spawn().unwrap()
     }
 
@@ -61,6 +70,26 @@ fn noted_blocks(dir: &Path) -> Option<u32> {
     Some(bits.iter().map(|byte| byte.count_ones()).sum())
 }
 
+/// A way to a receiver on which only the first two megabytes of blocks pass, and all that is short.
+fn narrow_way(receiver: SocketAddr) -> SocketAddr {
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let address = socket.local_addr().unwrap();
+    // It ends with the test's process.
+    std::thread::spawn(move || {
+        let (mut bytes, mut sender, mut passed) = ([0; 2_000], receiver, 0);
+        while let Ok((length, from)) = socket.recv_from(&mut bytes) {
+            // Whoever is dead hears nothing.
+            if from == receiver {
+                socket.send_to(&bytes[..length], sender).ok();
+            } else if length < 1_000 || passed < 2_000_000 {
+                (sender, passed) = (from, passed + length);
+                socket.send_to(&bytes[..length], receiver).ok();
+            }
+        }
+    });
+    address
+}
+
 #[test]
 fn three_receivers_get_every_file_whole_though_a_fifth_is_lost() {
     let place = Place::new();
@@ -87,9 +116,10 @@ fn three_receivers_get_every_file_whole_though_a_fifth_is_lost() {
 async fn a_receiver_that_was_killed_gets_the_rest_when_it_comes_back() {
     let place = Place::new();
     let content = place.write("big", 20_000_000);
-    // It gets little at a time.
-    let mut first = place.receive(&["a", "--drop-rate", "0.9"]);
-    let mut sender = place.command(&["send", "big", "--patience", "5"]);
+    let listen = format!("127.0.0.1:{}", three_ports());
+    let mut first = place.receive_apart(&["a", "--listen", &listen]);
+    let way = narrow_way(listen.parse().unwrap()).to_string();
+    let mut sender = place.command(&["send", "big", "--to", &way, "--patience", "5"]);
     let sender = sender.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let folder = place.dir.path().join("a");
     until("200 kB are noted", async || noted_blocks(&folder).filter(|blocks| *blocks >= 170)).await;
@@ -99,8 +129,8 @@ async fn a_receiver_that_was_killed_gets_the_rest_when_it_comes_back() {
     let ran = Ran::of(sender.wait_with_output().unwrap());
     assert_eq!((ran.code, &summary(&ran)["receivers"][0]["whole"]), (Some(3), &false.into()));
 
-    let mut second = place.receive(&["a", "--once"]);
-    let ran = run(&mut place.command(&["send", "big"]));
+    let mut second = place.receive_apart(&["a", "--once", "--listen", &listen]);
+    let ran = run(&mut place.command(&["send", "big", "--to", &listen]));
     assert_eq!((ran.code, second.wait().unwrap().code()), (Some(0), Some(0)), "{ran:?}");
     assert!(place.read("a/big") == Some(content));
     // What a busy receiver loses is sent twice.
@@ -115,10 +145,7 @@ fn receivers_that_no_multicast_reaches_are_named() {
     let (place, port) = (Place::new(), three_ports());
     let content = place.write("file", 100_000);
     let listen = format!("127.0.0.1:{port}");
-    let elsewhere = format!("239.255.77.73:{port}");
-    let mut command = synod(place.dir.path());
-    command.args(["cast", "receive", "a", "--once", "--listen", &listen, "--group", &elsewhere]);
-    let mut receiver = command.stderr(Stdio::null()).spawn().unwrap();
+    let mut receiver = place.receive_apart(&["a", "--once", "--listen", &listen]);
     let ran = run(&mut place.command(&["send", "file", "--to", &listen]));
     assert_eq!((ran.code, receiver.wait().unwrap().code()), (Some(0), Some(0)), "{ran:?}");
     assert!(place.read("a/file") == Some(content));
@@ -142,7 +169,7 @@ fn what_cannot_be_sent_or_received_is_named() {
     let mut command = synod(place.dir.path());
     let ran = run(command.args(["cast", "receive", "a", "--group", "127.0.0.1:9"]));
     assert!(ran.code == Some(2) && ran.err.contains("no multicast address"), "{ran:?}");
-    let holder = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let holder = UdpSocket::bind("127.0.0.1:0").unwrap();
     let taken = holder.local_addr().unwrap().to_string();
     fails(&["receive", "a", "--listen", &taken], 7, "cannot be used");
     drop(holder);
