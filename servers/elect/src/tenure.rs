@@ -130,7 +130,7 @@ impl Tenure {
         match self.status {
             _ if self.defies => Ended::Never,
             None => Ended::Killed,
-            Some(status) if self.was_stopped || self.until.is_none() => Ended::Stopped(status),
+            Some(status) if self.was_stopped => Ended::Stopped(status),
             Some(status) => Ended::ByItself(status),
         }
     }
@@ -219,7 +219,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_node_that_stood_still_hears_what_its_watchdog_said_meanwhile() {
-        let ended = over(Instant::now() - 10 * LATE).ended().await;
+        let mut tenure = over(Instant::now() - 10 * LATE);
+        // It may learn first that it leads no more.
+        tenure.stop();
+        let ended = tenure.ended().await;
         assert!(matches!(ended, Ended::ByItself(status) if status.code() == Some(3)), "{ended}");
     }
 }

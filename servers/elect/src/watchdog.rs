@@ -37,8 +37,8 @@ pub(crate) fn arguments(until: Moment, stop_ms: u64) -> [String; 6] {
 /// Runs a command, and stops it in time. Standard input is the line to the node that leads.
 ///
 /// `until_ns` is until when the command may run unless more is heard, in nanoseconds of the clock that both processes
-/// share; `stop_ms` is how long it may take to stop. `synod watchdog --parent PID -- COMMAND` must become the command,
-/// and die with this process.
+/// share; `stop_ms` is how long it may take to stop. `synod watchdog --parent PID -- COMMAND` must become the command
+/// when its standard input ends, and die with this process.
 ///
 /// # Errors
 /// If the system does not run it.
@@ -60,11 +60,13 @@ pub async fn watch(until_ns: u64, stop_ms: u64, words: &[OsString]) -> std::io::
     rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["watchdog", "--parent", &std::process::id().to_string(), "--"]);
-    let child = command.args(words).stdin(Stdio::null()).process_group(0).spawn()?;
+    let mut child = command.args(words).stdin(Stdio::piped()).process_group(0).spawn()?;
     let group = Pid::from_child(&child);
     let stop = Duration::from_millis(stop_ms);
     let mut leash = Leash { group, until, stop, last: None, tell };
     leash.tell.say(Word::Runs(group.as_raw_nonzero().get())).await;
+    // Only now may it begin: if this process fails, the node must know what to kill.
+    drop(child.stdin.take());
     let mut ends = reap(group);
     let (mut status, mut is_alone) = (None, false);
     loop {

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use clap::Args;
 use synod_cli::exit::{Exit, Failure, Result};
@@ -85,7 +85,7 @@ pub(crate) struct WatchdogArgs {
     /// How long it may take to stop, in milliseconds
     #[arg(long, default_value_t = 0)]
     stop_ms: u64,
-    /// Become the command, and die with this process, the parent
+    /// Become the command when standard input ends, and die with this process, the parent
     #[arg(long)]
     parent: Option<i32>,
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
@@ -134,14 +134,15 @@ fn tell(args: &ElectArgs, since_us: u64, event: Event) {
 
 /// `synod watchdog`: see [`watchdog`].
 pub(crate) fn watch(args: &WatchdogArgs) -> Result<Exit> {
+    let cannot = |error: std::io::Error| failure(Error::Command(error));
     if let Some(parent) = args.parent {
         die_with(parent)?;
+        std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).map_err(cannot)?;
         let (program, rest) = args.command.split_first().expect("it is required");
-        let error = Command::new(program).args(rest).exec();
+        let error = Command::new(program).args(rest).stdin(Stdio::null()).exec();
         let what = format!("{} cannot be run: {error}", program.display());
         return Err(Failure::new(Exit::Usage, what));
     }
-    let cannot = |error: std::io::Error| failure(Error::Command(error));
     // Whoever kills all processes of this program by its name means nodes. The command is stopped as it should be.
     #[cfg(target_os = "linux")]
     rustix::thread::set_name(c"watchdog").map_err(|error| cannot(error.into()))?;

@@ -389,6 +389,19 @@ async fn a_watchdog_that_is_killed_or_stands_still_takes_the_whole_command_along
     .await;
 }
 
+/// Else a watchdog that fails at once would leave the node without a process group to kill.
+#[test]
+fn a_command_begins_only_when_its_watchdog_lets_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = synod(dir.path());
+    command.args(["watchdog", "--parent", &std::process::id().to_string(), "--", "touch", "ran"]);
+    let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
+    std::thread::sleep(Duration::from_millis(300));
+    assert!(!dir.path().join("ran").exists());
+    drop(child.stdin.take());
+    assert!(child.wait().unwrap().success() && dir.path().join("ran").exists());
+}
+
 #[test]
 fn what_cannot_work_is_refused_before_anybody_votes() {
     let dir = tempfile::tempdir().unwrap();
