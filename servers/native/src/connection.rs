@@ -201,7 +201,6 @@ async fn converse(
             follow_rights(&mut permit, &mut watches, &mut output);
             watches.tell(&mut output);
             members.tell(&mut output);
-            progress = Instant::now();
         }
         hand_over(shared, &outbox, &mut queue);
         let unsent = &output[sent..];
@@ -213,7 +212,7 @@ async fn converse(
             && unsent.len().max(queue.size_bytes()) < shared.limits.max_unread_bytes;
         let rests = in_flight == 0 && unsent.is_empty() && watches.is_empty();
         place.rests(rests);
-        let wake = drained_by.unwrap_or(progress + patience);
+        let (wake, is_owed) = (drained_by.unwrap_or(progress + patience), !unsent.is_empty());
         input.reserve(READ_BYTES);
         tokio::select! {
             count = writer.write(unsent), if !unsent.is_empty() => {
@@ -223,10 +222,6 @@ async fn converse(
             count = reader.read_buf(input), if is_listening => {
                 if count? == 0 {
                     return Ok(End::Gone);
-                }
-                // The time in which it was owed nothing does not count as a stall.
-                if unsent.is_empty() {
-                    progress = Instant::now();
                 }
                 submit(shared, &outbox, (&mut permit, &mut watches, &mut queue), input, &mut output)?;
             }
@@ -247,6 +242,10 @@ async fn converse(
                     None => End::Stalled,
                 });
             }
+        }
+        // The time in which it was owed nothing does not count as a stall.
+        if !is_owed {
+            progress = Instant::now();
         }
     }
 }

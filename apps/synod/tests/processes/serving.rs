@@ -10,7 +10,7 @@ use serde_json::Value;
 use synod_kv::message::{Query, Span};
 use synod_kv::wire::{Filter, FromServer, Hello, PROTOCOL, Watch, write_query, write_watch};
 
-use crate::cluster::{Cluster, until};
+use crate::cluster::{Cluster, PATIENCE, until};
 
 /// A counter of the first node.
 fn counter(cluster: &Cluster, name: &str) -> Option<u64> {
@@ -97,6 +97,7 @@ fn welcomed(address: &str, asks: &[u8]) -> Option<TcpStream> {
 
 /// Whether the node says something of this kind before it hangs up. Nothing beyond that is read.
 fn hears(stream: &mut TcpStream, is_it: fn(&FromServer) -> bool) -> bool {
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let (mut heard, mut byte) = (BytesMut::new(), [0]);
     while stream.read_exact(&mut byte).is_ok() {
         heard.extend_from_slice(&byte);
