@@ -127,3 +127,25 @@ async fn speak(
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use synod_tasks::ContainerId;
+
+    use super::*;
+
+    #[test]
+    fn a_read_that_waits_for_room_goes_as_soon_as_another_is_answered() {
+        let (owed, (sender, mut reads)) = (Owed::default(), mpsc::channel(MAX_READS + 1));
+        let read = Read { container: ContainerId(1), is_stderr: false, offset: 0 };
+        (0..=MAX_READS).for_each(|_| sender.try_send((read, oneshot::channel().0)).unwrap());
+        let sent = (0..MAX_READS).map(|_| owed.next(&mut reads).now_or_never().flatten().unwrap());
+        let sent: Vec<_> = sent.collect();
+
+        let mut further = std::pin::pin!(owed.next(&mut reads));
+        assert!(further.as_mut().now_or_never().is_none(), "there is no room");
+        owed.answer(sent[0].0, Err("no such log".into()));
+        assert!(further.now_or_never().flatten().is_some());
+    }
+}

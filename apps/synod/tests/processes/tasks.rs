@@ -5,8 +5,6 @@
 mod mesos;
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -15,6 +13,7 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, Ran, run, until};
 use crate::manual::root;
+use crate::serving::get;
 
 /// A cluster whose agents have these settings besides, once all of them are connected.
 async fn start(nodes: usize, settings: &str) -> Cluster {
@@ -285,24 +284,17 @@ async fn many_who_read_logs_at_a_slow_agent_are_all_answered() {
     let pid = Pid::from_raw(slow.id().unwrap() as i32).unwrap();
     let other = async || json(&cluster, "agents").into_iter().find(|it| it["id"] != first["id"]);
     let agent = until("it is there", other).await;
-    let ask = |_| {
-        let mut stream = TcpStream::connect(&cluster.https[0]).unwrap();
-        let path = format!("/tasks/log?agent={}&container=1", agent["id"].as_str().unwrap());
-        write!(stream, "GET {path} HTTP/1.1\r\nhost: synod\r\nconnection: close\r\n\r\n").unwrap();
-        stream
-    };
+    let path = format!("/tasks/log?agent={}&container=1", agent["id"].as_str().unwrap());
     // Only the agent knows that there is no such log.
-    let is_answered = |mut stream: TcpStream| {
-        let mut page = String::new();
-        stream.read_to_string(&mut page).unwrap();
-        page.starts_with("HTTP/1.1 404")
-    };
+    let is_answered = || get(&cluster.https[0], &path).starts_with("HTTP/1.1 404");
     until("a hundred at once are answered", async || {
         kill_process(pid, Signal::STOP).unwrap();
-        let asked: Vec<_> = (0..100).map(ask).collect();
-        tokio::time::sleep(Duration::from_millis(300)).await;
-        kill_process(pid, Signal::CONT).unwrap();
-        asked.into_iter().all(is_answered).then_some(())
+        std::thread::scope(|scope| {
+            let asked: Vec<_> = (0..100).map(|_| scope.spawn(is_answered)).collect();
+            std::thread::sleep(Duration::from_millis(300));
+            kill_process(pid, Signal::CONT).unwrap();
+            asked.into_iter().all(|it| it.join().unwrap()).then_some(())
+        })
     })
     .await;
 }
