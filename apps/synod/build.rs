@@ -7,16 +7,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// All sources that the program is made of, from the root of the repository.
-const SOURCES: [&str; 11] = [
+const SOURCES: [&str; 9] = [
     "Cargo.lock",
     "core",
     "protocols",
     "services",
     "drivers",
     "testkit",
-    "workbench",
-    "clients",
-    "servers",
+    "platform",
     "apps",
     "examples",
 ];

@@ -1,10 +1,11 @@
-//! The layer rule: which crate may depend on which. The table is the whole truth.
+//! The layer rule: which crate may depend on which. `ARCHITECTURE.md` gives the reasons.
 //!
-//! Reasons are in `ARCHITECTURE.md`. A pattern is a crate's folder, or a layer with a star.
+//! A pattern is a crate's folder in which `*` stands for any one name, and `OWN` for the service of
+//! the depending crate. A crate may use everything that any matching row allows.
 
 use crate::{Complaint, House};
 
-/// What each crate may be built on.
+/// Allowed dependencies, by layer and, within a service, by role.
 const ARROWS: &[(&str, &[&str])] = &[
     ("core/engine", &[]),
     ("core/codec", &[]),
@@ -12,293 +13,150 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("core/consensus", &["core/engine", "core/quorum"]),
     ("core/replica", &["core/consensus", "core/engine"]),
     ("core/log", &["core/codec", "core/consensus", "core/engine", "core/quorum"]),
-    ("protocols/raft", &["core/*"]),
-    ("protocols/paxos", &["core/*"]),
-    ("protocols/gossip", &["core/*"]),
-    ("protocols/detector", &["core/*"]),
-    ("protocols/election", &["core/*"]),
-    ("protocols/multicast", &["core/*"]),
-    ("protocols/zab", &["core/*", "protocols/election"]),
-    ("services/auth", &["core/codec", "core/consensus"]),
-    ("services/chunks", &["core/codec", "core/engine"]),
-    ("services/namespace", &["core/*", "services/chunks"]),
-    ("services/kv", &["core/codec", "core/consensus", "core/engine"]),
-    ("services/store", &["core/*", "protocols/gossip"]),
-    ("services/jobs", &["core/engine"]),
-    ("services/vm", &["core/codec", "core/engine"]),
-    ("examples/*", &["core/codec", "core/consensus", "core/engine", "core/replica"]),
-    ("drivers/sim", &["core/*"]),
-    ("drivers/explore", &["core/engine"]),
-    ("drivers/wal", &["core/codec", "core/engine"]),
-    ("drivers/tls", &[]),
-    ("drivers/runtime", &["core/*", "drivers/wal"]),
-    ("testkit/check", &["core/*"]),
-    ("testkit/script", &["core/*"]),
-    ("testkit/load", &["core/*", "drivers/sim"]),
-    ("testkit/stage", &["core/*"]),
-    ("testkit/network", &["core/codec", "core/engine"]),
-    ("testkit/trace", &[]),
-    ("testkit/models", &["core/*", "protocols/*", "drivers/explore"]),
-    ("testkit/trials", &["core/*", "protocols/*", "drivers/sim", "testkit/check"]),
-    ("testkit/elections", &["core/*", "protocols/*", "drivers/sim"]),
-    ("testkit/epidemics", &["core/engine", "protocols/*", "drivers/sim"]),
-    ("workbench/engines", &["core/*", "protocols/*"]),
+    ("protocols/*", &["core/*"]),
+    ("protocols/zab", &["protocols/election"]),
+    ("examples/*", &["core/*"]),
+    ("drivers/*", &["core/*"]),
+    ("drivers/runtime", &["drivers/tls", "drivers/wal"]),
+    ("platform/*", &["core/*", "drivers/runtime", "drivers/tls", "platform/*"]),
+    ("platform/engines", &["protocols/*"]),
+    // Exceptions to "platform names no service": routes check permissions, and the list of members
+    // is reached through the key-value store's protocol.
+    ("platform/http", &["services/auth/core"]),
+    ("platform/cluster", &["services/kv/core", "services/kv/client", "services/kv/server"]),
+    ("platform/cli", &["services/kv/client"]),
+    ("services/*/core", &["core/*", "protocols/gossip"]),
+    ("services/fs/chunks", &["core/*"]),
+    ("services/fs/namespace", &["core/*", "services/fs/chunks"]),
+    ("services/*/client", &["core/*", "drivers/tls", "services/OWN/core"]),
+    ("services/fs/client", &["services/fs/chunks", "services/fs/namespace"]),
+    ("services/*/server", SERVER),
+    ("services/fs/webhdfs", SERVER),
+    ("services/tasks/agent", SERVER),
+    ("services/mapreduce/runner", SERVER),
     (
-        "workbench/simulations",
-        &[
-            "core/*",
-            "services/kv",
-            "examples/*",
-            "drivers/sim",
-            "testkit/*",
-            "workbench/engines",
-            "workbench/workload",
-            "workbench/store-sim",
-        ],
+        "services/*/cli",
+        &["core/*", "drivers/tls", "platform/*", "services/OWN/*", "services/*/client"],
     ),
-    ("workbench/store-sim", &["core/engine", "services/store", "drivers/sim", "testkit/check"]),
-    ("workbench/workload", &["drivers/sim", "testkit/check", "examples/*"]),
-    (
-        "workbench/torture",
-        &[
-            "core/*",
-            "drivers/sim",
-            "drivers/wal",
-            "testkit/check",
-            "testkit/network",
-            "testkit/trace",
-            "workbench/engines",
-            "workbench/workload",
-            "clients/clerk",
-            "servers/cluster",
-            "workbench/store-sim",
-            "clients/store-client",
-        ],
-    ),
-    (
-        "workbench/bench",
-        &[
-            "core/*",
-            "protocols/election",
-            "drivers/sim",
-            "testkit/check",
-            "workbench/workload",
-            "clients/clerk",
-            "clients/store-client",
-        ],
-    ),
-    ("clients/clerk", &["core/*", "services/kv"]),
-    // Runs the coordinator and the workers by itself, as processes of one machine: no log, so no runtime.
-    ("clients/mapreduce", &["core/codec", "core/engine", "services/jobs", "clients/files"]),
-    ("servers/node", &["core/*", "drivers/runtime"]),
-    ("servers/native", &["core/*", "services/kv", "drivers/runtime", "servers/node"]),
-    (
-        "servers/cluster",
-        &[
-            "core/*",
-            "services/kv",
-            "drivers/runtime",
-            "workbench/engines",
-            "clients/clerk",
-            "servers/native",
-        ],
-    ),
-    ("clients/store-client", &["core/codec", "services/store"]),
-    ("servers/store-server", &["core/*", "services/store", "drivers/runtime", "servers/node"]),
-    (
-        "apps/store",
-        &["apps/cli", "core/*", "services/store", "clients/clerk", "clients/store-client"],
-    ),
-    ("servers/guard", &["core/*", "drivers/runtime", "servers/node"]),
-    ("apps/auth", &["apps/cli", "servers/cluster", "servers/guard", "services/auth"]),
-    ("servers/logging", &[]),
-    ("clients/files", &["core/codec", "core/engine", "services/chunks", "services/namespace"]),
-    (
-        "servers/fs",
-        &[
-            "core/*",
-            "services/chunks",
-            "services/namespace",
-            "drivers/runtime",
-            "clients/files",
-            "servers/node",
-        ],
-    ),
-    ("servers/webhdfs", &["core/codec", "core/engine", "clients/files", "servers/node"]),
-    ("apps/fs", &["apps/cli", "clients/files"]),
-    ("services/tasks", &["core/*"]),
-    ("clients/tasks-client", &["core/codec", "services/tasks"]),
-    ("servers/agent", &["core/*", "services/tasks", "clients/tasks-client"]),
-    (
-        "servers/mesos",
-        &["core/*", "services/tasks", "clients/tasks-client", "drivers/runtime", "servers/node"],
-    ),
-    ("apps/tasks", &["apps/cli", "clients/tasks-client", "servers/agent", "servers/cluster"]),
-    ("servers/cast", &["core/codec", "core/engine", "protocols/multicast", "drivers/runtime"]),
-    ("servers/mesh", &["core/*", "protocols/detector", "protocols/gossip", "drivers/runtime"]),
-    ("servers/elect", &["core/*", "protocols/election", "drivers/runtime", "workbench/engines"]),
-    ("servers/decree", &["core/*", "protocols/paxos", "drivers/runtime"]),
-    (
-        "apps/node",
-        &[
-            "core/*",
-            "examples/*",
-            "workbench/engines",
-            "servers/*",
-            "services/*",
-            "drivers/runtime",
-            "services/store",
-            "servers/store-server",
-        ],
-    ),
-    (
-        "apps/cli",
-        &["core/engine", "drivers/runtime", "clients/clerk", "servers/cluster", "servers/logging"],
-    ),
-    ("apps/cast", &["apps/cli", "servers/cast"]),
-    ("apps/gossip", &["apps/cli", "servers/mesh"]),
-    (
-        "apps/ops",
-        &[
-            "apps/cli",
-            "apps/node",
-            "core/codec",
-            "drivers/runtime",
-            "workbench/engines",
-            "clients/files",
-            "clients/store-client",
-            "servers/cluster",
-            "servers/node",
-        ],
-    ),
-    ("apps/job", &["apps/cli", "clients/mapreduce"]),
-    // Its processes keep no replicated log, so they need no runtime.
-    ("servers/vm-server", &["core/codec", "core/engine", "services/vm", "clients/clerk"]),
-    ("apps/vm", &["apps/cli", "services/vm", "servers/vm-server"]),
-    (
-        "apps/synod",
-        &[
-            "apps/auth",
-            "apps/cast",
-            "apps/cli",
-            "apps/fs",
-            "apps/gossip",
-            "apps/job",
-            "apps/node",
-            "apps/ops",
-            "apps/tasks",
-            "apps/vm",
-            "core/*",
-            "protocols/*",
-            "services/*",
-            "drivers/*",
-            "testkit/*",
-            "workbench/*",
-            "clients/*",
-            "servers/*",
-            "apps/store",
-        ],
-    ),
+    ("services/*/sim", &["core/*", "drivers/sim", "testkit/*", "services/OWN/core"]),
+    ("testkit/*", &["core/*", "protocols/*", "drivers/sim", "drivers/explore", "testkit/*"]),
+    // Exceptions to "testkit names no service": these four hold the tables of services by name.
+    ("testkit/bench", WORKBENCH),
+    ("testkit/simulations", WORKBENCH),
+    ("testkit/torture", WORKBENCH),
+    ("testkit/workload", WORKBENCH),
+    ("apps/*", LIBRARIES),
+    ("apps/ops", &["apps/node"]),
+    ("apps/synod", &["apps/node", "apps/ops"]),
     ("xtask", &[]),
 ];
 
-/// What every crate of a layer may be built on besides: whoever dials or listens has its streams from one place, and
-/// whoever serves checks rights.
-const COMMON_ARROWS: &[(&str, &[&str])] = &[
-    ("drivers/runtime", &["drivers/tls"]),
-    ("workbench/workload", &["drivers/tls"]),
-    ("clients/*", &["drivers/tls"]),
-    ("servers/*", &["drivers/tls", "services/auth"]),
-    ("apps/*", &["drivers/tls"]),
+/// A server reaches other services through their clients, and checks permissions.
+const SERVER: &[&str] = &[
+    "core/*",
+    "protocols/*",
+    "drivers/runtime",
+    "drivers/tls",
+    "platform/*",
+    "services/OWN/*",
+    "services/*/client",
+    "services/auth/core",
 ];
 
-/// What the tests and examples of each layer may use besides. Nobody may use an app.
-const TEST_ARROWS: &[(&str, &[&str])] = &[
-    ("core/*", &["core/*"]),
-    // Gossip is what stands beside a log, as in a node that hosts both.
-    ("protocols/*", &["core/*", "protocols/gossip", "drivers/sim", "testkit/*"]),
-    ("services/*", &["core/*", "protocols/*", "drivers/sim", "testkit/*"]),
-    ("examples/*", &["core/*", "protocols/*", "drivers/sim", "testkit/*"]),
-    ("drivers/*", &["core/*", "protocols/*", "services/*", "examples/*", "testkit/*"]),
-    ("testkit/*", &["core/*", "protocols/*", "services/*", "drivers/sim"]),
-    ("workbench/*", &["core/*", "examples/*", "testkit/*"]),
-    ("clients/*", &["core/*", "protocols/*", "services/*", "drivers/*", "testkit/*", "servers/*"]),
-    ("servers/*", &["core/*", "protocols/*", "services/*", "drivers/*", "testkit/*", "clients/*"]),
-    ("apps/*", &["testkit/*"]),
+/// Dependencies of the crates that simulate, torture and measure whole services.
+const WORKBENCH: &[&str] = &[
+    "drivers/tls",
+    "drivers/wal",
+    "platform/*",
+    "examples/*",
+    "services/*/core",
+    "services/*/client",
+    "services/*/sim",
 ];
 
-/// The crates from outside that a pure crate may be built on: each allocates at most.
+/// Every crate that is not an app. Tests and examples may use all of these.
+const LIBRARIES: &[&str] = &[
+    "core/*",
+    "protocols/*",
+    "drivers/*",
+    "platform/*",
+    "services/*/*",
+    "testkit/*",
+    "examples/*",
+];
+
+/// Third-party crates that a pure crate may use. None of them does I/O.
 const PURE_OUTSIDERS: &[&str] =
     &["bytes", "imbl", "postcard", "rand_core", "rand_pcg", "serde", "xxhash-rust"];
 
-/// The layers whose crates are pure.
-pub const PURE_LAYERS: &[&str] = &["core", "protocols", "services", "examples"];
+/// Layers in which every crate is pure.
+pub const PURE_LAYERS: &[&str] = &["core", "protocols", "examples"];
 
-/// Complains about crates that the table does not know, arrows that it does not allow, and crates
-/// that do not take part in the workspace's lints or names.
+/// Whether the crate in the folder `home` is pure: by its layer, its role, or its manifest.
+#[must_use]
+pub fn is_pure(house: &House, home: &str) -> bool {
+    let manifest = house.files.get(&format!("{home}/Cargo.toml"));
+    PURE_LAYERS.iter().any(|layer| matches(&format!("{layer}/*"), home))
+        || matches("services/*/core", home)
+        || manifest.is_some_and(|text| text.contains("[package.metadata.synod]\npure = true"))
+}
+
+/// Reports unknown crates, forbidden dependencies, and crates that do not follow the workspace's
+/// lints or names.
 #[must_use]
 pub fn check(house: &House) -> Vec<Complaint> {
     let mut complaints = Vec::new();
     for package in &house.packages {
         let home = package.home.as_str();
-        let layer = home.split('/').next().unwrap_or(home);
-        let expected = format!("synod-{}", home.rsplit('/').next().unwrap_or(home));
-        if home.contains('/') && layer != "apps" && package.name != expected {
-            let what = format!("is called {}; call it {expected}, after its folder", package.name);
-            complaints.push(Complaint::about(home, what));
+        let mut complain = |what: String| complaints.push(Complaint::about(home, what));
+        if let Some((layer, folder)) = home.split_once('/')
+            && !["apps", "platform", "services"].contains(&layer)
+            && package.name != format!("synod-{folder}")
+        {
+            complain(format!(
+                "is called {}; call it synod-{folder}, after its folder",
+                package.name
+            ));
         }
         let manifest = house.files.get(&format!("{home}/Cargo.toml"));
         if manifest.is_some_and(|text| !text.contains("[lints]\nworkspace = true")) {
-            let what = "has its own lints; write `[lints]` with `workspace = true`";
-            complaints.push(Complaint::about(home, what));
+            complain("has its own lints; write `[lints]` with `workspace = true`".into());
         }
-        let Some((_, arrows)) = ARROWS.iter().find(|(from, _)| matches(from, home)) else {
-            let what = "is not in the layer table; add it to ARROWS in xtask/src/layers.rs, \
-                        with the least that it needs";
-            complaints.push(Complaint::about(home, what));
+        let rows: Vec<_> = ARROWS.iter().filter(|(from, _)| matches(from, home)).collect();
+        if rows.is_empty() {
+            complain("has no known layer or role; add it to ARROWS in xtask/src/layers.rs".into());
             continue;
+        }
+        let service = home.split('/').nth(1).unwrap_or_default();
+        let allows = |patterns: &[&str], to: &str| {
+            patterns.iter().any(|pattern| matches(&pattern.replace("OWN", service), to))
         };
-        let test_arrows = TEST_ARROWS.iter().filter(|(from, _)| matches(from, home));
-        let test_arrows: Vec<&str> = test_arrows.flat_map(|(_, to)| *to).copied().collect();
         for dependency in &package.dependencies {
-            let what = match &dependency.home {
-                Some(to) if allowed(arrows, to) => continue,
-                Some(to)
-                    if COMMON_ARROWS
-                        .iter()
-                        .any(|(from, all)| matches(from, home) && allowed(all, to)) =>
-                {
-                    continue;
-                }
-                Some(to) if dependency.dev && allowed(&test_arrows, to) => continue,
-                Some(to) => format!(
-                    "{} on {to}, which the layer rule does not allow; turn the arrow around, move \
-                     what is needed into core, or argue for it in xtask/src/layers.rs",
+            match &dependency.home {
+                Some(to) if rows.iter().any(|(_, patterns)| allows(patterns, to)) => {}
+                Some(to) if dependency.dev && allows(LIBRARIES, to) => {}
+                Some(to) => complain(format!(
+                    "{} on {to}, which the layer rule does not allow; reverse the dependency, move \
+                     what is needed into core or platform, or change xtask/src/layers.rs",
                     if dependency.dev { "tests depend" } else { "depends" }
-                ),
-                None if dependency.dev || !PURE_LAYERS.contains(&layer) => continue,
-                None if PURE_OUTSIDERS.contains(&dependency.name.as_str()) => continue,
-                None => format!(
+                )),
+                None if dependency.dev || !is_pure(house, home) => {}
+                None if PURE_OUTSIDERS.contains(&dependency.name.as_str()) => {}
+                None => complain(format!(
                     "is pure but depends on {}; do without, or show that it does no I/O and add it \
                      to PURE_OUTSIDERS in xtask/src/layers.rs",
                     dependency.name
-                ),
-            };
-            complaints.push(Complaint::about(home, what));
+                )),
+            }
         }
     }
     complaints
 }
 
-fn allowed(patterns: &[&str], home: &str) -> bool {
-    patterns.iter().any(|pattern| matches(pattern, home))
-}
-
 fn matches(pattern: &str, home: &str) -> bool {
-    match pattern.strip_suffix('*') {
-        Some(layer) => home.starts_with(layer),
-        None => home == pattern,
-    }
+    let (pattern, home) = (pattern.split('/'), home.split('/'));
+    pattern.clone().count() == home.clone().count()
+        && pattern.zip(home).all(|(wanted, name)| wanted == "*" || wanted == name)
 }
 
 #[cfg(test)]
@@ -336,7 +194,7 @@ mod tests {
 
     #[test]
     fn an_unknown_crate_is_told_where_to_register() {
-        let complaints = complaints("protocols/nobody", vec![]);
+        let complaints = complaints("services/kv/nobody", vec![]);
         assert!(complaints[0].contains("add it to ARROWS"), "{complaints:?}");
     }
 
@@ -345,9 +203,13 @@ mod tests {
         for (from, to) in [
             ("protocols/raft", "drivers/sim"),
             ("protocols/raft", "protocols/paxos"),
-            ("services/kv", "protocols/raft"),
+            ("services/kv/core", "protocols/raft"),
             ("core/engine", "core/codec"),
             ("drivers/sim", "protocols/raft"),
+            ("services/fs/client", "services/fs/server"),
+            ("services/fs/server", "services/store/server"),
+            ("services/store/client", "services/kv/core"),
+            ("platform/http", "services/fs/client"),
         ] {
             assert_eq!(complaints(from, vec![on(to)]).len(), 1, "{from} -> {to}");
         }
@@ -355,15 +217,15 @@ mod tests {
 
     #[test]
     fn not_even_tests_may_depend_on_an_app() {
-        for (from, _) in ARROWS {
+        for (from, _) in ARROWS.iter().filter(|(from, _)| *from != "apps/synod") {
             assert_ne!(complaints(from, vec![in_tests(on("apps/synod"))]), [""; 0], "{from}");
         }
     }
 
     #[test]
     fn a_pure_crate_on_an_impure_outsider_is_caught() {
-        assert_eq!(complaints("services/kv", vec![outside("tokio")]).len(), 1);
-        assert_eq!(complaints("services/kv", vec![in_tests(outside("tempfile"))]), [""; 0]);
+        assert_eq!(complaints("services/kv/core", vec![outside("tokio")]).len(), 1);
+        assert_eq!(complaints("services/kv/core", vec![in_tests(outside("tempfile"))]), [""; 0]);
         assert_eq!(complaints("drivers/runtime", vec![outside("tokio")]), [""; 0]);
     }
 

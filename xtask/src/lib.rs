@@ -11,7 +11,7 @@
 //! | [`shape`] | files open with what they are for; files and functions stay small |
 //! | [`harness`] | a library is compiled for unit tests if it has some |
 //! | [`reach`] | every source file is compiled, every script is run |
-//! | [`purity`] | `core`, `protocols` and `services` name nothing impure |
+//! | [`purity`] | pure crates name nothing impure |
 //! | [`assertions`] | crates with `unsafe` or debug assertions are tested with them |
 //! | [`words`] | no unfinished business, no path of somebody's machine |
 //! | [`published`] | published crates can be packaged, and say what they are |

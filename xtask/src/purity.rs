@@ -1,4 +1,4 @@
-//! The purity of engines and services: what crates in the [pure layers](PURE_LAYERS) may not name.
+//! The purity of engines and services: what [pure crates](layers::is_pure) may not name.
 //!
 //! Their `clippy.toml` bans the same by type where the compiler can tell; this check also sees
 //! macros, floats, and a missing `no_std`. Tests inside a crate are exempt.
@@ -6,7 +6,7 @@
 use proc_macro2::{TokenStream, TokenTree};
 use syn::visit::{self, Visit};
 
-use crate::layers::PURE_LAYERS;
+use crate::layers::{self, PURE_LAYERS};
 use crate::{Complaint, House};
 
 /// Names that would let chance, time or the machine decide a result.
@@ -37,7 +37,7 @@ pub fn check(house: &House) -> Vec<Complaint> {
 fn check_with(house: &House, allowed: &[(&str, &str, &str)]) -> Vec<Complaint> {
     let mut complaints = Vec::new();
     let mut used = Vec::new();
-    for (path, text) in house.ending_in(".rs").filter(|(path, _)| is_pure(path)) {
+    for (path, text) in house.ending_in(".rs").filter(|(path, _)| is_pure(house, path)) {
         let Ok(file) = syn::parse_file(text) else { continue };
         let mut names = Names::default();
         names.visit_file(&file);
@@ -70,17 +70,20 @@ fn check_with(house: &House, allowed: &[(&str, &str, &str)]) -> Vec<Complaint> {
     complaints
 }
 
-/// Clippy reads only the nearest `clippy.toml`, so every pure layer has its own copy.
+/// Clippy reads only the nearest `clippy.toml`, so each pure layer and each pure crate of a service
+/// has a copy.
 fn check_clippy(house: &House) -> Vec<Complaint> {
-    let config = |layer: &str| house.files.get(&format!("{layer}/clippy.toml"));
-    let strays = PURE_LAYERS.iter().filter(|layer| config(layer) != config(PURE_LAYERS[0]));
-    let what = || format!("differs from that of {}; copy it", PURE_LAYERS[0]);
-    strays.map(|layer| Complaint::about(&format!("{layer}/clippy.toml"), what())).collect()
+    let config = |folder: &str| house.files.get(&format!("{folder}/clippy.toml"));
+    let homes = house.packages.iter().map(|package| package.home.as_str());
+    let crates = homes.filter(|home| home.starts_with("services/") && layers::is_pure(house, home));
+    let folders = PURE_LAYERS.iter().copied().chain(crates);
+    let strays = folders.filter(|folder| config(folder) != config(PURE_LAYERS[0]));
+    let what = || format!("differs from that of {}; link to it", PURE_LAYERS[0]);
+    strays.map(|folder| Complaint::about(&format!("{folder}/clippy.toml"), what())).collect()
 }
 
-fn is_pure(path: &str) -> bool {
-    let mut parts = path.split('/');
-    parts.next().is_some_and(|layer| PURE_LAYERS.contains(&layer)) && parts.nth(1) == Some("src")
+fn is_pure(house: &House, path: &str) -> bool {
+    path.split_once("/src/").is_some_and(|(home, _)| layers::is_pure(house, home))
 }
 
 /// The names outside of tests, with their lines; a float literal counts as `f64`.
@@ -201,13 +204,13 @@ mod tests {
 
     #[test]
     fn a_crate_that_is_not_no_std_is_caught() {
-        let house = House::of_files(&[("services/a/src/lib.rs", "//! A.\nmod b;\n")]);
+        let house = House::of_files(&[("services/a/core/src/lib.rs", "//! A.\nmod b;\n")]);
         assert!(
             check_with(&house, &[])[0]
                 .to_string()
                 .contains("lacks `#![no_std]`, which keeps what is impure from compiling")
         );
-        assert_eq!(check_with(&house, &[("services/a/src/lib.rs", "no_std", "why")]), []);
+        assert_eq!(check_with(&house, &[("services/a/core/src/lib.rs", "no_std", "why")]), []);
     }
 
     #[test]

@@ -24,14 +24,14 @@ const CALLS: [&str; 11] =
 /// Where the Rust on the pages comes from.
 const SOURCES: &[&str] = &[
     "drivers/tls/src/lib.rs",
-    "clients/store-client/src/lib.rs",
+    "services/store/client/src/lib.rs",
     "examples/embed.rs",
-    "clients/clerk/examples/first_steps.rs",
-    "servers/cluster/src/lib.rs",
-    "clients/files/src/lib.rs",
-    "servers/cast/src/lib.rs",
-    "servers/mesh/src/lib.rs",
-    "servers/elect/src/lib.rs",
+    "services/kv/client/examples/first_steps.rs",
+    "platform/cluster/src/lib.rs",
+    "services/fs/client/src/lib.rs",
+    "services/cast/server/src/lib.rs",
+    "services/gossip/server/src/lib.rs",
+    "services/elect/server/src/lib.rs",
     "examples/queue/src/message.rs",
     "examples/queue/src/state.rs",
     "examples/queue/src/duties.rs",
@@ -39,7 +39,7 @@ const SOURCES: &[&str] = &[
     "drivers/runtime/tests/duties.rs",
     "apps/node/src/queue.rs",
     "apps/node/src/lib.rs",
-    "workbench/simulations/src/sim/services.rs",
+    "testkit/simulations/src/sim/services.rs",
 ];
 
 pub(crate) fn root() -> PathBuf {

@@ -35,7 +35,7 @@ fn every_command_and_flag_has_its_place_in_the_reference() {
 fn every_knob_has_its_place_in_the_reference() {
     let page = fs::read_to_string(root().join("docs/reference/config.md")).unwrap();
     let mut sources = String::new();
-    for folder in ["servers/cluster/src", "workbench"] {
+    for folder in ["platform/cluster/src", "platform/engines/src"] {
         read_sources(&root().join(folder), &mut sources);
     }
     for knobs in ["struct LimitKnobs {", "struct LogKnobs {"] {
@@ -54,7 +54,7 @@ fn every_knob_has_its_place_in_the_reference() {
 #[test]
 fn errors_are_quoted_as_they_are_printed() {
     let mut sources = String::new();
-    for folder in ["apps", "clients", "core", "drivers", "servers", "services"] {
+    for folder in ["apps", "core", "drivers", "platform", "services"] {
         read_sources(&root().join(folder), &mut sources);
     }
     let page = fs::read_to_string(root().join("docs/guide/troubleshooting.md")).unwrap();

@@ -1,0 +1,184 @@
+//! A directory to run commands in, and a client of `examples/counter.wasm` that checks every answer.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+
+pub(crate) const COUNTER: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples/counter.wasm");
+pub(crate) const GUEST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/machines/guest.wasm");
+const PATIENCE: Duration = Duration::from_secs(60);
+
+pub(crate) struct Desk(tempfile::TempDir);
+
+#[derive(Debug)]
+pub(crate) struct Ran {
+    pub(crate) code: i32,
+    pub(crate) out: String,
+    pub(crate) err: String,
+}
+
+pub(crate) fn wait_for<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        if let Some(found) = found() {
+            return found;
+        }
+        assert!(Instant::now() < deadline, "waited in vain for {what}");
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// Sends a signal to a process that `ps --json` shows.
+pub(crate) fn signal(process: &Value, signal: Signal) {
+    kill_process(Pid::from_raw(process["pid"].as_i64().unwrap() as i32).unwrap(), signal).unwrap();
+}
+
+impl Desk {
+    pub(crate) fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    /// The words of a command line, in which COUNTER and GUEST stand for these modules. All tests share one cache.
+    pub(crate) fn command(&self, line: &str) -> Command {
+        let mut words: Vec<_> = line.split_whitespace().collect();
+        // However busy the machine is, nobody is suspected but by a test that asks for it.
+        if words[0] == "run" && !line.contains("--timeout-ms") {
+            words.splice(1..1, ["--timeout-ms", "10000"]);
+        }
+        let module = |word| {
+            [("COUNTER", COUNTER), ("GUEST", GUEST)].iter().find(|it| it.0 == word).map(|it| it.1)
+        };
+        let mut command = Command::new(env!("CARGO_BIN_EXE_synod-vm"));
+        command.args(words.iter().map(|word| module(*word).unwrap_or(word))).current_dir(&self.0);
+        command.env("XDG_STATE_HOME", self.path("state")).env("XDG_RUNTIME_DIR", self.0.path());
+        command.env("XDG_CACHE_HOME", Path::new(env!("CARGO_TARGET_TMPDIR")));
+        command.env_remove("SYNOD_CLUSTER").stdin(Stdio::null());
+        command
+    }
+
+    pub(crate) fn run(&self, line: &str) -> Ran {
+        let output = self.command(line).output().unwrap();
+        let [out, err] =
+            [output.stdout, output.stderr].map(|it| String::from_utf8_lossy(&it).into_owned());
+        Ran { code: output.status.code().unwrap(), out, err }
+    }
+
+    #[track_caller]
+    pub(crate) fn expect(&self, line: &str, code: i32, words: &str) -> Ran {
+        let ran = self.run(line);
+        assert!(
+            ran.code == code && (ran.out.contains(words) || ran.err.contains(words)),
+            "{line}: {ran:?}"
+        );
+        ran
+    }
+
+    /// What `ps` says of the only machine.
+    pub(crate) fn ps(&self) -> Value {
+        serde_json::from_str(&self.run("ps --json").out).unwrap_or_default()
+    }
+
+    pub(crate) fn wait_until(&self, state: &str) -> Value {
+        wait_for(state, || Some(self.ps()).filter(|machine| machine["state"] == state))
+    }
+
+    /// Waits until the machine is protected by a backup that came after this picture of it.
+    pub(crate) fn new_backup(&self, old: &Value) -> Value {
+        let is_new = |new: &Value| new["backup"]["id"].as_u64() > old["backup"]["id"].as_u64();
+        wait_for("a new backup", || Some(self.wait_until("protected")).filter(is_new))
+    }
+
+    /// What the detached counter, and its relay, have printed.
+    pub(crate) fn wait_for_output(&self, words: &str) {
+        let output = self.path("state/synod/vm/counter/output");
+        wait_for(words, || fs::read_to_string(&output).unwrap().contains(words).then_some(()));
+    }
+
+    /// The log of the machine that has ended gives the same end again.
+    pub(crate) fn replays_alike(&self) {
+        let machine = self.ps();
+        let replayed =
+            self.expect(&format!("replay --json {}", machine["name"].as_str().unwrap()), 0, "");
+        let replayed: Value = serde_json::from_str(&replayed.out).unwrap();
+        assert!(machine["hash"].is_string(), "{machine}");
+        assert_eq!((&replayed["hash"], &replayed["calls"]), (&machine["hash"], &machine["calls"]));
+    }
+}
+
+impl Drop for Desk {
+    fn drop(&mut self) {
+        // Replicas end with their relay.
+        let machine = self.ps();
+        if machine["pid"].is_number() {
+            signal(&machine, Signal::KILL);
+        }
+    }
+}
+
+pub(crate) struct Client {
+    socket: BufReader<TcpStream>,
+    pub(crate) count: u64,
+    token: String,
+    clock: f64,
+}
+
+impl Client {
+    pub(crate) fn new(machine: &Value) -> Self {
+        let socket = TcpStream::connect(machine["listeners"][0].as_str().unwrap()).unwrap();
+        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        Self { socket: BufReader::new(socket), count: 0, token: "00000000".into(), clock: 0.0 }
+    }
+
+    pub(crate) fn send(&mut self) {
+        self.socket.get_mut().write_all(b"\n").unwrap();
+    }
+
+    pub(crate) fn receive(&mut self) {
+        let mut line = String::new();
+        self.socket.read_line(&mut line).unwrap();
+        let [count, token, "after", before, "at", clock] =
+            line.split_whitespace().collect::<Vec<_>>()[..]
+        else {
+            panic!("{line:?}");
+        };
+        let (count, clock) = (count.parse().unwrap(), clock.parse().unwrap());
+        assert!(count == self.count + 1 && before == self.token && clock >= self.clock, "{line}");
+        (self.count, self.token, self.clock) = (count, token.into(), clock);
+    }
+
+    pub(crate) fn ask(&mut self) {
+        self.send();
+        self.receive();
+    }
+
+    pub(crate) fn has_answer(&mut self) -> bool {
+        let socket = self.socket.get_ref();
+        socket.set_nonblocking(true).unwrap();
+        let has_answer = socket.peek(&mut [0]).is_ok();
+        socket.set_nonblocking(false).unwrap();
+        has_answer
+    }
+
+    /// Asks again and again while this is done, and once after it.
+    pub(crate) fn during(&mut self, faults: impl FnOnce() + Send) {
+        thread::scope(|scope| {
+            let faults = scope.spawn(faults);
+            while !faults.is_finished() {
+                self.ask();
+                thread::sleep(Duration::from_millis(1));
+            }
+        });
+        self.ask();
+    }
+}
