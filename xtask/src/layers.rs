@@ -10,6 +10,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("core/engine", &[]),
     ("core/codec", &[]),
     ("core/quorum", &["core/engine"]),
+    ("core/lifecycle", &["core/engine"]),
     ("core/consensus", &["core/engine", "core/quorum"]),
     ("core/replica", &["core/consensus", "core/engine"]),
     ("core/log", &["core/codec", "core/consensus", "core/engine", "core/quorum"]),

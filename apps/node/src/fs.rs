@@ -6,13 +6,14 @@ use synod_namespace::{Namespace, Steward};
 use synod_node::{Hosted, Needs};
 use synod_runtime::{AnySeed, Oneshot};
 
-use crate::{Backup, Base, Front, Service};
+use crate::{Backup, Base, Front, Offline, Service};
 
 pub(crate) const SERVICE: Service = Service {
     name: "fs",
     group: GroupId(3),
     seed,
     shown: None,
+    offline: Offline::of::<synod_node::Neutral>(),
     backup: Backup::LeftOut("`synod backup` copies its files, unless it is told not to"),
     tries: &[],
     hints: &[

@@ -11,6 +11,7 @@ pub mod backup;
 mod front;
 #[cfg(feature = "fs")]
 mod fs;
+mod offline;
 mod queue;
 #[cfg(feature = "store")]
 mod store;
@@ -21,17 +22,21 @@ use synod_cluster::config::Node;
 use synod_engine::{GroupId, Sound};
 use synod_engines::knobs::LogKnobs;
 use synod_engines::{EngineName, Wired, with_engine};
+use synod_lifecycle::ClusterState;
 use synod_log::Part;
 use synod_native::{ReplyTo, Watched};
-use synod_node::Hosted;
+use synod_node::{Hosted, Neutral};
 use synod_queue::{Queue, Watch};
 use synod_runtime::{
-    AnyNode, AnySeed, Endpoints, HostedDuties, HostedState, Identity, NodeConfig, Oneshot, Reply,
-    Seed, StartError, start_mixed,
+    AnyNode, AnySeed, DiskReserve, Endpoints, HostedDuties, HostedState, Identity, NodeConfig,
+    Oneshot, Reply, Seed, StartError, start_mixed,
 };
+use tokio::sync::watch;
 
 use backup::{Backup, load};
 pub use front::{Front, Fronts};
+use offline::Offline;
+pub use offline::adopt_identity;
 
 /// All services that a node can host. The first has the members of the cluster, and all others take them over.
 pub const SERVICES: &[Service] = &[
@@ -70,6 +75,8 @@ pub struct Service {
     /// along whatever was opened here. An error is a message for the operator.
     seed: fn(&mut Base<'_>, &Service) -> Result<Vec<AnySeed>, String>,
     shown: Option<fn(&AnyNode, GroupId) -> Option<Hosted>>,
+    /// The part of its lifecycle that needs no running node.
+    offline: Offline,
     /// What a backup holds of it: its state, unless it says otherwise.
     backup: Backup,
     /// Requests over HTTP with which people try it: the path, and the body.
@@ -92,7 +99,17 @@ impl Service {
             Ok(vec![base.seed::<S, R, D>(service, S::default())])
         };
         let backup = Backup::State(|chunks, at| load::<S>(chunks, at, |_, _| ()));
-        Self { name, group: GroupId(group), seed, shown: None, backup, tries: &[], hints: &[] }
+        let offline = Offline::of::<Neutral>();
+        Self {
+            name,
+            group: GroupId(group),
+            seed,
+            shown: None,
+            offline,
+            backup,
+            tries: &[],
+            hints: &[],
+        }
     }
 
     /// What `node` shows of it over HTTP, if it hosts it, and its clients have no server of their own.
@@ -130,6 +147,12 @@ struct Base<'a> {
     knobs: &'a LogKnobs,
     /// The store before the first command: others hold on to what it shows.
     store: Watched,
+    /// The state of the whole cluster, as this node applies it.
+    #[allow(dead_code, reason = "the services that use it are features")]
+    cluster: watch::Receiver<ClusterState>,
+    /// The limit on what services write to the node's disk.
+    #[allow(dead_code, reason = "the services that use it are features")]
+    reserve: DiskReserve,
     fronts: &'a mut Fronts,
 }
 
@@ -198,8 +221,9 @@ pub fn start_with_fronts(
 ) -> Result<(AnyNode, Fronts), StartError> {
     let (mut fronts, mut failure) = (Fronts::default(), None);
     let started = start_mixed(node, endpoints, |identity| {
+        let (part, cluster, reserve) = (part(identity), store.cluster(), DiskReserve::of(node));
         let mut base =
-            Base { node, engine, part: part(identity), knobs, store, fronts: &mut fronts };
+            Base { node, engine, part, knobs, store, cluster, reserve, fronts: &mut fronts };
         let seeds: Result<Vec<_>, _> = services.iter().map(|service| base.host(service)).collect();
         // Without groups, the start ends before the log is touched.
         let seeds = seeds.map_err(|error| failure = Some(error)).unwrap_or_default();

@@ -7,13 +7,14 @@ use synod_runtime::{AnySeed, Handle, Oneshot};
 use synod_tasks::{Duty, Replicated};
 use tokio::sync::oneshot;
 
-use crate::{Backup, Base, Front, Service, load};
+use crate::{Backup, Base, Front, Offline, Service, load};
 
 pub(crate) const SERVICE: Service = Service {
     name: "tasks",
     group: GroupId(6),
     seed,
     shown: None,
+    offline: Offline::of::<synod_node::Neutral>(),
     backup: Backup::State(|chunks, at| load(chunks, at, <Replicated>::resume_beyond)),
     tries: &[],
     hints: &[

@@ -36,6 +36,10 @@ impl FreeSpace {
     pub fn of(bytes: impl Fn(&Path) -> io::Result<u64> + Send + Sync + 'static) -> Self {
         Self(Arc::new(bytes))
     }
+
+    pub(crate) fn measure(&self, dir: &Path) -> io::Result<u64> {
+        (self.0)(dir)
+    }
 }
 
 impl Default for FreeSpace {
@@ -44,6 +48,9 @@ impl Default for FreeSpace {
             let system = rustix::fs::statvfs(path)?;
             if system.f_flag.contains(StatVfsMountFlags::RDONLY) {
                 return Err(io::ErrorKind::ReadOnlyFilesystem.into());
+            }
+            if crate::reserve::lacks_inodes(&system) {
+                return Ok(0);
             }
             Ok(system.f_bavail.saturating_mul(system.f_frsize))
         })
@@ -74,7 +81,7 @@ impl Room {
     /// # Errors
     /// If they do not, or if it is not known.
     pub(crate) fn fits(&self, dir: &Path, bytes: u64) -> io::Result<()> {
-        let (free, kept) = ((self.free.0)(dir)?, self.kept_bytes);
+        let (free, kept) = (self.free.measure(dir)?, self.kept_bytes);
         if free >= kept.saturating_add(bytes) {
             return Ok(());
         }
@@ -130,7 +137,7 @@ pub(crate) struct Watch {
 impl Watch {
     /// The state now, judged from what it was.
     pub(crate) fn look(&self, before: Disk) -> Disk {
-        let free = match (self.free.0)(&self.dir) {
+        let free = match self.free.measure(&self.dir) {
             Ok(free) => free,
             Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
                 let why =

@@ -49,6 +49,7 @@ pub struct AnyNode {
     pub(crate) runtime: tokio::runtime::Handle,
     pub(crate) stopped: watch::Receiver<Option<StopReason>>,
     pub(crate) inbox: Arc<Inbox>,
+    pub(crate) net: std::sync::Weak<crate::transport::Net>,
     pub(crate) thread: Option<JoinHandle<()>>,
 }
 
@@ -361,6 +362,13 @@ impl AnyNode {
         if let Some(place) = self.groups().position(|hosted| hosted == group).map(Place) {
             let found = Control::Found { place, members };
             self.inbox.put(|arrivals| arrivals.control.push_back(found));
+        }
+    }
+
+    /// Disconnects peers that speak a version below `oldest`, and refuses them until this node stops.
+    pub fn refuse_peers_below(&self, oldest: PeerVersion) {
+        if let Some(net) = self.net.upgrade() {
+            net.refuse_sessions_below(oldest);
         }
     }
 

@@ -122,6 +122,7 @@ impl Plant {
             metrics: metrics.clone(),
             limits: config.limits.clone(),
             newest_version: config.peer_version,
+            oldest_session_version: crate::PeerVersion::OLDEST.0.into(),
             transfers: Arc::default(),
             sessions: AtomicU64::new(1),
             disk_low: AtomicBool::new(false),
@@ -159,6 +160,7 @@ impl Plant {
         let (core_runtime, core, workers) = self
             .assemble(config, identity.incarnation, (watch, disk), grown, surroundings)
             .map_err(io)?;
+        let weak_net = Arc::downgrade(&net);
         let (said, stopped) = watch::channel(None);
         let thread = spawn("synod-core", move || {
             let stop = core_runtime.block_on(async { tokio::spawn(core.run()).await });
@@ -186,6 +188,7 @@ impl Plant {
             runtime,
             stopped,
             inbox,
+            net: weak_net,
             thread: Some(thread.map_err(io)?),
         })
     }

@@ -24,7 +24,7 @@ pub(crate) mod version;
 use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::time::Duration;
 
 use socket2::SockRef;
@@ -92,6 +92,8 @@ pub(crate) struct Net {
     pub(crate) limits: Limits,
     /// The newest version that is offered and taken.
     pub(crate) newest_version: PeerVersion,
+    /// The oldest version that a session may speak. Transfers of snapshots are not affected.
+    pub(crate) oldest_session_version: AtomicU16,
     /// The peers to and from whom a blob is under way.
     pub(crate) transfers: Arc<Transfers>,
     pub(crate) sessions: AtomicU64,
@@ -147,6 +149,21 @@ impl Net {
     /// The versions that are spoken.
     pub(crate) fn versions(&self) -> RangeInclusive<PeerVersion> {
         PeerVersion::OLDEST..=self.newest_version
+    }
+
+    /// The versions that a new session may speak.
+    pub(crate) fn session_versions(&self) -> RangeInclusive<PeerVersion> {
+        PeerVersion(self.oldest_session_version.load(Ordering::Relaxed))..=self.newest_version
+    }
+
+    /// Closes sessions of a version below `oldest`, and refuses new ones.
+    pub(crate) fn refuse_sessions_below(&self, oldest: PeerVersion) {
+        self.oldest_session_version.fetch_max(oldest.0, Ordering::Relaxed);
+        for peer in self.peers.all() {
+            if peer.outbox.version().is_some_and(|version| version < oldest) {
+                peer.outbox.close_any();
+            }
+        }
     }
 
     /// The node stops: all sessions end, transfers too.

@@ -34,6 +34,7 @@ mod error;
 pub mod founding;
 pub mod hold;
 pub mod layout;
+pub mod lifecycle;
 pub mod listening;
 mod local;
 pub mod notify;

@@ -66,7 +66,7 @@ pub(crate) async fn admit(
         }
         // Those who balance load have no passwords.
         (None, "/healthz" | "/readyz") => return next.run(request).await,
-        (None, "/status" | "/members") => (CLUSTER, Needs::User),
+        (None, "/status" | "/members" | "/health/services") => (CLUSTER, Needs::User),
         (None, "/metrics") => (CLUSTER, Needs::Right(Kind::Read)),
         // It holds all data, and the hashes of all passwords.
         (None, "/backup") => ("*", Needs::Right(Kind::Admin)),

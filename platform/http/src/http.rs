@@ -32,6 +32,8 @@ use tokio::time::timeout;
 
 use crate::accept::{Protocol, accept};
 use crate::admission::{Line, admit};
+use crate::health::Environment;
+use crate::health_metrics::HealthMetrics;
 use crate::places::{Place, PlaceLimits, Places};
 use crate::readiness::{Hosted, PATIENCE};
 use crate::security::{Origin, Security};
@@ -107,6 +109,8 @@ pub(crate) struct Common {
     pub(crate) limits: HttpLimits,
     pub(crate) registry: Mutex<Registry>,
     pub(crate) ready: Gauge,
+    pub(crate) health_metrics: HealthMetrics,
+    pub(crate) environment: OnceLock<Environment>,
     pub(crate) started: Instant,
     pub(crate) places: Arc<Places>,
     /// Requests to services that may be under way.
@@ -138,12 +142,16 @@ impl HttpServer {
         registry.register("synod_ready", help, ready.clone());
         let help = "Connections and requests over HTTP that were turned away at their bounds";
         registry.register("synod_http_refused", help, places.refused.clone());
+        let health_metrics = HealthMetrics::default();
+        registry.register_collector(Box::new(health_metrics.clone()));
         let common = Common {
             cluster,
             node,
             limits,
             registry: Mutex::new(registry),
             ready,
+            health_metrics,
+            environment: OnceLock::new(),
             started: Instant::now(),
             places,
             requests: Arc::new(Semaphore::new((max - max / 4) as usize)),

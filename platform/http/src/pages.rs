@@ -7,20 +7,23 @@
 //! | `/metrics` | all counters, in Prometheus's text format |
 //! | `/status` | how the node and its services are, as JSON |
 //! | `/members` | who belongs to the cluster, as JSON |
+//! | `/health/services` | the problems and the disk usage of every service, as JSON |
+//! | `/health/connections` | the ports of other members that this node cannot reach, as JSON |
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
 
-use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Extension, Router};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use synod_consensus::Status;
 use synod_runtime::{Disk, NodeStatus};
 
+use crate::Caller;
 use crate::exposition::Format;
 use crate::http::HttpServer;
 use crate::readiness::Unready;
@@ -32,6 +35,8 @@ pub(crate) fn routes(server: &HttpServer) -> Router {
         .route("/metrics", get(metrics))
         .route("/status", get(status))
         .route("/members", get(members))
+        .route("/health/services", get(health))
+        .route("/health/connections", get(connections))
         .with_state(server.clone())
 }
 
@@ -49,10 +54,22 @@ async fn readyz(State(server): State<HttpServer>) -> (StatusCode, String) {
     }
 }
 
+async fn health(
+    State(server): State<HttpServer>,
+    Extension(caller): Extension<Caller>,
+) -> Response {
+    json(&server.health(&caller).await)
+}
+
+async fn connections(State(server): State<HttpServer>) -> Response {
+    json(&server.probe_connections().await)
+}
+
 /// OpenMetrics for those who ask for it; the older text format for everybody else: browsers, curl.
 async fn metrics(State(server): State<HttpServer>, headers: HeaderMap) -> Response {
     let is_ready = server.present().all(|hosted| hosted.unready().is_none());
     server.common.ready.set(is_ready.into());
+    server.common.health_metrics.update(server.cluster().level, server.service_health().await);
     let mut accepts =
         headers.get_all(header::ACCEPT).iter().filter_map(|kinds| kinds.to_str().ok());
     let format = match accepts.any(|kinds| kinds.contains("application/openmetrics-text")) {
@@ -124,14 +141,14 @@ struct Peer {
 
 /// Who belongs to the cluster, as `synod members list` says it; who leads, and where each is over HTTP.
 #[derive(Serialize)]
-struct Member {
-    node: u64,
+pub(crate) struct Member {
+    pub(crate) node: u64,
     seat: &'static str,
     priority: u8,
     leads: bool,
     peer: Option<String>,
-    client: Option<String>,
-    http: Option<String>,
+    pub(crate) client: Option<String>,
+    pub(crate) http: Option<String>,
     hidden: bool,
     incarnation: Option<String>,
 }
@@ -195,7 +212,12 @@ async fn status(State(server): State<HttpServer>) -> Response {
 }
 
 async fn members(State(server): State<HttpServer>) -> Response {
-    let log = server.services[0].service.status().log;
+    json(&list_members(&server))
+}
+
+pub(crate) fn list_members(server: &HttpServer) -> Vec<Member> {
+    let first = &server.services[0].service;
+    let log = first.status().log;
     let members = log.members.iter().map(|member| {
         let located = server.nodes.get(&member.node).cloned().unwrap_or_default();
         let contact = member.contact.as_ref();
@@ -210,12 +232,12 @@ async fn members(State(server): State<HttpServer>) -> Response {
                 Some(contact) => Some(contact.client_address.clone()).filter(|_| !hidden),
                 None => located.client,
             },
-            http: located.http,
+            http: first.http_address(member.node).or(located.http),
             hidden,
             incarnation: contact.map(|contact| format!("{:016x}", contact.incarnation.0)),
         }
     });
-    json(&members.collect::<Vec<_>>())
+    members.collect()
 }
 
 /// A value as a page.
@@ -228,7 +250,7 @@ pub(crate) fn json(value: &impl Serialize) -> Response {
 
 impl HttpServer {
     /// Why the node is not ready, found out now: the first reason of any of its services.
-    async fn look(&self) -> Option<String> {
+    pub(crate) async fn look(&self) -> Option<String> {
         if !self.serves().await {
             return Some(Unready::Stuck.to_string());
         }

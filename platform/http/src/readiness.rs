@@ -12,7 +12,8 @@ use synod_runtime::Disk;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::Service;
+use crate::lifecycle::DynLifecycle;
+use crate::{Lifecycle, Neutral, Service};
 
 /// A node that takes longer to answer is not ready. Those who ask over HTTP often wait for a second themselves.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(800);
@@ -54,13 +55,29 @@ impl fmt::Display for Unready {
 #[derive(Clone)]
 pub struct Hosted {
     pub(crate) service: Arc<dyn Service>,
+    pub(crate) lifecycle: Arc<dyn DynLifecycle>,
     readiness: Readiness,
 }
 
 impl Hosted {
-    /// A service that has not been asked yet.
+    /// A service with the [`Neutral`] lifecycle.
     pub fn new(service: impl Service) -> Self {
-        Self { service: Arc::new(service), readiness: Readiness::default() }
+        Self {
+            service: Arc::new(service),
+            lifecycle: Arc::new(Neutral),
+            readiness: Readiness::default(),
+        }
+    }
+
+    /// The same service with its own answers to operator commands.
+    #[must_use]
+    pub fn with_lifecycle(self, lifecycle: impl Lifecycle) -> Self {
+        Self { lifecycle: Arc::new(lifecycle), ..self }
+    }
+
+    /// Whether the service has answered a linearizable read since the node started.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.readiness.0.borrow().has_answered
     }
 
     fn ask(&self) {

@@ -23,6 +23,12 @@ pub trait Service: Send + Sync + 'static {
     /// Peers that are two processes each: see [`Handle::twins`](synod_runtime::Handle::twins).
     fn twins(&self) -> Vec<NodeId>;
 
+    /// The HTTP address that `node` announced to this one.
+    fn http_address(&self, node: NodeId) -> Option<String> {
+        let _ = node;
+        None
+    }
+
     /// Asks the node a read like any client's, and passes on whether it was answered.
     fn ask(&self, question: Question);
 

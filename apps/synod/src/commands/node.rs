@@ -9,13 +9,14 @@ use synod_cli::output::{cannot_start, start_logging};
 use synod_cli::{LogFormat, block_on};
 use synod_cluster::config::{Member, Node, STORE};
 use synod_cluster::founding::begin_services;
+use synod_cluster::lifecycle::{announce_restart, end_restart, enforce_level};
 use synod_cluster::listening::{Listening, allow_connections, listen};
 use synod_cluster::notify;
 use synod_cluster::processes::die_with;
 use synod_engine::NodeId;
 use synod_native::{ReplyTo, Server, Watched};
 use synod_node::{HttpServer, Located};
-use synod_runtime::{AnyNode, Identity, Reserved, Resolver, StopReason};
+use synod_runtime::{AnyNode, DiskReserve, Identity, PeerVersion, Reserved, Resolver, StopReason};
 use synod_serve::{Fronts, SERVICES, Service, backup};
 use synod_tls::Connector;
 use tokio::task::JoinHandle;
@@ -53,13 +54,17 @@ pub(crate) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
 async fn live(config: &Node) -> Result<Exit> {
     config.connector()?.install();
     let services = services(config)?;
+    services
+        .iter()
+        .try_for_each(|service| service.check(config))
+        .map_err(|why| Failure::new(Exit::Data, why))?;
     let asked = asked_to_stop()?;
     let limits = config.limits.native();
     allow_connections(limits.max_connections.saturating_add(limits.max_http_connections as u32));
     let Listening { clients, peers, http } = Listening::take(config, &Resolver::default())?;
     let store = Watched::default();
-    let feed = store.feed();
-    let (mut node, fronts) = start(config, peers, (&services, store))?;
+    let (feed, cluster) = (store.feed(), store.cluster());
+    let (mut node, fronts, reserve) = start(config, peers, (&services, store))?;
     let mut fronts = fronts.open(&mut node, config).map_err(|why| Failure::new(Exit::Data, why))?;
     let clients = {
         // Clients are served on the core's thread: that saves two changes of thread per request.
@@ -87,6 +92,7 @@ async fn live(config: &Node) -> Result<Exit> {
     if let Some(tls) = Connector::current().tls() {
         shown.secure(tls.clone()).map_err(|error| cannot_start(&error))?;
     }
+    shown.attach(cluster.clone(), reserve, config.dir.clone());
     server.tells_of(shown.clone());
     let Member { client, peer, .. } = config.me();
     tracing::info!(node = config.id, pid = std::process::id(), client, peer, "serving");
@@ -100,29 +106,34 @@ async fn live(config: &Node) -> Result<Exit> {
         tokio::spawn(async move { http.serve(listener).await })
     });
     let observing: Vec<_> = observing.collect();
-    let keeping_time = tokio::spawn({
-        let server = server.clone();
-        async move { server.keep_time().await }
-    });
+    let duties = tokio::spawn(duties(server.clone(), shown.clone(), config.limits.peer_version()));
     let reason = tokio::select! {
         // Signals are listened for before anybody is told that the node is ready.
         biased;
         signal = asked => {
             tracing::info!(node = config.id, signal = signal?, "stopping");
             notify::stopping();
+            announce_restart(config, &shown).await;
             server.stop().await;
             for stop in fronts.into_iter().filter_map(|front| front.stop) {
                 stop.await;
             }
-            keeping_time.abort();
+            duties.abort();
             node.shutdown().await
         }
         never = begin(&node, config, &services) => match never {},
+        never = end_restart(config, &shown) => match never {},
+        why = enforce_level(&node, config, cluster) => return Err(Failure::new(Exit::Data, why)),
         reason = node.stopped() => reason,
     };
     serving.iter().for_each(JoinHandle::abort);
     observing.iter().for_each(JoinHandle::abort);
     exit(config, reason)
+}
+
+/// Runs the node's periodic work. Never returns.
+async fn duties(server: Server, shown: HttpServer, own: PeerVersion) {
+    tokio::join!(server.keep_time(), server.maintain_cluster(own), shown.run_lifecycles());
 }
 
 fn exit(config: &Node, reason: StopReason) -> Result<Exit> {
@@ -181,9 +192,11 @@ fn start(
     config: &Node,
     peers: Vec<Reserved>,
     services: (&[Service], Watched),
-) -> Result<(AnyNode, Fronts)> {
+) -> Result<(AnyNode, Fronts, DiskReserve)> {
     let (node, endpoints) = config.hosted(peers);
     let endpoints = endpoints.connector(Connector::current());
     let (part, knobs) = (|identity: &Identity| config.part_as(identity), config.knobs());
-    Ok(synod_serve::start_with_fronts(config.engine, (&node, endpoints), &part, &knobs, services)?)
+    let (started, fronts) =
+        synod_serve::start_with_fronts(config.engine, (&node, endpoints), &part, &knobs, services)?;
+    Ok((started, fronts, DiskReserve::of(&node)))
 }

@@ -129,7 +129,9 @@ async fn connect(
     address: SocketAddr,
 ) -> Result<(Speaker, Stream, BytesMut), Failure> {
     match connect_in(net, net.newest_version, peer, address).await {
-        Err(Failure::Refused(Refusal::Version { mine })) if net.versions().contains(&mine) => {
+        Err(Failure::Refused(Refusal::Version { mine }))
+            if net.session_versions().contains(&mine) =>
+        {
             debug!(%peer, "it speaks version {mine} only");
             connect_in(net, mine, peer, address).await
         }

@@ -91,6 +91,11 @@ impl fmt::Display for Refusal {
             Self::Node { mine } => {
                 write!(f, "it is node {mine}; the addresses in the configuration are mixed up")
             }
+            Self::Version { mine } if PeerVersion::SPOKEN.contains(mine) => write!(
+                f,
+                "it speaks version {mine} of the protocol; the cluster's feature level needs a newer one on \
+                 one side: upgrade that node, or remove its `peer_version`"
+            ),
             Self::Version { mine } => write!(
                 f,
                 "it speaks version {mine} of the protocol, and here {} to {} are spoken; upgrade one \
@@ -160,7 +165,10 @@ impl fmt::Display for Failure {
                 write!(f, "refused {node}: it takes this node for another")
             }
             Self::Refuses(node, Refusal::Version { .. }) => {
-                write!(f, "refused {node}: it speaks an unknown version of the protocol")
+                write!(
+                    f,
+                    "refused {node}: it speaks an unknown version of the protocol, or one that is too old for the cluster's feature level"
+                )
             }
             Self::Refuses(node, Refusal::Stranger) => {
                 write!(f, "refused {node}: it is no member of any group")
@@ -342,6 +350,9 @@ pub(crate) fn judge(net: &Net, version: PeerVersion, hello: &Frame) -> Result<He
     let refuses = |refusal| Err(Failure::Refuses(hello.from, refusal));
     if hello.cluster != mine.cluster {
         return refuses(Refusal::Cluster { mine: mine.cluster });
+    }
+    if hello.purpose == Purpose::Link && !net.session_versions().contains(&version) {
+        return refuses(Refusal::Version { mine: net.newest_version });
     }
     if engine != net.identity.engine {
         return refuses(Refusal::Engine);

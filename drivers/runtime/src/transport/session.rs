@@ -309,6 +309,7 @@ mod tests {
             groups,
             limits,
             newest_version: PeerVersion::NEWEST,
+            oldest_session_version: PeerVersion::OLDEST.0.into(),
             transfers: Arc::default(),
             sessions: std::sync::atomic::AtomicU64::new(1),
             disk_low: false.into(),

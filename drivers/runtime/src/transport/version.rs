@@ -13,6 +13,7 @@
 //! | 3 | a frame for as many messages as wait, of any groups |
 //! | 4 | a member may be an arbiter |
 //! | 5 | a session begins with where nodes are; who cannot be dialled is asked to fetch a snapshot |
+//! | 6 | the frames of 5; the program supports feature level 1 |
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -28,7 +29,7 @@ impl PeerVersion {
     /// The oldest that this program speaks.
     pub const OLDEST: Self = Self(2);
     /// The newest that this program speaks.
-    pub const NEWEST: Self = Self(5);
+    pub const NEWEST: Self = Self(6);
 
     /// All that this program speaks.
     pub const SPOKEN: RangeInclusive<Self> = Self::OLDEST..=Self::NEWEST;

@@ -8,7 +8,7 @@ use std::task::Poll;
 use bytes::BytesMut;
 use synod_engine::ClusterId;
 use synod_kv::wire::{
-    FromServer, Garbled, Goodbye, Hello, Limits, OLDEST_PROTOCOL, PROTOCOL, Welcome,
+    FromServer, Garbled, Goodbye, Hello, Limits, OLDEST_PROTOCOL, PROTOCOL, Welcome, admin,
 };
 use synod_tls::{Connector, DENIED, Stream};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -197,6 +197,11 @@ impl Connection {
     /// The next message that has come in whole.
     pub(crate) fn read(&mut self) -> Result<Option<FromServer>, Garbled> {
         FromServer::read(&mut self.input)
+    }
+
+    /// Like [`read`](Self::read), on a connection that awaits an admin reply.
+    pub(crate) fn read_admin(&mut self) -> Result<Option<admin::Message<FromServer>>, Garbled> {
+        admin::read_from_server(&mut self.input)
     }
 
     fn took(&mut self, count: usize) {

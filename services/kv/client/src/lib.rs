@@ -45,6 +45,7 @@
 //! Reading order: [`clerk`](Clerk), `call`, `session`, `route`, `search`, `connection`, `desk`, `driver`; [`watch`](Watcher), `watching`;
 //! for operators `operator`, [`survey`], [`Nodes`], [`Operator`]; for people [`script`].
 
+mod admin;
 mod call;
 mod clerk;
 mod connection;
@@ -66,6 +67,7 @@ mod table;
 mod watch;
 mod watching;
 
+pub use admin::ask_admin;
 pub use clerk::{Changes, Clerk, Range, Reads, Swap};
 pub use connection::OpenError;
 pub use delete::{Deleted, NotAllDeleted};

@@ -16,10 +16,10 @@ use crate::operator::{Operated, leader_of, operate, status_of};
 use crate::options::{Options, bounded};
 
 /// Between two attempts.
-const PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
 /// How long one server may take to answer.
-const ANSWER: Duration = Duration::from_secs(2);
+pub(crate) const ANSWER: Duration = Duration::from_secs(2);
 
 /// How long a node that was just started may take until it answers.
 const BEGINS: Duration = Duration::from_secs(3);
@@ -58,12 +58,12 @@ pub enum NotOperated {
 /// ```
 pub struct Operator {
     /// Servers of the cluster.
-    addresses: Vec<String>,
+    pub(crate) addresses: Vec<String>,
     /// Where nodes serve clients, as far as a configuration says so.
     known: Vec<(String, NodeId)>,
     options: Options,
     /// When all must be done.
-    deadline: Instant,
+    pub(crate) deadline: Instant,
     /// Whether a node that catches up is waited for as long as it gets on.
     is_patient: bool,
     lacks: Box<dyn FnMut(NodeId, u64) + Send + Sync>,
@@ -255,7 +255,7 @@ impl Operator {
     }
 
     /// The options for a call that may take the time that is left, and no more than `most`.
-    fn rest(&self, most: Duration) -> Options {
+    pub(crate) fn rest(&self, most: Duration) -> Options {
         let left = self.deadline.saturating_duration_since(Instant::now()).min(most);
         Options { timeout_ms: left.as_millis() as u64, ..self.options.clone() }
     }

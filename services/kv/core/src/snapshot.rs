@@ -5,6 +5,7 @@
 //!   sessions, by rising id      frame 1   many per frame
 //!   keys, in order              frame 2   many per frame
 //!   history, oldest first       frame 3   one chunk per frame
+//!   the cluster's state         frame 4   absent below feature level 1
 //! ```
 //!
 //! Frames are the project's ([`synod_codec::frame`]): bounded, each with its checksum. The stream is
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use synod_codec::frame::{self, Frame};
 use synod_codec::{decode, encode};
 use synod_consensus::RestoreError;
+use synod_lifecycle::ClusterState;
 
 use crate::history::History;
 use crate::key::Key;
@@ -45,6 +47,7 @@ const HEADER: u8 = 0;
 const SESSIONS: u8 = 1;
 const KEYS: u8 = 2;
 const HISTORY: u8 = 3;
+const CLUSTER: u8 = 4;
 
 /// No counter comes so far; so none that was read overflows.
 const BEYOND_ALL_TIME: u64 = 1 << 62;
@@ -82,8 +85,13 @@ pub(crate) fn write<R: Rules>(store: &Store<R>) -> impl Iterator<Item = Bytes> {
         frame::write(HISTORY, 0, &mut out, |out| encode(events, out));
         out
     });
+    let cluster = (*store.cluster != ClusterState::default()).then(|| {
+        let mut out = Vec::new();
+        frame::write(CLUSTER, 0, &mut out, |out| encode(&store.cluster, out));
+        out
+    });
     let frames = frames(SESSIONS, sessions).chain(frames(KEYS, keys)).chain(history);
-    pieces(iter::once(header(store)).chain(frames))
+    pieces(iter::once(header(store)).chain(frames).chain(cluster))
 }
 
 fn header<R: Rules>(store: &Store<R>) -> Vec<u8> {
@@ -204,7 +212,7 @@ impl<R: Rules> Restoring<R> {
             return Err(refuse("its header counts more than a store can hold"));
         }
         let (keys, sessions) = (Keys::default(), Sessions::default());
-        let mut store = Store { rules, keys, sessions };
+        let mut store = Store { rules, keys, sessions, cluster: Arc::default() };
         store.sessions.set_clock_ms(summary.clock_ms);
         store.keys.revision = summary.revision;
         let (history, latest) = (Vec::new(), BTreeMap::new());
@@ -224,6 +232,7 @@ impl<R: Rules> Restoring<R> {
                 .into_iter()
                 .try_for_each(|(key, entry)| self.take_key(key, entry)),
             HISTORY => self.take_history(&decoded::<Vec<_>>(&frame.payload)?),
+            CLUSTER => decoded(&frame.payload).map(|cluster| self.store.cluster = cluster),
             kind => Err(refuse(alloc::format!("it has a frame of the unknown kind {kind}"))),
         }
     }

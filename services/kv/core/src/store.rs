@@ -1,11 +1,13 @@
 //! The state machine: one committed command after the other.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use synod_codec::decode;
 use synod_consensus::{Index, RestoreError, StateMachine};
 use synod_engine::Sound;
+use synod_lifecycle::ClusterState;
 
 use crate::compare::Cost;
 use crate::history::History;
@@ -25,6 +27,8 @@ pub struct Store<R: Rules = Sound> {
     pub(crate) rules: R,
     pub(crate) keys: Keys,
     pub(crate) sessions: Sessions,
+    /// Kept here because the store's log also holds the list of members.
+    pub(crate) cluster: Arc<ClusterState>,
 }
 
 impl Store {
@@ -39,8 +43,19 @@ impl<R: Rules> Store<R> {
     /// The same store under other rules, which stores that it restores keep too.
     #[must_use]
     pub fn with_rules<Q: Rules>(self, rules: Q) -> Store<Q> {
-        let Self { rules: _, keys, sessions } = self;
-        Store { rules, keys, sessions }
+        let Self { rules: _, keys, sessions, cluster } = self;
+        Store { rules, keys, sessions, cluster }
+    }
+
+    /// The state of the whole cluster. Clients see none of it among the keys.
+    #[must_use]
+    pub fn cluster(&self) -> &ClusterState {
+        &self.cluster
+    }
+
+    /// The same state, for a restore to change before the new cluster starts.
+    pub fn cluster_mut(&mut self) -> &mut ClusterState {
+        Arc::make_mut(&mut self.cluster)
     }
 
     /// The revision of the last write that changed something.
@@ -166,6 +181,11 @@ impl<R: Rules> StateMachine for Store<R> {
     fn apply(&mut self, index: Index, command: &[u8]) -> Response {
         if command.len() > MAX_COMMAND_BYTES {
             return Response::Rejected(Rejected::Malformed);
+        }
+        if let Some(command) = wire::decode_cluster_command(command) {
+            self.cluster_mut().apply(index.0, command);
+            // Like a tick, the command comes from a node, and has no result.
+            return Response::Ticked;
         }
         let Ok(command) = decode(command) else {
             return Response::Rejected(Rejected::Malformed);

@@ -23,17 +23,18 @@ use synod_engine::{ClusterId, NodeId};
 
 use crate::message::{Answer, Command, Query, Response, Revision};
 
+pub mod admin;
 mod command;
 mod watch;
 
-pub(crate) use command::is_write_of_one_key;
-pub use command::{is_for_hosts, txn_of_ranges};
+pub(crate) use command::{decode_cluster_command, is_write_of_one_key};
+pub use command::{encode_cluster_command, is_for_hosts, txn_of_ranges};
 pub use watch::{
     Ended, Filter, Said, Watch, write_cancel, write_events, write_progress, write_said, write_watch,
 };
 
 /// The newest version of the protocol.
-pub const PROTOCOL: u16 = 4;
+pub const PROTOCOL: u16 = 5;
 
 /// The oldest version that is still spoken. In version 2 a server says nothing of the members.
 pub const OLDEST_PROTOCOL: u16 = 2;
@@ -286,6 +287,7 @@ mod kind {
     pub(super) const OPERATE: u8 = 13;
     pub(super) const MEMBERS: u8 = 14;
     pub(super) const SERVICES: u8 = 15;
+    pub(super) const ADMIN: u8 = 16;
 }
 
 const ID_BYTES: usize = 8;
@@ -296,11 +298,12 @@ impl FromClient {
     /// # Errors
     /// [`Garbled`]; the connection must be closed.
     pub fn read(buffer: &mut BytesMut, max_request_bytes: usize) -> Result<Option<Self>, Garbled> {
-        let Some(mut frame) = frame::read(buffer, max_request_bytes + ID_BYTES)? else {
-            return Ok(None);
-        };
+        frame::read(buffer, max_request_bytes + ID_BYTES)?.map(Self::parse).transpose()
+    }
+
+    fn parse(mut frame: Frame) -> Result<Self, Garbled> {
         let ask = match frame.kind {
-            kind::HELLO => return Ok(Some(Self::Hello(decode(&frame.payload)?))),
+            kind::HELLO => return Ok(Self::Hello(decode(&frame.payload)?)),
             kind::WRITE..=kind::STATUS
             | kind::STALE..=kind::CANCEL
             | kind::OPERATE
@@ -323,7 +326,7 @@ impl FromClient {
             kind => return Err(Garbled::Kind(kind)),
         };
         let id = frame.payload.get_u64_le();
-        Ok(Some(Self::Request(Request { id, ask: ask(frame.payload)? })))
+        Ok(Self::Request(Request { id, ask: ask(frame.payload)? }))
     }
 }
 
@@ -333,13 +336,14 @@ impl FromServer {
     /// # Errors
     /// [`Garbled`]; the connection must be closed.
     pub fn read(buffer: &mut BytesMut) -> Result<Option<Self>, Garbled> {
-        let Some(Frame { kind, mut payload, .. }) = frame::read(buffer, MAX_REPLY_BYTES)? else {
-            return Ok(None);
-        };
+        frame::read(buffer, MAX_REPLY_BYTES)?.map(Self::parse).transpose()
+    }
+
+    fn parse(Frame { kind, mut payload, .. }: Frame) -> Result<Self, Garbled> {
         fn whole<T: DeserializeOwned>(payload: &Bytes) -> Result<T, Garbled> {
             Ok(decode(payload)?)
         }
-        Ok(Some(match kind {
+        Ok(match kind {
             kind::WELCOME => Self::Welcome(whole(&payload)?),
             kind::GOODBYE => Self::Goodbye(whole(&payload)?),
             kind::REPLY => Self::Reply(whole(&payload)?),
@@ -349,7 +353,7 @@ impl FromServer {
             kind::PROGRESS => Self::Progress(whole(&payload)?),
             kind::MEMBERS => Self::Members(whole(&payload)?),
             kind => return Err(Garbled::Kind(kind)),
-        }))
+        })
     }
 }
 

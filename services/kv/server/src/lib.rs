@@ -23,6 +23,8 @@
 //! enough.
 
 mod addresses;
+mod admin;
+mod cluster;
 mod connection;
 mod feed;
 mod limits;
@@ -37,6 +39,7 @@ mod ticks;
 mod watched;
 mod watches;
 
+pub use cluster::peer_version_of;
 pub use feed::Feed;
 pub use limits::Limits;
 pub use outbox::ReplyTo;

@@ -9,7 +9,7 @@ use synod_kv::message::{Answer as KvAnswer, Query, Response, Revision};
 use synod_kv::wire::{self, Leader};
 use synod_node::{Question, Veil};
 use synod_runtime::{Answer, Outcome, Reply};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use crate::addresses::Addresses;
 use crate::queue::{Ask, Asked};
@@ -39,6 +39,7 @@ struct Waiting {
     in_flight: u32,
     /// Whether the connection has been woken since it last took the bytes.
     woken: bool,
+    has_admin_request: bool,
     overflowed: bool,
 }
 
@@ -115,6 +116,24 @@ impl Outbox {
         }
     }
 
+    /// Counts an admin request. Returns false if the previous one is still unanswered.
+    pub(crate) fn expect_admin(&self) -> bool {
+        let mut waiting = self.lock();
+        let is_first = !std::mem::replace(&mut waiting.has_admin_request, true);
+        waiting.in_flight += u32::from(is_first);
+        is_first
+    }
+
+    /// Adds the reply to the admin request, and wakes the connection.
+    pub(crate) fn answer_admin(&self, payload: &[u8]) {
+        let mut waiting = self.lock();
+        waiting.in_flight -= 1;
+        waiting.has_admin_request = false;
+        waiting.overflowed |= waiting.bytes.len() > self.max_bytes;
+        wire::admin::write(payload, &mut waiting.bytes);
+        self.wake.notify_one();
+    }
+
     /// Adds the answer to one request; true if the connection must be woken.
     fn push(&self, id: u64, mut outcome: wire::Outcome) -> bool {
         if let (Some(veil), wire::Outcome::Written(Response::Opened { session, .. })) =
@@ -176,6 +195,8 @@ enum To {
     Clock(Arc<AtomicBool>),
     /// The node's own question whether it has caught up.
     Readiness(Question),
+    /// A change of the cluster's state that this node proposed.
+    Node(oneshot::Sender<Outcome<Response>>),
     /// Nobody waits.
     Nobody,
 }
@@ -189,6 +210,10 @@ impl ReplyTo {
     pub(crate) fn weighty(outbox: Arc<Outbox>, id: u64, at_least: Revision, weight: u32) -> Self {
         outbox.under_way.fetch_add(weight, Ordering::Relaxed);
         Self(To::Client { outbox, id, at_least, weight })
+    }
+
+    pub(crate) fn node(outcome: oneshot::Sender<Outcome<Response>>) -> Self {
+        Self(To::Node(outcome))
     }
 
     pub(crate) fn nobody() -> Self {
@@ -250,6 +275,13 @@ impl ReplyTo {
                 under_way.store(false, Ordering::Release);
                 None
             }
+            To::Node(waiting) => {
+                if let Answer::Written(outcome) = answer {
+                    // The proposer may have given up.
+                    drop(waiting.send(outcome));
+                }
+                None
+            }
             To::Nobody => None,
         }
     }
@@ -271,7 +303,7 @@ impl Reply<Watched> for ReplyTo {
     fn has_room(&self) -> bool {
         match &self.0 {
             To::Client { outbox, .. } => outbox.has_room(),
-            To::Clock(_) | To::Readiness(_) | To::Nobody => true,
+            To::Clock(_) | To::Readiness(_) | To::Node(_) | To::Nobody => true,
         }
     }
 

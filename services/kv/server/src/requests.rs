@@ -9,9 +9,11 @@ use bytes::{Bytes, BytesMut};
 use synod_kv::Cost;
 use synod_kv::limits::{MAX_COMMAND_BYTES, MAX_COMPARED_KEYS, MAX_KEY_BYTES};
 use synod_kv::message::Txn;
+use synod_kv::wire::admin::{Message, read_from_client};
 use synod_kv::wire::{self, Ended, FromClient, Goodbye, Outcome, Request, Said, write_said};
 use synod_runtime::{Call, Operation};
 
+use crate::admin;
 use crate::connection::End;
 use crate::outbox::{Outbox, ReplyTo};
 use crate::permit::Permit;
@@ -47,11 +49,14 @@ pub(crate) fn submit(
         queue.push(Asked { id, ask });
     };
     let garbled = loop {
-        let Request { id, ask } = match FromClient::read(input, MAX_REQUEST_BYTES) {
-            Ok(Some(FromClient::Request(request))) => request,
-            Ok(Some(FromClient::Hello(_))) => {
-                break Some(Goodbye::Malformed("a second hello".into()));
+        let Request { id, ask } = match read_from_client(input, MAX_REQUEST_BYTES) {
+            Ok(Some(Message::Clerk(FromClient::Request(request)))) => request,
+            Ok(Some(Message::Admin(request))) if outbox.expect_admin() => {
+                admin::spawn(shared, outbox, &permit.caller, &request);
+                continue;
             }
+            Ok(Some(Message::Clerk(_))) => break Some(Goodbye::Malformed("a second hello".into())),
+            Ok(Some(_)) => break Some(Goodbye::Malformed("two admin requests at once".into())),
             Ok(None) => break None,
             Err(garbled) => break Some(Goodbye::Malformed(garbled.to_string())),
         };

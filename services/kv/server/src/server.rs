@@ -177,6 +177,12 @@ impl Server {
         ticks::run(handle.clone(), feed.clone(), metrics.sessions_closed.clone()).await;
     }
 
+    /// Maintains the cluster's state while this node leads: raises the feature level, and ends
+    /// restarts that take too long. `own` is the newest peer version that this node speaks. Never returns.
+    pub async fn maintain_cluster(&self, own: synod_runtime::PeerVersion) {
+        crate::cluster::maintain(&self.shared.handle, &self.shared.http, own).await;
+    }
+
     /// Stops serving, over HTTP too: requests under way are waited for within bounds, then clients are told.
     pub async fn stop(&self) {
         let Shared { http, places, limits, .. } = &*self.shared;
@@ -253,8 +259,13 @@ impl Shared {
         Some(Leader { node, address: self.addresses.of(node) })
     }
 
+    /// The HTTP server with all services of the node.
+    pub(crate) fn all_services(&self) -> &HttpServer {
+        self.shown.get().unwrap_or(&self.http)
+    }
+
     pub(crate) fn services(&self) -> Vec<ServiceReport> {
-        let services = self.shown.get().unwrap_or(&self.http).services();
+        let services = self.all_services().services();
         services
             .map(|(name, status)| ServiceReport { name: name.to_owned(), log: status.log })
             .collect()

@@ -34,6 +34,10 @@ impl Service for Shown {
         self.handle.twins()
     }
 
+    fn http_address(&self, node: NodeId) -> Option<String> {
+        self.handle.http_address(node)
+    }
+
     fn ask(&self, question: Question) {
         let query = Query::Get { key: Bytes::new() };
         self.handle.call_all([Call::Read { query, reply: ReplyTo::readiness(question) }]);

@@ -9,6 +9,8 @@ use bytes::Bytes;
 use synod_consensus::{Index, RestoreError, StateMachine};
 use synod_kv::Store;
 use synod_kv::message::{Answer, Query, Response};
+use synod_lifecycle::ClusterState;
+use tokio::sync::watch;
 
 use crate::feed::Feed;
 
@@ -17,6 +19,7 @@ use crate::feed::Feed;
 pub struct Watched {
     store: Store,
     feed: Arc<Feed>,
+    cluster: watch::Sender<ClusterState>,
 }
 
 impl Watched {
@@ -28,6 +31,12 @@ impl Watched {
     #[must_use]
     pub fn feed(&self) -> Arc<Feed> {
         self.feed.clone()
+    }
+
+    /// Follows the cluster's state as this node applies it.
+    #[must_use]
+    pub fn cluster(&self) -> watch::Receiver<ClusterState> {
+        self.cluster.subscribe()
     }
 }
 
@@ -51,6 +60,9 @@ impl StateMachine for Watched {
 
     fn settle(&mut self) {
         self.feed.publish(&self.store);
+        if *self.cluster.borrow() != *self.store.cluster() {
+            self.cluster.send_replace(self.store.cluster().clone());
+        }
     }
 
     fn read(&self, query: &Query) -> Answer {
@@ -66,6 +78,7 @@ impl StateMachine for Watched {
     }
 
     fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
-        Ok(Self { store: self.store.restore(chunks)?, feed: self.feed.clone() })
+        let (feed, cluster) = (self.feed.clone(), self.cluster.clone());
+        Ok(Self { store: self.store.restore(chunks)?, feed, cluster })
     }
 }

@@ -1,20 +1,39 @@
 //! What an encoded command is, as far as its first bytes tell: so that a server knows which few it must
 //! look into.
 
-use synod_codec::decode;
+use alloc::vec::Vec;
+
+use synod_codec::{decode, encode};
+use synod_lifecycle::ClusterCommand;
 
 use crate::message::{Action, Command, Op, Span, Txn};
 
 /// A longer spelling of a number has the top bit set; no command needs one.
 const LONG: u8 = 0x80;
 
-/// Whether an encoded command may only be proposed by the leader's host: replicated time is not the
-/// clients' to move.
+/// The prefix of an encoded [`ClusterCommand`]. No [`Command`] starts with its first byte.
+const CLUSTER: &[u8] = b"\x7fcluster";
+
+/// Encodes a change of the cluster's state for the store's log.
+#[must_use]
+pub fn encode_cluster_command(command: &ClusterCommand) -> Vec<u8> {
+    let mut bytes = CLUSTER.to_vec();
+    encode(command, &mut bytes);
+    bytes
+}
+
+pub(crate) fn decode_cluster_command(command: &[u8]) -> Option<ClusterCommand> {
+    decode(command.strip_prefix(CLUSTER)?).ok()
+}
+
+/// Whether only the leader itself may propose an encoded command: a tick, or a change of the
+/// cluster's state.
 #[must_use]
 pub fn is_for_hosts(command: &[u8]) -> bool {
     /// The place of [`Command::Tick`] among the commands.
     const TICK: u8 = 4;
     command.first().is_some_and(|first| *first == TICK || *first >= LONG)
+        || command.starts_with(CLUSTER)
 }
 
 /// The transaction in an encoded [`Command`], if it is one that compares, reads or deletes ranges: what it

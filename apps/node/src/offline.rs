@@ -1,0 +1,46 @@
+//! The functions of a service's [`Lifecycle`] that need no running node.
+
+use std::path::Path;
+
+use synod_cluster::config::Node;
+use synod_engine::{ClusterId, NodeId};
+use synod_node::{Lifecycle, Setup};
+use synod_runtime::Identity;
+
+use crate::{SERVICES, Service};
+
+/// Those functions as values, for the table of services.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Offline {
+    check: fn(&Setup<'_>) -> Result<(), String>,
+    adopt_identity: fn(&Path, ClusterId, NodeId) -> Result<(), String>,
+}
+
+impl Offline {
+    pub(crate) const fn of<L: Lifecycle>() -> Self {
+        Self { check: L::check, adopt_identity: L::adopt_identity }
+    }
+}
+
+impl Service {
+    /// Validates the service's configuration on the node with this file. Changes nothing.
+    ///
+    /// # Errors
+    /// A message for the operator.
+    pub fn check(&self, file: &Node) -> Result<(), String> {
+        let mut setup = Setup::new(&file.dir, file.cluster(), file.id());
+        setup.lacks_http = file.me().http.is_none() && !file.joins_all_services();
+        (self.offline.check)(&setup)
+    }
+}
+
+/// Makes the data of every service in `dir` usable under the directory's new identity.
+///
+/// # Errors
+/// A message for the operator.
+pub fn adopt_identity(dir: &Path, identity: &Identity) -> Result<(), String> {
+    SERVICES.iter().try_for_each(|service| {
+        let adopted = (service.offline.adopt_identity)(dir, identity.cluster, identity.node);
+        adopted.map_err(|why| format!("{}: {why}", service.name))
+    })
+}

@@ -1,0 +1,64 @@
+//! Requests of operator commands to one node, and its replies. Both travel as JSON.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+
+use serde::{Deserialize, Serialize};
+use synod_engine::NodeId;
+
+use crate::{ClusterCommand, ClusterState, Departure, DiskUsage, Health};
+
+/// A request to one node.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum AdminRequest {
+    /// Asks for the node's health.
+    Health,
+    /// Asks every service what would happen if this node left.
+    Departure(NodeId),
+    /// Changes the cluster's state. Only the leader accepts it.
+    Change(ClusterCommand),
+}
+
+/// A node's reply.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum AdminReply {
+    /// The answer to [`AdminRequest::Health`].
+    Health(NodeHealth),
+    /// The answer of each service by name; `None` where only another node can answer.
+    Departure(BTreeMap<String, Option<Departure>>),
+    /// The change is committed.
+    Changed,
+    /// The change needs a higher feature level. Nothing was changed.
+    NotUpgraded(String),
+    /// The request is invalid or not permitted. Nothing was changed.
+    Refused(String),
+    /// The change may or may not have been made. Repeat it at the leader.
+    Retry(String),
+}
+
+/// The condition of one node and its services.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct NodeHealth {
+    /// The reason why the node is not ready for clients.
+    pub not_ready: Option<String>,
+    /// The cluster's state, as far as the node has applied it.
+    pub cluster: ClusterState,
+    /// Each service by name. Problems of the node itself are under `cluster`.
+    pub services: BTreeMap<String, ServiceHealth>,
+}
+
+/// The condition of one service on one node.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ServiceHealth {
+    /// Problems and gauges.
+    #[serde(flatten)]
+    pub health: Health,
+    /// Disk space outside the replicated log.
+    pub disk: DiskUsage,
+}

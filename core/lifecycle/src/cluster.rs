@@ -1,0 +1,154 @@
+//! Facts about the whole cluster. They are replicated in the log that holds the list of members.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use core::fmt;
+
+use serde::{Deserialize, Serialize};
+use synod_engine::NodeId;
+
+/// The kinds of log commands and messages that every member can read.
+///
+/// The leader raises the level once all members run a program that supports it. It never falls.
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
+#[serde(transparent)]
+pub struct FeatureLevel(pub u32);
+
+impl FeatureLevel {
+    /// The commands of programs that have no feature level. Every cluster starts here.
+    pub const INITIAL: Self = Self(0);
+    /// Adds the commands for draining, planned restarts and dropping keyspaces.
+    pub const LIFECYCLE: Self = Self(1);
+    /// The highest level that this program supports.
+    pub const SUPPORTED: Self = Self::LIFECYCLE;
+}
+
+impl fmt::Display for FeatureLevel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// Facts about the whole cluster that all services follow.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ClusterState {
+    /// No service may propose a command of a higher level.
+    pub level: FeatureLevel,
+    /// Nodes that get no new data or tasks, and whose data and tasks move elsewhere.
+    pub draining: BTreeSet<NodeId>,
+    /// Nodes that announced a planned restart, each with the log index of its announcement.
+    pub restarting: BTreeMap<NodeId, u64>,
+    /// Services whose data a restore has not written back yet.
+    pub unrestored: BTreeSet<String>,
+}
+
+/// A change of the [`ClusterState`]. Applying one twice has the same effect as applying it once.
+///
+/// The order of the variants is part of the log's format.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ClusterCommand {
+    /// Raises the feature level. Only the leader proposes it.
+    RaiseLevel(FeatureLevel),
+    /// Starts draining a node.
+    Drain(NodeId),
+    /// Lets a node take data and tasks again.
+    CancelDrain(NodeId),
+    /// Announces that a node stops and will be back soon.
+    BeginRestart(NodeId),
+    /// Ends the restart that was announced at this log index, unless a later one was announced.
+    EndRestart(NodeId, u64),
+    /// Records that the data of this service has been restored.
+    FinishRestore(String),
+}
+
+impl ClusterState {
+    /// Applies the command at log position `index`.
+    pub fn apply(&mut self, index: u64, command: ClusterCommand) {
+        match command {
+            ClusterCommand::RaiseLevel(level) => self.level = self.level.max(level),
+            ClusterCommand::Drain(node) => drop(self.draining.insert(node)),
+            ClusterCommand::CancelDrain(node) => drop(self.draining.remove(&node)),
+            ClusterCommand::BeginRestart(node) => drop(self.restarting.insert(node, index)),
+            ClusterCommand::EndRestart(node, announced) => {
+                self.restarting.retain(|other, index| (*other, *index) != (node, announced));
+            }
+            ClusterCommand::FinishRestore(service) => drop(self.unrestored.remove(&service)),
+        }
+    }
+
+    /// Whether services should wait for `node` instead of replacing its data and tasks.
+    #[must_use]
+    pub fn is_restarting(&self, node: NodeId) -> bool {
+        self.restarting.contains_key(&node) && !self.draining.contains(&node)
+    }
+
+    /// Checks that commands of level `needed` may be proposed.
+    ///
+    /// # Errors
+    /// [`NotUpgraded`] if the cluster's level is lower.
+    pub fn require(&self, needed: FeatureLevel) -> Result<(), NotUpgraded> {
+        if self.level >= needed { Ok(()) } else { Err(NotUpgraded { needed, level: self.level }) }
+    }
+}
+
+/// A command was refused because some member may be unable to read it. Nothing was changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct NotUpgraded {
+    /// The level that the command needs.
+    pub needed: FeatureLevel,
+    /// The cluster's level.
+    pub level: FeatureLevel,
+}
+
+impl fmt::Display for NotUpgraded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "this needs feature level {}, and the cluster stays at level {} until every node is \
+             upgraded and running",
+            self.needed, self.level
+        )
+    }
+}
+
+impl core::error::Error for NotUpgraded {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODE: NodeId = NodeId(2);
+
+    #[test]
+    fn the_level_never_falls() {
+        let mut state = ClusterState::default();
+        assert!(state.require(FeatureLevel::LIFECYCLE).is_err());
+        state.apply(1, ClusterCommand::RaiseLevel(FeatureLevel::LIFECYCLE));
+        state.apply(2, ClusterCommand::RaiseLevel(FeatureLevel::INITIAL));
+        assert_eq!(state.require(FeatureLevel::LIFECYCLE), Ok(()));
+    }
+
+    #[test]
+    fn a_late_end_of_one_restart_does_not_end_the_next() {
+        let mut state = ClusterState::default();
+        state.apply(5, ClusterCommand::BeginRestart(NODE));
+        state.apply(9, ClusterCommand::BeginRestart(NODE));
+        state.apply(10, ClusterCommand::EndRestart(NODE, 5));
+        assert!(state.is_restarting(NODE));
+        state.apply(11, ClusterCommand::EndRestart(NODE, 9));
+        assert!(!state.is_restarting(NODE));
+    }
+
+    #[test]
+    fn nobody_waits_for_a_draining_node() {
+        let mut state = ClusterState::default();
+        state.apply(1, ClusterCommand::BeginRestart(NODE));
+        state.apply(2, ClusterCommand::Drain(NODE));
+        assert!(!state.is_restarting(NODE));
+    }
+}

@@ -1,0 +1,98 @@
+//! The disk space that all services of a node leave free for the replicated log.
+
+use std::io;
+use std::path::Path;
+
+use rustix::fs::StatVfs;
+
+use crate::{FreeSpace, NodeConfig};
+
+/// A file system with fewer free inodes counts as full. The log needs a few for segments and snapshots.
+const MIN_FREE_INODES: u64 = 64;
+
+/// The limit on what services write beside the log: chunks, rows, hints and sandboxes.
+///
+/// Services stop two log segments above `disk_reserve_bytes`, below which the log refuses writes.
+/// A disk that services have filled therefore still takes the commands that delete their data.
+#[derive(Clone, Debug)]
+pub struct DiskReserve {
+    free: FreeSpace,
+    kept_bytes: u64,
+}
+
+impl DiskReserve {
+    /// A reserve that keeps `kept_bytes` free.
+    #[must_use]
+    pub fn new(free: FreeSpace, kept_bytes: u64) -> Self {
+        Self { free, kept_bytes }
+    }
+
+    /// The reserve of the node with this configuration.
+    #[must_use]
+    pub fn of(config: &NodeConfig) -> Self {
+        Self::new(config.free_space.clone(), config.limits.ample_bytes())
+    }
+
+    /// The number of bytes that services leave free.
+    #[must_use]
+    pub fn kept_bytes(&self) -> u64 {
+        self.kept_bytes
+    }
+
+    /// The number of bytes that services may still write on the file system of `dir`.
+    ///
+    /// # Errors
+    /// If the free space cannot be measured, or the file system is read-only.
+    pub fn available(&self, dir: &Path) -> io::Result<u64> {
+        Ok(self.free.measure(dir)?.saturating_sub(self.kept_bytes))
+    }
+
+    /// Checks that a service may write `bytes` more on the file system of `dir`.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::StorageFull`] if not; otherwise as [`available`](Self::available).
+    pub fn check(&self, dir: &Path, bytes: u64) -> io::Result<()> {
+        if self.available(dir)? >= bytes.max(1) {
+            return Ok(());
+        }
+        let why = match Self::lacks_inodes(dir) {
+            true => "the disk is full: it has no free inodes".to_owned(),
+            false => format!("the disk is full up to its reserve of {} bytes", self.kept_bytes),
+        };
+        Err(io::Error::new(io::ErrorKind::StorageFull, why))
+    }
+
+    /// Whether the file system of `dir` counts as full because its inodes are used up.
+    #[must_use]
+    pub fn lacks_inodes(dir: &Path) -> bool {
+        rustix::fs::statvfs(dir).is_ok_and(|system| lacks_inodes(&system))
+    }
+}
+
+/// File systems that allocate inodes on demand report a total of 0.
+pub(crate) fn lacks_inodes(system: &StatVfs) -> bool {
+    system.f_files > 0 && system.f_favail < MIN_FREE_INODES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn services_may_write_down_to_the_reserve() {
+        let reserve = |free| DiskReserve::new(FreeSpace::of(move |_| Ok(free)), 1_000);
+        let dir = Path::new(".");
+        assert!(reserve(1_500).check(dir, 500).is_ok());
+        assert_eq!(reserve(1_500).check(dir, 501).unwrap_err().kind(), io::ErrorKind::StorageFull);
+        assert!(reserve(900).check(dir, 0).is_err());
+    }
+
+    #[test]
+    fn a_file_system_without_free_inodes_is_full() {
+        let mut system = rustix::fs::statvfs(".").unwrap();
+        (system.f_files, system.f_favail) = (10_000, 3);
+        assert!(lacks_inodes(&system));
+        (system.f_files, system.f_favail) = (0, 0);
+        assert!(!lacks_inodes(&system));
+    }
+}

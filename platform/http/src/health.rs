@@ -1,0 +1,205 @@
+//! Puts each question of an operator command to the [`Lifecycle`](crate::Lifecycle) of every service.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use synod_auth::{CLUSTER, Kind, Names};
+use synod_engine::NodeId;
+use synod_lifecycle::{ClusterState, Departure, FeatureLevel, NodeHealth, Problem, ServiceHealth};
+use synod_runtime::{Disk, DiskReserve, PeerVersion};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::{Caller, Hosted, HttpServer};
+
+/// Time that a service has for its health or for a departure.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time after which a call of `follow` is dropped and made again.
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval between calls of `follow` while the cluster's state does not change.
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between checks of the free space.
+const RECLAIM_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The cluster and the disk around the services of a node.
+pub(crate) struct Environment {
+    cluster: watch::Receiver<ClusterState>,
+    reserve: DiskReserve,
+    dir: PathBuf,
+}
+
+impl HttpServer {
+    /// Connects the server to the cluster's state and to the node's disk. Call it before serving.
+    pub fn attach(
+        &self,
+        cluster: watch::Receiver<ClusterState>,
+        reserve: DiskReserve,
+        dir: PathBuf,
+    ) {
+        self.common.environment.get_or_init(|| Environment { cluster, reserve, dir });
+    }
+
+    /// The cluster's state, as far as this node has applied it.
+    #[must_use]
+    pub fn cluster(&self) -> ClusterState {
+        let environment = self.common.environment.get();
+        environment.map(|environment| environment.cluster.borrow().clone()).unwrap_or_default()
+    }
+
+    /// Whether every service is ready for clients, found out now.
+    pub async fn is_ready(&self) -> bool {
+        self.look().await.is_none()
+    }
+
+    /// The health of this node, without names that `caller` may not read.
+    pub async fn health(&self, caller: &Caller) -> NodeHealth {
+        let mut health = NodeHealth::default();
+        (health.not_ready, health.services) = join(self.look(), self.service_health()).await;
+        health.cluster = self.cluster();
+        for (name, service) in &mut health.services {
+            hide_names(&mut service.health.problems, name, caller);
+        }
+        health
+    }
+
+    /// Each service's answer to what would happen if `node` left now.
+    pub async fn departure(
+        &self,
+        node: NodeId,
+        caller: &Caller,
+    ) -> BTreeMap<String, Option<Departure>> {
+        let ask = async |hosted: &Hosted| {
+            let name = hosted.service.name();
+            let answer = timeout(ANSWER_TIMEOUT, hosted.lifecycle.departure(node)).await;
+            let mut answer = answer.ok().flatten();
+            if let Some(departure) = &mut answer {
+                hide_names(&mut departure.losses, name, caller);
+            }
+            (name.to_owned(), answer)
+        };
+        join_all(self.present().map(ask).collect::<Vec<_>>()).await.into_iter().collect()
+    }
+
+    /// Makes every service follow the cluster's state, and give back space when the disk is full.
+    /// Returns only if the server was not [attached](Self::attach).
+    pub async fn run_lifecycles(&self) {
+        let Some(environment) = self.common.environment.get() else { return };
+        let run = |hosted| join(self.follow(hosted, environment), reclaim(hosted, environment));
+        join_all(self.services.iter().map(run)).await;
+    }
+
+    async fn follow(&self, hosted: &Hosted, environment: &Environment) {
+        let mut changes = environment.cluster.clone();
+        // While the log is replayed, the state is one that the cluster has left behind.
+        while !self.services[0].has_caught_up() {
+            sleep(FOLLOW_INTERVAL / 10).await;
+        }
+        loop {
+            let cluster = changes.borrow_and_update().clone();
+            if is_founded(hosted) {
+                timeout(FOLLOW_TIMEOUT, hosted.lifecycle.follow(&cluster)).await.ok();
+            }
+            tokio::select! {
+                Ok(()) = changes.changed() => {}
+                () = sleep(FOLLOW_INTERVAL) => {}
+            }
+        }
+    }
+
+    pub(crate) async fn service_health(&self) -> BTreeMap<String, ServiceHealth> {
+        let ask = async |hosted: &Hosted| {
+            let (name, mut report) = (hosted.service.name(), ServiceHealth::default());
+            let answers = join(hosted.lifecycle.health(), hosted.lifecycle.disk_usage());
+            match timeout(ANSWER_TIMEOUT, answers).await {
+                Ok(answers) => (report.health, report.disk) = answers,
+                Err(_) => report.health.problems.push(Problem::warning(
+                    "no_report",
+                    format!("node {} did not report on this service in time", self.common.node.0),
+                    "ask again; if this persists, look at the node's load and its log",
+                )),
+            }
+            (name.to_owned(), report)
+        };
+        let reports = join_all(self.present().map(ask).collect::<Vec<_>>()).await;
+        let mut own = ServiceHealth::default();
+        own.health.problems = self.cluster_problems();
+        own.health.problems.extend(self.disk_problem());
+        reports.into_iter().chain([(CLUSTER.to_owned(), own)]).collect()
+    }
+
+    fn cluster_problems(&self) -> Vec<Problem> {
+        let (cluster, status) = (self.cluster(), self.services[0].service.status());
+        let mut problems = Vec::new();
+        if !cluster.unrestored.is_empty() {
+            let services = Vec::from_iter(cluster.unrestored.iter().map(String::as_str)).join(", ");
+            problems.push(Problem::error(
+                "restore_unfinished",
+                format!("a restore is unfinished: the data of {services} is still missing"),
+                "finish it with `synod restore BACKUP --into CLUSTER.toml`; backups are refused until then",
+            ));
+        }
+        let draining = cluster.draining.iter().filter(|node| status.log.members.contains(**node));
+        problems.extend(draining.map(|NodeId(node)| {
+            Problem::warning(
+                "node_draining",
+                format!("node {node} is draining, and gets no data or tasks"),
+                format!("finish with `synod members remove {node}`, or undo with `synod members drain {node} --cancel`"),
+            )
+        }));
+        let mut versions = status.peers.iter().filter_map(|peer| peer.version);
+        if cluster.level < FeatureLevel::SUPPORTED
+            && versions.any(|version| version < PeerVersion::NEWEST)
+        {
+            problems.push(Problem::warning(
+                "upgrade_unfinished",
+                format!(
+                    "the cluster is at feature level {}, and newer commands are refused",
+                    cluster.level
+                ),
+                "upgrade every node, and remove `peer_version` from their files",
+            ));
+        }
+        problems
+    }
+
+    fn disk_problem(&self) -> Option<Problem> {
+        let Environment { reserve, dir, .. } = self.common.environment.get()?;
+        let (node, error) = (self.common.node.0, reserve.check(dir, 0).err()?);
+        let advice = "free space on that disk, or add a node; writes resume by themselves";
+        Some(match self.services[0].service.status().disk {
+            Disk::Low => Problem::error(
+                "disk_low",
+                format!("node {node} refuses all writes: {error}"),
+                advice,
+            ),
+            Disk::Ample => Problem::warning(
+                "disk_full",
+                format!("node {node} stores no new files or rows: {error}"),
+                advice,
+            ),
+        })
+    }
+}
+
+async fn reclaim(hosted: &Hosted, Environment { reserve, dir, .. }: &Environment) {
+    loop {
+        sleep(RECLAIM_INTERVAL).await;
+        if is_founded(hosted) && reserve.available(dir).is_ok_and(|bytes| bytes == 0) {
+            hosted.lifecycle.reclaim().await;
+        }
+    }
+}
+
+/// A node that joins hosts every service, also those that its cluster does not have.
+fn is_founded(hosted: &Hosted) -> bool {
+    !hosted.service.status().log.members.is_empty()
+}
+
+/// Removes the names of files, keyspaces and apps unless `caller` may read all of the service.
+fn hide_names(problems: &mut [Problem], service: &str, caller: &Caller) {
+    if !caller.has(Kind::Read.on(service, Names::All)) {
+        problems.iter_mut().for_each(|problem| problem.affected.clear());
+    }
+}

@@ -1,0 +1,138 @@
+//! The interface through which operator commands reach every service.
+
+use std::path::Path;
+use std::pin::Pin;
+
+use synod_engine::{ClusterId, NodeId};
+use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health};
+
+/// A service's part in operating a cluster.
+///
+/// The trait has no default methods, so a new service has to answer every question. [`Neutral`] is
+/// the implementation for services whose whole state is in the replicated log.
+///
+/// The associated functions run on a stopped node. The methods run on a running node, possibly at
+/// the same time, and must not block its thread. Their futures may be dropped after a timeout.
+pub trait Lifecycle: Send + Sync + 'static {
+    /// Validates the service's configuration without changing anything. `synod node --check` and
+    /// the node's start both call it. The directory may not exist yet.
+    ///
+    /// # Errors
+    /// A message for the operator.
+    fn check(setup: &Setup<'_>) -> Result<(), String>;
+
+    /// Makes the data in the node's directory usable under a new cluster id, after `synod recover`
+    /// or `synod repair --cluster`. Must be safe to repeat.
+    ///
+    /// # Errors
+    /// A message for the operator.
+    fn adopt_identity(dir: &Path, cluster: ClusterId, node: NodeId) -> Result<(), String>;
+
+    /// Reports the problems of this node. The service's leader adds those of the whole service.
+    /// Every scrape of `/metrics` calls it, and waits for two seconds at most.
+    fn health(&self) -> impl Future<Output = Health> + Send;
+
+    /// Reports what would happen if `node` left the cluster now. It may be running or dead.
+    ///
+    /// Returns `None` unless this node can answer with certainty, which usually means that it leads
+    /// the service and has heard from the other nodes. Commands ask all nodes until one answers.
+    fn departure(&self, node: NodeId) -> impl Future<Output = Option<Departure>> + Send;
+
+    /// Brings the service in line with the cluster's state: moves data and tasks off draining
+    /// nodes, and waits for restarting ones. Every node calls it after each change and once a
+    /// second, so a call may give up and leave the rest to the next one.
+    fn follow(&self, cluster: &ClusterState) -> impl Future<Output = ()> + Send;
+
+    /// Reports the service's disk space on this node. Called together with [`health`](Self::health).
+    fn disk_usage(&self) -> impl Future<Output = DiskUsage> + Send;
+
+    /// Gives back the disk space that holds no live data. The node calls it every few seconds while
+    /// its [`DiskReserve`](synod_runtime::DiskReserve) leaves no room for services.
+    fn reclaim(&self) -> impl Future<Output = ()> + Send;
+}
+
+/// The part of a node's configuration that services depend on.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Setup<'a> {
+    /// The node's data directory.
+    pub dir: &'a Path,
+    /// The cluster's id.
+    pub cluster: ClusterId,
+    /// The node's id.
+    pub node: NodeId,
+    /// Whether the service is named in the node's file although the node has no HTTP address.
+    pub lacks_http: bool,
+}
+
+impl<'a> Setup<'a> {
+    /// The setup of a node that has an HTTP address.
+    #[must_use]
+    pub fn new(dir: &'a Path, cluster: ClusterId, node: NodeId) -> Self {
+        Self { dir, cluster, node, lacks_http: false }
+    }
+}
+
+/// The [`Lifecycle`] of a service whose whole state is in the replicated log. The log takes care of
+/// its data, so every answer is neutral. [`Hosted::new`](crate::Hosted::new) uses it.
+#[derive(Clone, Copy, Debug)]
+pub struct Neutral;
+
+impl Lifecycle for Neutral {
+    fn check(_: &Setup<'_>) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
+        Ok(())
+    }
+
+    async fn health(&self) -> Health {
+        Health::default()
+    }
+
+    async fn departure(&self, _: NodeId) -> Option<Departure> {
+        Some(Departure::default())
+    }
+
+    async fn follow(&self, _: &ClusterState) {}
+
+    async fn disk_usage(&self) -> DiskUsage {
+        DiskUsage::default()
+    }
+
+    async fn reclaim(&self) {}
+}
+
+type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// The methods of [`Lifecycle`] in a form that trait objects allow.
+pub(crate) trait DynLifecycle: Send + Sync {
+    fn health(&self) -> Boxed<'_, Health>;
+    fn departure(&self, node: NodeId) -> Boxed<'_, Option<Departure>>;
+    fn follow<'a>(&'a self, cluster: &'a ClusterState) -> Boxed<'a, ()>;
+    fn disk_usage(&self) -> Boxed<'_, DiskUsage>;
+    fn reclaim(&self) -> Boxed<'_, ()>;
+}
+
+impl<L: Lifecycle> DynLifecycle for L {
+    fn health(&self) -> Boxed<'_, Health> {
+        Box::pin(Lifecycle::health(self))
+    }
+
+    fn departure(&self, node: NodeId) -> Boxed<'_, Option<Departure>> {
+        Box::pin(Lifecycle::departure(self, node))
+    }
+
+    fn follow<'a>(&'a self, cluster: &'a ClusterState) -> Boxed<'a, ()> {
+        Box::pin(Lifecycle::follow(self, cluster))
+    }
+
+    fn disk_usage(&self) -> Boxed<'_, DiskUsage> {
+        Box::pin(Lifecycle::disk_usage(self))
+    }
+
+    fn reclaim(&self) -> Boxed<'_, ()> {
+        Box::pin(Lifecycle::reclaim(self))
+    }
+}

@@ -1,0 +1,160 @@
+//! The leader's duties for the cluster's state: the feature level, overdue restarts, stale drains.
+//!
+//! A node advertises the feature level that it supports by its version of the protocol between
+//! nodes. The leader has a session with every member, so it needs no further message.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use synod_consensus::{Role, Seat};
+use synod_engine::NodeId;
+use synod_kv::message::Response;
+use synod_kv::wire::encode_cluster_command;
+use synod_lifecycle::{ClusterCommand, ClusterState, FeatureLevel};
+use synod_node::HttpServer;
+use synod_runtime::{Handle, NodeStatus, Outcome, PeerVersion};
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+use crate::outbox::ReplyTo;
+use crate::watched::Watched;
+
+/// Interval between checks while the feature level can still rise, and afterwards.
+const EAGER_INTERVAL: Duration = Duration::from_millis(100);
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Time after which a restarting node counts as failed. Long enough for a reboot.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
+/// Time for which a removed node stays marked as draining, while services catch up with the removal.
+const REMOVED_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The oldest peer version whose programs support `level`; `None` if this program does not.
+#[must_use]
+pub fn peer_version_of(level: FeatureLevel) -> Option<PeerVersion> {
+    match level {
+        FeatureLevel::INITIAL => Some(PeerVersion::OLDEST),
+        FeatureLevel::LIFECYCLE => Some(PeerVersion(6)),
+        _ => None,
+    }
+}
+
+/// The other members that are not known to support [`FeatureLevel::SUPPORTED`].
+pub(crate) fn not_upgraded(status: &NodeStatus) -> Vec<NodeId> {
+    let needed = peer_version_of(FeatureLevel::SUPPORTED);
+    let is_upgraded =
+        |node| status.peers.iter().any(|peer| peer.node == node && peer.version >= needed);
+    let members = status.log.members.iter().map(|member| member.node);
+    members.filter(|node| *node != status.log.node && !is_upgraded(*node)).collect()
+}
+
+/// The voters that are not draining.
+pub(crate) fn undrained_voters(status: &NodeStatus, cluster: &ClusterState) -> Vec<NodeId> {
+    let voters = status.log.members.iter().filter(|member| member.seat == Seat::Voter);
+    voters.map(|member| member.node).filter(|node| !cluster.draining.contains(node)).collect()
+}
+
+/// Proposes `command` and waits for the outcome.
+pub(crate) async fn propose(
+    handle: &Handle<Watched, ReplyTo>,
+    command: &ClusterCommand,
+) -> Outcome<Response> {
+    let (reply, outcome) = oneshot::channel();
+    handle.propose(encode_cluster_command(command).into(), ReplyTo::node(reply));
+    outcome.await.unwrap_or(Outcome::Unknown)
+}
+
+pub(crate) async fn maintain(
+    handle: &Handle<Watched, ReplyTo>,
+    http: &HttpServer,
+    own: PeerVersion,
+) {
+    let mut maintainer = Maintainer { own, ..Maintainer::default() };
+    loop {
+        let (status, cluster) = (handle.status(), http.cluster());
+        for command in maintainer.due(&status, &cluster, Instant::now()) {
+            // A command that fails is due again at the next check.
+            if let Outcome::Done(_) = propose(handle, &command).await {
+                tracing::info!(?command, "changed the cluster's state");
+            }
+        }
+        sleep(if cluster.level < FeatureLevel::SUPPORTED { EAGER_INTERVAL } else { INTERVAL })
+            .await;
+    }
+}
+
+/// Decides which commands are due. Every node keeps the timers, so a new leader does not reset them.
+struct Maintainer {
+    own: PeerVersion,
+    /// When each restart, named by node and log index, was first seen.
+    restarts: BTreeMap<(NodeId, u64), Instant>,
+    /// When each draining node was first seen not to be a member.
+    removed: BTreeMap<NodeId, Instant>,
+}
+
+impl Default for Maintainer {
+    fn default() -> Self {
+        Self { own: PeerVersion::NEWEST, restarts: BTreeMap::new(), removed: BTreeMap::new() }
+    }
+}
+
+impl Maintainer {
+    fn due(
+        &mut self,
+        status: &NodeStatus,
+        cluster: &ClusterState,
+        now: Instant,
+    ) -> Vec<ClusterCommand> {
+        let log = &status.log;
+        let restarts = cluster.restarting.iter().map(|(node, index)| (*node, *index));
+        let restarts = expired(&mut self.restarts, restarts, now, RESTART_TIMEOUT);
+        let removed = cluster.draining.iter().copied().filter(|node| !log.members.contains(*node));
+        let removed = expired(&mut self.removed, removed, now, REMOVED_TIMEOUT);
+        if log.role != Role::Leader || !log.members_settled || log.members.is_joint() {
+            return Vec::new();
+        }
+        let restarts =
+            restarts.into_iter().map(|(node, index)| ClusterCommand::EndRestart(node, index));
+        let mut due: Vec<_> =
+            restarts.chain(removed.into_iter().map(ClusterCommand::CancelDrain)).collect();
+        // After `synod recover` on a draining node, data has nowhere else to go.
+        if undrained_voters(status, cluster).is_empty() {
+            due.push(ClusterCommand::CancelDrain(log.node));
+        }
+        let supports_all = Some(self.own) >= peer_version_of(FeatureLevel::SUPPORTED);
+        if cluster.level < FeatureLevel::SUPPORTED
+            && supports_all
+            && not_upgraded(status).is_empty()
+        {
+            due.push(ClusterCommand::RaiseLevel(FeatureLevel::SUPPORTED));
+        }
+        due
+    }
+}
+
+/// Updates `since` to the `current` keys, and returns those that have been there for `timeout`.
+fn expired<K: Ord + Copy>(
+    since: &mut BTreeMap<K, Instant>,
+    current: impl Iterator<Item = K>,
+    now: Instant,
+    timeout: Duration,
+) -> Vec<K> {
+    *since = current.map(|key| (key, since.get(&key).copied().unwrap_or(now))).collect();
+    since.iter().filter(|(_, since)| now - **since >= timeout).map(|(key, _)| *key).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timer_runs_from_when_its_key_first_appears() {
+        let (mut since, start) = (BTreeMap::new(), Instant::now());
+        let mut expired_after = |seconds, keys: &[u8]| {
+            let now = start + Duration::from_secs(seconds);
+            expired(&mut since, keys.iter().copied(), now, Duration::from_secs(10))
+        };
+        assert!(expired_after(0, &[1, 2]).is_empty());
+        assert!(expired_after(5, &[1]).is_empty());
+        assert_eq!(expired_after(10, &[1, 2]), [1]);
+        assert_eq!(expired_after(20, &[2]), [2]);
+    }
+}
