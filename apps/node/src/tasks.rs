@@ -1,20 +1,28 @@
 //! The cluster manager in a node: a master, and an agent beside it in a process of its own.
 
-use synod_agent::{Config, Seat, Supervisor};
+use std::time::Duration;
+
+use synod_agent::{Config, Failures, Seat, Stop, Supervisor};
 use synod_engine::{GroupId, NodeId, Sound};
+use synod_mesos::TasksLifecycle;
 use synod_node::Hosted;
 use synod_runtime::{AnySeed, Handle, Oneshot};
 use synod_tasks::{Duty, Replicated};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
 
 use crate::{Backup, Base, Front, Offline, Service, load};
+
+/// Pause before the next attempt to take the agent's directory.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 pub(crate) const SERVICE: Service = Service {
     name: "tasks",
     group: GroupId(6),
     seed,
     shown: None,
-    offline: Offline::of::<synod_node::Neutral>(),
+    offline: Offline::of::<TasksLifecycle>(),
     backup: Backup::State(|chunks, at| load(chunks, at, <Replicated>::resume_beyond)),
     tries: &[],
     hints: &[
@@ -27,27 +35,40 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
     let (id, dir, group) = (base.node.node, base.node.dir.clone(), service.group);
     let config = Config::read(&dir)?;
     let empty = Replicated::new(config.policy(), Sound);
+    let reserve_bytes = Some(base.reserve.kept_bytes());
     base.front(move |node, file| {
-        let Some(address) = &file.me().http else {
-            // One that joins hosts every service, though its cluster may have no tasks.
-            let why = "tasks are served on the HTTP port: give this [[node]] an http address";
-            return file.joins_all_services().then(Front::default).ok_or_else(|| why.into());
-        };
+        // A node that joins hosts every service, though its cluster may have no tasks.
+        let Some(address) = &file.me().http else { return Ok(Front::default()) };
         let master = node.group(group).expect("the node was started with this seed");
         let addresses =
             || file.nodes.iter().filter_map(|it| Some((NodeId(it.id), it.http.clone()?)));
-        let shown = synod_mesos::open(id, addresses().collect(), master.clone());
-        let (masters, host) = (addresses().map(|it| it.1).collect(), address.rsplit_once(':'));
-        let seat = Seat { dir, masters, node: Some(id.0), host: host.map(|it| it.0.into()) };
+        let (shown, lifecycle) = synod_mesos::open_with_lifecycle(
+            id,
+            addresses().collect(),
+            master.clone(),
+            dir.clone(),
+        );
+        let seat = Seat {
+            node: Some(id.0),
+            host: address.rsplit_once(':').map(|(host, _)| host.into()),
+            incarnation: Some(node.identity().incarnation.0),
+            reserve_bytes,
+            ..Seat::new(dir, addresses().map(|(_, address)| address).collect())
+        };
         let (stop, stopped) = oneshot::channel();
-        let agent = config.has_agent().then(|| tokio::spawn(run_agent(master, seat, stopped)));
+        let agent = run_agent(master, seat, lifecycle.failures(), stopped);
+        let agent = config.has_agent().then(|| tokio::spawn(agent));
+        let mut interrupts = signal(SignalKind::interrupt()).map_err(|error| error.to_string())?;
         let stop = async move {
-            drop(stop);
+            // Ctrl-C and `synod down` send SIGINT. Every other stop is the first half of a restart.
+            let is_interrupted = timeout(Duration::ZERO, interrupts.recv()).await.is_ok();
+            stop.send(if is_interrupted { Stop::Shutdown } else { Stop::Restart }).ok();
             if let Some(agent) = agent {
                 agent.await.expect("the supervisor does not panic");
             }
         };
-        Ok(Front { shown: Some(Hosted::new(shown)), stop: Some(Box::pin(stop)) })
+        let shown = Hosted::new(shown).with_lifecycle(lifecycle);
+        Ok(Front { shown: Some(shown), stop: Some(Box::pin(stop)) })
     });
     Ok(vec![base.seed::<_, Oneshot<_>, Duty>(service, empty)])
 }
@@ -56,15 +77,25 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
 async fn run_agent(
     master: Handle<Replicated, Oneshot<Replicated>>,
     seat: Seat,
-    mut stop: oneshot::Receiver<()>,
+    failures: Failures,
+    mut stop: oneshot::Receiver<Stop>,
 ) {
-    let mut changes = master.changes();
-    tokio::select! {
-        _ = changes.wait_for(|it| !it.log.members.is_empty()) => {}
+    let take = async {
+        master.changes().wait_for(|status| !status.log.members.is_empty()).await.ok();
+        loop {
+            match Supervisor::take(seat.clone()).await {
+                Ok(supervisor) => return supervisor,
+                Err(error) => {
+                    tracing::error!(%error, "this node runs no agent");
+                    failures.record(error.to_string(), RETRY_PAUSE);
+                    sleep(RETRY_PAUSE).await;
+                }
+            }
+        }
+    };
+    let supervisor = tokio::select! {
+        supervisor = take => supervisor,
         _ = &mut stop => return,
-    }
-    match Supervisor::take(seat).await {
-        Ok(supervisor) => supervisor.run(async { drop(stop.await) }).await,
-        Err(error) => tracing::error!(%error, "this node runs no agent"),
-    }
+    };
+    supervisor.run_until(async { stop.await.unwrap_or(Stop::Restart) }, &failures).await;
 }

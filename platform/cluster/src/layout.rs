@@ -182,6 +182,12 @@ pub fn node_file(dir: &Path, node: u64) -> PathBuf {
     dir.join(format!("node{node}.toml"))
 }
 
+/// A node's data.
+#[must_use]
+pub fn node_dir(dir: &Path, node: u64) -> PathBuf {
+    dir.join(format!("node{node}"))
+}
+
 /// What a node says while it runs.
 #[must_use]
 pub fn log_file(dir: &Path, node: u64) -> PathBuf {

@@ -19,6 +19,8 @@ use crate::layout;
 
 /// How long nodes may take to stop before they are killed. Killing loses nothing either.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// Time between SIGINT and SIGTERM.
+const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait before a node is started again.
 const RESTART_PAUSE: Duration = Duration::from_millis(500);
 /// A longer log is put aside, in place of the one that was put aside before.
@@ -192,9 +194,17 @@ impl Processes {
     }
 
     /// Asks all to stop, and waits until they have, within bounds.
+    ///
+    /// They get SIGINT, after which a node leaves no process behind. SIGTERM follows, because a node that inherits an
+    /// ignored SIGINT does not hear it while it starts.
     pub async fn stop(&mut self) {
-        self.signal(Signal::TERM);
-        let deadline = Instant::now() + PATIENCE;
+        self.stop_with(Signal::INT, INTERRUPT_TIMEOUT).await;
+        self.stop_with(Signal::TERM, PATIENCE - INTERRUPT_TIMEOUT).await;
+    }
+
+    async fn stop_with(&mut self, signal: Signal, timeout: Duration) {
+        self.signal(signal);
+        let deadline = Instant::now() + timeout;
         while !self.pids.is_empty() {
             match timeout_at(deadline, self.ends.recv()).await {
                 Ok(Some(ended)) => {
@@ -205,6 +215,12 @@ impl Processes {
         }
     }
 
+    /// Kills all that still run.
+    pub fn kill(&mut self) {
+        self.signal(Signal::KILL);
+        self.pids.clear();
+    }
+
     fn signal(&self, signal: Signal) {
         self.pids.values().for_each(|pid| send(*pid, signal));
     }
@@ -212,7 +228,7 @@ impl Processes {
 
 impl Drop for Processes {
     fn drop(&mut self) {
-        self.signal(Signal::KILL);
+        self.kill();
     }
 }
 

@@ -128,6 +128,7 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
                 if cluster.nodes.is_empty() {
                     let Ended { node, how, code, .. } = ended;
                     let what = format!("every node has ended; the last was node {node}, {how}");
+                    down::end_tasks(&args.dir, &cluster.described).await;
                     return Err(Failure::new(Exit::of_node(code), what));
                 }
             }
@@ -142,6 +143,9 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
         () = cluster.nodes.stop() => {}
         () = stop.asked() => {}
     }
+    // The directory stays held, so that `synod down` waits for the tasks too.
+    cluster.nodes.kill();
+    down::end_tasks(&args.dir, &cluster.described).await;
     drop(cluster);
     if args.json {
         tell(&json!({ "event": "stopped" }));

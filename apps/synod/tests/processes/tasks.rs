@@ -2,6 +2,7 @@
 //!
 //! Executors end their tasks when their sandbox is gone, so a test that fails leaves nothing behind.
 
+mod lifecycle;
 mod mesos;
 
 use std::fs;
@@ -171,7 +172,7 @@ async fn each_end_has_its_reason() {
 
     done(&cluster, "run --name last", "echo $$; exec sleep 600");
     let last = pid(&cluster, "last").await;
-    cluster.signal(1, Signal::TERM);
+    cluster.signal(1, Signal::INT);
     assert_eq!(cluster.ended(1).await, Some(0));
     has_ended(last).await;
 }

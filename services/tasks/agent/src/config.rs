@@ -6,7 +6,9 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use synod_tasks::{AgentInfo, Policy, Resource, check_name};
+use synod_engine::{Incarnation, NodeId};
+use synod_runtime::{DiskReserve, FreeSpace};
+use synod_tasks::{AgentInfo, NODE_ATTRIBUTES, Policy, Resource, check_name, node_attributes};
 
 use crate::{Seat, sandbox};
 
@@ -14,6 +16,8 @@ const FILE: &str = "tasks.toml";
 const MAX_FILE_BYTES: usize = 64 << 10;
 const MAX_ENTRIES: usize = 32;
 const MIB: u64 = 1 << 20;
+/// The disk space that an agent leaves free on a machine that is no node.
+const RESERVE_BYTES: u64 = 512 * MIB;
 
 /// The settings of one machine; `docs/reference/tasks.md` explains each.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -33,8 +37,9 @@ pub(crate) struct Agent {
     attributes: BTreeMap<String, String>,
     pub(crate) cgroups: Option<Vec<PathBuf>>,
     pub(crate) sandbox_bytes: u64,
-    pub(crate) reserve_bytes: u64,
-    pub(crate) keep_tasks: bool,
+    reserve_bytes: Option<u64>,
+    /// Whether tasks outlive a stop of the agent. By default they outlive the restart of a node only.
+    pub(crate) keep_tasks: Option<bool>,
 }
 
 impl Default for Agent {
@@ -47,9 +52,8 @@ impl Default for Agent {
             attributes: BTreeMap::new(),
             cgroups: None,
             sandbox_bytes: 1 << 30,
-            // More than the log of a node keeps for itself.
-            reserve_bytes: 512 * MIB,
-            keep_tasks: false,
+            reserve_bytes: None,
+            keep_tasks: None,
         }
     }
 }
@@ -92,6 +96,9 @@ impl Config {
         for name in agent.resources.keys().chain(attributes).chain(&agent.hostname) {
             check_name("a name or an attribute", name)?;
         }
+        if let Some(key) = NODE_ATTRIBUTES.iter().find(|key| agent.attributes.contains_key(**key)) {
+            return Err(format!("the attribute {key} is set by the node"));
+        }
         if let Some((name, _)) = agent.resources.iter().find(|(_, it)| !(0.0..=1e12).contains(*it))
         {
             return Err(format!("{name} must be from 0 to 1e12"));
@@ -114,12 +121,18 @@ impl Config {
         self.agent.enabled
     }
 
+    /// The agent's reserve. `reserve_bytes` can raise that of a node, but not lower it.
+    pub(crate) fn reserve(&self, seat: &Seat) -> DiskReserve {
+        let kept_bytes = self.agent.reserve_bytes.max(seat.reserve_bytes);
+        DiskReserve::new(FreeSpace::default(), kept_bytes.unwrap_or(RESERVE_BYTES))
+    }
+
     /// What the agent says of itself: what is set, else what the machine has.
     pub(crate) fn info(&self, seat: &Seat, isolation: &str) -> io::Result<AgentInfo> {
         let memory = fs::read_to_string("/proc/meminfo")?;
         let memory_kib =
             memory.split_whitespace().nth(1).and_then(|it| it.parse::<u64>().ok()).unwrap_or(0);
-        let (disk_bytes, _) = sandbox::room(&seat.home())?;
+        let disk_bytes = sandbox::disk_size(&seat.home())?;
         // As Mesos does, it leaves some to the system.
         let spare = |mib: u64, kept: u64| 1_000 * (mib - kept.min(mib / 2));
         let mut scalars = BTreeMap::from([
@@ -147,6 +160,8 @@ impl Config {
             None => fs::read_to_string("/proc/sys/kernel/hostname")?.trim().to_owned(),
         };
         let scalars = scalars.into_iter().map(|(name, it)| Resource::scalar(name, it));
+        let of_node = seat.node.zip(seat.incarnation);
+        let of_node = of_node.map(|(node, life)| node_attributes(NodeId(node), Incarnation(life)));
         Ok(AgentInfo {
             hostname: hostname.into(),
             resources: scalars.chain([Resource::ports(first.into(), last.into())]).collect(),
@@ -155,6 +170,7 @@ impl Config {
                 .attributes
                 .iter()
                 .map(|(key, it)| (key.as_str().into(), it.as_str().into()))
+                .chain(of_node.into_iter().flatten())
                 .collect(),
             isolation: isolation.into(),
         })

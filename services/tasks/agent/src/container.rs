@@ -11,7 +11,9 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::Value;
+use synod_runtime::DiskReserve;
 use synod_tasks::agent::{Cause, GRACE_MS, Input};
 use synod_tasks::{AgentId, Container, ExecutorKind, Resources};
 use tokio::io::AsyncWriteExt;
@@ -39,6 +41,7 @@ pub(crate) struct Machine {
     pub(crate) port: u16,
     pub(crate) cgroups: Cgroups,
     pub(crate) sandbox_bytes: u64,
+    pub(crate) reserve: DiskReserve,
 }
 
 /// What a container may use; `None` once it is to be destroyed.
@@ -56,10 +59,7 @@ pub(crate) struct Life {
 impl Life {
     pub(crate) async fn live(self, allowance: Allowance) {
         let (id, home) = (self.container.id, &self.machine.home);
-        let noted = fs::read(sandbox::pid_file(home, id))
-            .ok()
-            .and_then(|it| serde_json::from_slice::<Process>(&it).ok());
-        let (status, cause) = match noted {
+        let (status, cause) = match sandbox::process(home, id) {
             Some(process) if process.is_of_this_boot() => {
                 self.watch(process, None, allowance).await
             }
@@ -174,7 +174,7 @@ impl Life {
             if left.is_empty() {
                 return;
             }
-            left.into_iter().for_each(process::kill);
+            left.into_iter().for_each(|pid| process::signal(pid, Signal::KILL));
             std::thread::sleep(Duration::from_millis(20));
         };
         spawn_blocking(empty).await.expect("it does not panic");
@@ -186,7 +186,7 @@ impl Life {
 
     /// Tells the agent when the container has too much; it never returns.
     async fn measure(&self, allowance: Allowance) {
-        let Machine { home, sandbox_bytes, cgroups, .. } = &*self.machine;
+        let Machine { home, sandbox_bytes, cgroups, reserve, .. } = &*self.machine;
         loop {
             sleep(MEASURE).await;
             let disk = allowance.borrow().as_ref().map_or(0, |it| it.scalar("disk"));
@@ -195,11 +195,11 @@ impl Life {
             } else {
                 *sandbox_bytes
             };
-            let path = sandbox::path(home, self.container.id);
-            let cause = if spawn_blocking(move || sandbox::exceeds(&path, max_bytes))
-                .await
-                .unwrap_or(false)
-            {
+            let (path, reserve) = (sandbox::path(home, self.container.id), reserve.clone());
+            let fits = spawn_blocking(move || {
+                sandbox::fit(&path, max_bytes, reserve.check(&path, 0).is_err())
+            });
+            let cause = if !fits.await.unwrap_or(true) {
                 (
                     "REASON_CONTAINER_LIMITATION_DISK",
                     format!("its sandbox grew beyond {} MiB", max_bytes >> 20).into(),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::os::fd::AsFd;
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use crate::api::Api;
 use crate::cgroups::Cgroups;
 use crate::container::{Life, Machine, out_of_memory};
 use crate::journal::Journal;
-use crate::{Config, Seat, process, sandbox};
+use crate::{Config, Seat, logs, process, sandbox};
 
 /// How long an agent that is stopped waits for its executors. They have their grace, and a second.
 pub(crate) const STOP: Duration = Duration::from_secs(7);
@@ -55,7 +55,6 @@ struct Driver {
     complaint: Option<Text>,
     containers: BTreeMap<ContainerId, watch::Sender<Option<Resources>>>,
     is_of_another_boot: bool,
-    reserve_bytes: u64,
     collecting: Option<JoinHandle<()>>,
 }
 
@@ -87,6 +86,7 @@ pub async fn serve(seat: Seat, stop: impl Future<Output = ()>) -> io::Result<()>
             port,
             cgroups,
             sandbox_bytes,
+            reserve: config.reserve(&seat),
         }),
         agent,
         journal,
@@ -94,11 +94,10 @@ pub async fn serve(seat: Seat, stop: impl Future<Output = ()>) -> io::Result<()>
         link: None,
         complaint: None,
         containers: BTreeMap::new(),
-        reserve_bytes: config.agent.reserve_bytes,
         collecting: None,
     };
     driver.recover(&mut inbox).await?;
-    tokio::spawn(stay_linked(Masters::new(seat.masters), arrivals));
+    tokio::spawn(stay_linked(KnownMasters::load(&seat), arrivals));
     let (mut ticks, mut chores, mut stop) =
         (interval(TICK), interval(CHORES), std::pin::pin!(stop));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -111,8 +110,8 @@ pub async fn serve(seat: Seat, stop: impl Future<Output = ()>) -> io::Result<()>
             _ = ticks.tick() => driver.step(Input::Tick),
             _ = chores.tick(), if stop_by.is_none() => driver.look_after_disk(),
             () = &mut stop, if stop_by.is_none() => match config.agent.keep_tasks {
-                true => break,
-                false => {
+                Some(true) => break,
+                Some(false) | None => {
                     stop_by = Some(Instant::now() + STOP);
                     driver.step(Input::Stop);
                 }
@@ -191,11 +190,12 @@ impl Driver {
             Arrival::Message(_, Down::Read(number, read)) => {
                 let (machine, link) = (self.machine.clone(), self.link.clone());
                 spawn_blocking(move || {
-                    let piece = sandbox::read(&machine.home, read)
+                    let piece = logs::read(&machine.home, read)
                         .map_err(|it| format!("the log cannot be read: {it}"));
                     link.map(|(_, sender)| sender.try_send(Up::Piece(number, piece)).is_ok())
                 });
             }
+            Arrival::Message(_, Down::Masters(_)) => unreachable!("`listen` keeps these"),
             Arrival::Closed(_) => {
                 self.link = None;
                 self.step(Input::Disconnected);
@@ -253,15 +253,11 @@ impl Driver {
     }
 
     fn look_after_disk(&mut self) {
-        let (home, reserve_bytes): (&Path, _) = (&self.machine.home, self.reserve_bytes);
-        let trouble = match sandbox::room(home) {
-            Ok((_, free)) if free >= reserve_bytes => None,
-            Ok(_) => Some(format!(
-                "the agent's disk is full: less than {} MiB is free",
-                reserve_bytes >> 20
-            )),
-            Err(error) => Some(format!("the agent's disk fails: {error}")),
-        };
+        let Machine { home, reserve, .. } = &*self.machine;
+        let trouble = reserve.check(home, 0).err().map(|error| match error.kind() {
+            io::ErrorKind::StorageFull => error.to_string(),
+            _ => format!("the agent's disk fails: {error}"),
+        });
         if trouble.is_none() {
             self.journal.take_ballast();
         }
@@ -270,25 +266,59 @@ impl Driver {
             let all = BTreeSet::from_iter(sandbox::list(home));
             let ended: Vec<_> =
                 all.into_iter().filter(|id| !self.containers.contains_key(id)).collect();
-            let home = home.to_owned();
-            self.collecting =
-                Some(spawn_blocking(move || sandbox::collect(&home, &ended, reserve_bytes)));
+            let machine = self.machine.clone();
+            self.collecting = Some(spawn_blocking(move || {
+                sandbox::collect(&machine.home, &ended, &machine.reserve);
+            }));
         }
         self.step(Input::Trouble(trouble.map(Text::from)));
     }
 }
 
+/// The nodes that the agent may connect to: those it was started with, and the members that a master told it.
+struct KnownMasters {
+    configured: Vec<String>,
+    told: Vec<String>,
+    file: PathBuf,
+    masters: Masters,
+}
+
+impl KnownMasters {
+    fn load(seat: &Seat) -> Self {
+        let (configured, file) = (seat.masters.clone(), seat.home().join("masters"));
+        let text = fs::read_to_string(&file).unwrap_or_default();
+        let told: Vec<_> = text.lines().map(str::to_owned).collect();
+        Self { masters: Masters::new(joined(&configured, &told)), configured, told, file }
+    }
+
+    fn follow(&mut self, members: Vec<String>) {
+        self.masters = Masters::new(joined(&members, &self.configured));
+        let (before, after) = (BTreeSet::from_iter(&self.told), BTreeSet::from_iter(&members));
+        if before != after {
+            let new = self.file.with_extension("new");
+            match fs::write(&new, members.join("\n")).and_then(|()| fs::rename(new, &self.file)) {
+                Ok(()) => self.told = members,
+                Err(error) => tracing::warn!(%error, "the list of masters cannot be saved"),
+            }
+        }
+    }
+}
+
+fn joined(first: &[String], others: &[String]) -> Vec<String> {
+    first.iter().chain(others.iter().filter(|address| !first.contains(address))).cloned().collect()
+}
+
 /// Makes one link after the other.
-async fn stay_linked(mut masters: Masters, arrivals: mpsc::Sender<Arrival>) {
+async fn stay_linked(mut known: KnownMasters, arrivals: mpsc::Sender<Arrival>) {
     let mut failures = 0;
     for number in 0.. {
         let begin = Instant::now();
-        match link::connect(&mut masters).await {
+        match link::connect(&mut known.masters).await {
             Ok((reader, writer)) => {
                 let (sender, unsent) = mpsc::channel(MAX_UNSENT);
                 arrivals.send(Arrival::Opened(number, sender)).await.ok();
                 let ended = tokio::select! {
-                    ended = listen(number, reader, &arrivals) => ended,
+                    ended = listen(number, reader, &arrivals, &mut known) => ended,
                     ended = speak(writer, unsent) => ended,
                 };
                 tracing::debug!(?ended, "the link to the master has ended");
@@ -308,9 +338,18 @@ async fn listen(
     number: u64,
     mut reader: Reader,
     arrivals: &mpsc::Sender<Arrival>,
+    known: &mut KnownMasters,
 ) -> io::Result<()> {
-    while arrivals.send(Arrival::Message(number, reader.receive().await?)).await.is_ok() {}
-    Ok(())
+    loop {
+        match reader.receive().await? {
+            Down::Masters(members) => known.follow(members),
+            message => {
+                if arrivals.send(Arrival::Message(number, message)).await.is_err() {
+                    return Ok(());
+                }
+            }
+        }
+    }
 }
 
 async fn speak(mut writer: Writer, mut unsent: mpsc::Receiver<Up>) -> io::Result<()> {

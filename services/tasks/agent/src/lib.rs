@@ -15,6 +15,7 @@
 //! | there | what |
 //! |---|---|
 //! | `journal` | its id, tasks and updates; synced before anybody hears of them |
+//! | `masters` | the HTTP addresses of the members, as the last master told them |
 //! | `port` | where its executors look for it |
 //! | `pids/ID` | the process of a container, written before that may run |
 //! | `sandboxes/ID/` | where a container runs, with `stdout` and `stderr` |
@@ -25,7 +26,9 @@ mod config;
 mod container;
 mod driver;
 mod executor;
+mod inspect;
 mod journal;
+mod logs;
 mod process;
 mod sandbox;
 mod supervisor;
@@ -33,4 +36,5 @@ mod supervisor;
 pub use config::Config;
 pub use driver::serve;
 pub use executor::execute;
-pub use supervisor::{Seat, Supervisor};
+pub use inspect::{disk_usage, end_tasks};
+pub use supervisor::{Failures, Seat, Stop, Supervisor};

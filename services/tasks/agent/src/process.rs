@@ -35,9 +35,9 @@ pub(crate) fn boot() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
 }
 
-pub(crate) fn kill(pid: i32) {
+pub(crate) fn signal(pid: i32, signal: Signal) {
     // It may have ended just now.
-    Pid::from_raw(pid).map(|pid| kill_process(pid, Signal::KILL));
+    Pid::from_raw(pid).map(|pid| kill_process(pid, signal));
 }
 
 impl Process {

@@ -1,18 +1,21 @@
-//! Sandboxes: how large they are, what their logs say, and when they go. Every call here may take long.
+//! Sandboxes: how large they are, and when they go. Every call here may take long.
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rustix::fs::{Mode, OFlags};
+use synod_runtime::DiskReserve;
 use synod_tasks::ContainerId;
-use synod_tasks_client::link::{Piece, Read};
+
+use crate::logs;
+use crate::process::Process;
 
 /// The sandbox of a container that has ended stays so long, if it is among so many.
 const KEPT: (Duration, usize) = (Duration::from_secs(86_400), 500);
-const PIECE_BYTES: u64 = 256 << 10;
+/// The end of each log that a running container keeps while the disk is full.
+const FULL_DISK_LOG_BYTES: u64 = 1 << 20;
 
 pub(crate) fn path(home: &Path, id: ContainerId) -> PathBuf {
     home.join("sandboxes").join(id.to_string())
@@ -23,40 +26,44 @@ pub(crate) fn pid_file(home: &Path, id: ContainerId) -> PathBuf {
     home.join("pids").join(id.to_string())
 }
 
-/// The size of the disk, and what is free of it, in bytes.
-pub(crate) fn room(home: &Path) -> io::Result<(u64, u64)> {
-    let disk = rustix::fs::statvfs(home)?;
-    Ok((disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize))
+/// The first process of a container, if it was started.
+pub(crate) fn process(home: &Path, id: ContainerId) -> Option<Process> {
+    serde_json::from_slice(&fs::read(pid_file(home, id)).ok()?).ok()
 }
 
-/// Whether what is below `path` takes more than `max_bytes`. Links are not followed.
-pub(crate) fn exceeds(path: &Path, max_bytes: u64) -> bool {
-    let (mut folders, mut bytes) = (vec![path.to_owned()], 0);
+/// The size of the disk, in bytes.
+pub(crate) fn disk_size(home: &Path) -> io::Result<u64> {
+    let disk = rustix::fs::statvfs(home)?;
+    Ok(disk.f_blocks * disk.f_frsize)
+}
+
+/// The disk space of a sandbox without its logs. Counting stops above `max_bytes`. Links are not followed.
+pub(crate) fn size_of_files(sandbox: &Path, max_bytes: u64) -> u64 {
+    let (mut folders, mut bytes) = (vec![sandbox.to_owned()], 0);
     while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
             let Ok(metadata) = entry.metadata() else { continue };
-            bytes += 512 * metadata.blocks();
+            if folder != sandbox || !logs::NAMES.iter().any(|name| entry.file_name() == *name) {
+                bytes += 512 * metadata.blocks();
+            }
             if bytes > max_bytes {
-                return true;
+                return bytes;
             }
             folders.extend(metadata.is_dir().then(|| entry.path()));
         }
     }
-    false
+    bytes
 }
 
-pub(crate) fn read(home: &Path, Read { container, is_stderr, offset }: Read) -> io::Result<Piece> {
-    let log = path(home, container).join(if is_stderr { "stderr" } else { "stdout" });
-    // The task may have put anything in its place.
-    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let file = File::from(rustix::fs::open(log, flags, Mode::empty())?);
-    let length = file.metadata()?.len();
-    let from = u64::try_from(offset)
-        .map_or_else(|_| length.saturating_add_signed(offset), |it| it.min(length));
-    let mut bytes = vec![0; PIECE_BYTES.min(length - from) as usize];
-    let count = file.read_at(&mut bytes, from)?;
-    bytes.truncate(count);
-    Ok(Piece { next: from + count as u64, bytes })
+/// Trims the logs if the sandbox is larger than `max_bytes` or the disk is full. Returns whether the other files fit.
+pub(crate) fn fit(sandbox: &Path, max_bytes: u64, is_disk_full: bool) -> bool {
+    let Some(room) = max_bytes.checked_sub(size_of_files(sandbox, max_bytes)) else { return false };
+    if is_disk_full {
+        logs::trim(sandbox, FULL_DISK_LOG_BYTES.min(room / 2));
+    } else if logs::size(sandbox) > room {
+        logs::trim(sandbox, room / 2);
+    }
+    true
 }
 
 /// Notes that a container has ended: its sandbox is kept from now on.
@@ -73,16 +80,13 @@ pub(crate) fn list(home: &Path) -> Vec<ContainerId> {
         .collect()
 }
 
-/// Removes those of `ended` that need not be kept, the oldest first; and more while less than `reserve_bytes` is free.
-pub(crate) fn collect(home: &Path, ended: &[ContainerId], reserve_bytes: u64) {
+/// Removes those of `ended` that need not be kept, the oldest first; and more while the reserve leaves no room.
+pub(crate) fn collect(home: &Path, ended: &[ContainerId], reserve: &DiskReserve) {
     let age = |id| fs::metadata(path(home, id)).ok()?.modified().ok()?.elapsed().ok();
     let mut ended: Vec<_> = ended.iter().map(|id| (age(*id).unwrap_or_default(), *id)).collect();
     ended.sort_unstable();
     while let Some((age, id)) = ended.pop() {
-        if age < KEPT.0
-            && ended.len() < KEPT.1
-            && room(home).is_ok_and(|(_, free)| free >= reserve_bytes)
-        {
+        if age < KEPT.0 && ended.len() < KEPT.1 && reserve.check(home, 0).is_ok() {
             return;
         }
         unlock(path(home, id));
@@ -109,7 +113,50 @@ fn unlock(sandbox: PathBuf) {
 
 #[cfg(test)]
 mod tests {
+    use synod_runtime::FreeSpace;
+    use synod_tasks_client::link::Read;
+
     use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn sandbox_with_log(home: &Path, id: u64, log_bytes: usize) -> PathBuf {
+        let sandbox = path(home, ContainerId(id));
+        fs::create_dir_all(&sandbox).unwrap();
+        fs::write(sandbox.join("stdout"), vec![b'x'; log_bytes]).unwrap();
+        sandbox
+    }
+
+    #[test]
+    fn logs_are_trimmed_to_fit_and_only_other_files_exceed_the_limit() {
+        let home = tempfile::tempdir().unwrap();
+        let (sandbox, limit) = (sandbox_with_log(home.path(), 1, 8 * MIB), 6 * MIB as u64);
+        assert!(fit(&sandbox, 2 * limit, false) && logs::size(&sandbox) >= 8 * MIB as u64);
+        assert!(fit(&sandbox, limit, false) && logs::size(&sandbox) < limit);
+        let read = Read { container: ContainerId(1), is_stderr: false, offset: 0 };
+        let piece = logs::read(home.path(), read).unwrap();
+        assert!(!piece.bytes.contains(&0), "the dropped part is skipped");
+        assert!(fit(&sandbox, limit, true) && logs::size(&sandbox) < 2 * MIB as u64);
+        fs::write(sandbox.join("data"), vec![1; 7 * MIB]).unwrap();
+        assert!(!fit(&sandbox, limit, false));
+    }
+
+    #[test]
+    fn ended_sandboxes_count_as_reclaimable_and_go_when_the_reserve_is_reached() {
+        let dir = tempfile::tempdir().unwrap();
+        let home = crate::supervisor::home(dir.path());
+        let [running, ended] = [1, 2].map(|id| sandbox_with_log(&home, id, MIB));
+        let this = Process::of(std::process::id() as i32).unwrap();
+        fs::create_dir(home.join("pids")).unwrap();
+        fs::write(pid_file(&home, ContainerId(1)), serde_json::to_vec(&this).unwrap()).unwrap();
+        let usage = crate::disk_usage(dir.path());
+        assert_eq!((usage.used_bytes >> 20, usage.reclaimable_bytes >> 20), (2, 1));
+        for (free, is_kept) in [(1_001, true), (1_000, false)] {
+            let reserve = DiskReserve::new(FreeSpace::of(move |_| Ok(free)), 1_000);
+            collect(&home, &[ContainerId(2)], &reserve);
+            assert_eq!((running.exists(), ended.exists()), (true, is_kept));
+        }
+    }
 
     #[test]
     fn folders_that_nobody_may_write_are_unlocked_and_none_behind_a_link() {

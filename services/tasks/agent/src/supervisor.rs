@@ -7,6 +7,7 @@ use std::net::TcpListener;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -16,8 +17,14 @@ use synod_tls::Connector;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep};
 
+use crate::Config;
+
+/// Locked by the supervisor.
+pub(crate) const LOCK: &str = "lock";
 const MIN_PAUSE: Duration = Duration::from_millis(20);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// An agent that ends sooner has failed to start.
+const SHORT_RUN: Duration = Duration::from_secs(1);
 
 /// Where an agent is, and whom it serves.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -30,11 +37,54 @@ pub struct Seat {
     pub node: Option<u64>,
     /// That node's host.
     pub host: Option<String>,
+    /// The incarnation of that node's directory.
+    pub incarnation: Option<u64>,
+    /// The disk space that the services of that node leave free.
+    pub reserve_bytes: Option<u64>,
 }
 
 impl Seat {
+    /// The seat of an agent on a machine that is no node.
+    #[must_use]
+    pub fn new(dir: PathBuf, masters: Vec<String>) -> Self {
+        Self { dir, masters, node: None, host: None, incarnation: None, reserve_bytes: None }
+    }
+
     pub(crate) fn home(&self) -> PathBuf {
-        self.dir.join("agent")
+        home(&self.dir)
+    }
+}
+
+pub(crate) fn home(dir: &Path) -> PathBuf {
+    dir.join("agent")
+}
+
+/// Why an agent stops. `keep_tasks` overrides the effect on its tasks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Stop {
+    /// The agent will be back. Its tasks go on, and the next agent takes them over.
+    Restart,
+    /// The agent ends its tasks.
+    Shutdown,
+}
+
+/// The reason why an agent does not run. Clones share it.
+#[derive(Clone, Default, Debug)]
+pub struct Failures(Arc<Mutex<Option<(Instant, String)>>>);
+
+impl Failures {
+    /// Records a failed start that is tried again after `pause`.
+    pub fn record(&self, why: String, pause: Duration) {
+        let until = Instant::now() + pause + 2 * SHORT_RUN;
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((until, why));
+    }
+
+    /// The last failure, unless the next attempt has succeeded.
+    #[must_use]
+    pub fn current(&self) -> Option<String> {
+        let last = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        last.filter(|(until, _)| Instant::now() < *until).map(|(_, why)| why)
     }
 }
 
@@ -57,7 +107,7 @@ impl Supervisor {
         }
         seat.dir = std::path::absolute(seat.dir)?;
         fs::create_dir_all(seat.home())?;
-        let lock = File::create(seat.home().join("lock"))?;
+        let lock = File::create(seat.home().join(LOCK))?;
         lock.try_lock().map_err(|_| io::Error::other("another agent uses this directory"))?;
         let listener = listen(&seat.home().join("port")).await?;
         Ok(Self { seat, program: std::env::current_exe()?, listener, _lock: lock })
@@ -66,27 +116,44 @@ impl Supervisor {
     /// Runs the agent, and again whenever it dies, until `stop`; then waits for it to end. It dies with the thread
     /// that polls this.
     pub async fn run(self, stop: impl Future<Output = ()>) {
+        let stop = async {
+            stop.await;
+            Stop::Shutdown
+        };
+        self.run_until(stop, &Failures::default()).await;
+    }
+
+    /// As [`run`](Self::run), with a choice of how to stop and a record of failed starts.
+    pub async fn run_until(self, stop: impl Future<Output = Stop>, failures: &Failures) {
         let (mut stop, mut pause) = (std::pin::pin!(stop), MIN_PAUSE);
         loop {
             let begin = Instant::now();
             let ended = match self.start() {
                 Ok(mut child) => tokio::select! {
                     ended = child.wait() => ended,
-                    () = &mut stop => return end(child).await,
+                    stop = &mut stop => return self.end(child, stop).await,
                 },
                 Err(error) => Err(error),
             };
-            pause = if begin.elapsed() > Duration::from_secs(1) {
-                MIN_PAUSE
-            } else {
-                MAX_PAUSE.min(2 * pause)
-            };
+            pause = if begin.elapsed() > SHORT_RUN { MIN_PAUSE } else { MAX_PAUSE.min(2 * pause) };
             let how = ended.map_or_else(|error| error.to_string(), |status| status.to_string());
             tracing::warn!(how, "the agent has ended; its tasks go on, and it is started again");
+            if pause > MIN_PAUSE {
+                failures.record(how, pause);
+            }
             tokio::select! {
                 () = sleep(pause) => {}
-                () = &mut stop => return,
+                _ = &mut stop => return,
             }
+        }
+    }
+
+    async fn end(&self, mut child: Child, stop: Stop) {
+        let keep_tasks = Config::read(&self.seat.dir).ok().and_then(|file| file.agent.keep_tasks);
+        match (stop, keep_tasks) {
+            // An agent may be killed at any time: all that it has told anybody is in its journal.
+            (Stop::Restart, None | Some(true)) => drop(child.kill().await),
+            _ => terminate(child).await,
         }
     }
 
@@ -106,7 +173,7 @@ impl Supervisor {
     }
 }
 
-async fn end(mut child: Child) {
+async fn terminate(mut child: Child) {
     if let Some(pid) = child.id().and_then(|it| Pid::from_raw(it as i32))
         && kill_process(pid, Signal::TERM).is_ok()
         && tokio::time::timeout(crate::driver::STOP + Duration::from_secs(1), child.wait())

@@ -156,6 +156,11 @@ async fn piece(
     loop {
         match master.ask(&route, Ask::Get).await {
             Ok(Answer { bytes, next }) => {
+                let dropped = next?.saturating_sub(*offset + bytes.len() as u64);
+                if dropped > 0 {
+                    let id = text(&task["id"]);
+                    note!("{file} of {id}: {dropped} bytes were dropped for lack of disk space");
+                }
                 *offset = next?;
                 return Some(bytes).filter(|it| !it.is_empty());
             }

@@ -23,6 +23,7 @@ use synod_cluster::processes::die_with;
 use args::Command;
 pub use args::TasksArgs;
 use master::Master;
+pub use synod_agent::end_tasks;
 
 /// Does what was typed.
 pub fn run(args: TasksArgs, log_format: LogFormat) -> Result<Exit> {
@@ -97,8 +98,7 @@ async fn supervise(dir: &Path, masters: Vec<String>, log_format: LogFormat) -> R
     start_logging(log_format, "info")?;
     let mut stop = Stop::listen()?;
     Config::read(dir).map_err(Failure::usage)?;
-    let supervisor =
-        Supervisor::take(Seat { dir: dir.into(), masters, node: None, host: None }).await;
+    let supervisor = Supervisor::take(Seat::new(dir.into(), masters)).await;
     let unusable = |error| {
         Failure::new(Exit::Data, format!("{}: {error}; nothing was changed", dir.display()))
     };

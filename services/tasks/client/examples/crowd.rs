@@ -64,7 +64,13 @@ async fn attend(
     Arc::make_mut(registration).session.1 += 1;
     writer.push(&Up::Message(ToMaster::Register(registration.clone())));
     writer.flush().await?;
-    let Down::Message(ToAgent::Registered { .. }) = reader.receive().await? else { return Ok(()) };
+    loop {
+        match reader.receive().await? {
+            Down::Message(ToAgent::Registered { .. }) => break,
+            Down::Masters(_) => {}
+            Down::Message(_) | Down::Read(..) => return Ok(()),
+        }
+    }
     if REGISTERED.fetch_add(1, Relaxed) + 1 == agents {
         println!("{{\"last_ms\": {}}}", now_ms());
     }

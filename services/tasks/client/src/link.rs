@@ -20,6 +20,8 @@ use crate::http::{Ask, Masters};
 pub const ROUTE: &str = "/tasks/link";
 /// What they upgrade to; it changes with the messages.
 pub const PROTOCOL: &str = "synod-tasks/1";
+/// The query of an agent that understands [`Down::Masters`]. Older masters ignore it.
+pub const FOLLOWS_MASTERS: &str = "follows=masters";
 const MAX_FRAME_BYTES: usize = 32 << 20;
 
 /// From the agent.
@@ -38,6 +40,8 @@ pub enum Down {
     Message(ToAgent),
     /// Somebody reads a log.
     Read(u64, Read),
+    /// The HTTP addresses of the members, that of the sender last. Sent only after [`FOLLOWS_MASTERS`].
+    Masters(Vec<String>),
 }
 
 /// Which part of which log.
@@ -78,7 +82,7 @@ pub fn halves(upgraded: Upgraded) -> (Reader, Writer) {
 /// # Errors
 /// If none is found, or it does not take agents.
 pub async fn connect(masters: &mut Masters) -> io::Result<(Reader, Writer)> {
-    let answer = masters.ask(ROUTE, Ask::Upgrade(PROTOCOL)).await?;
+    let answer = masters.ask(&format!("{ROUTE}?{FOLLOWS_MASTERS}"), Ask::Upgrade(PROTOCOL)).await?;
     // Whatever ends this link, that node is the last to be trusted next time.
     masters.forget_leader();
     if answer.status() != StatusCode::SWITCHING_PROTOCOLS {

@@ -6,13 +6,15 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AgentId, AppName, Json, Resources, Role, State, Status, Task, Text};
+use crate::{
+    AgentId, AppName, Cluster, Json, Report, Resources, Role, State, Status, Task, TaskKey, Text,
+};
 
 /// The id of the framework that runs apps.
 pub const BUILT_IN: &str = "synod";
 
 /// The pause before an instance is started again doubles with each early end, up to this.
-const MAX_PAUSE_MS: u64 = 30_000;
+pub(crate) const MAX_PAUSE_MS: u64 = 30_000;
 
 /// When an instance that has ended is started again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -105,5 +107,63 @@ impl App {
     pub fn is_over(&self) -> bool {
         self.slots.values().all(|slot| slot.end.is_some())
             && (0..self.instances).all(|instance| self.due_ms(instance).is_none())
+    }
+}
+
+impl Cluster {
+    /// The app and the instance that a task of the built-in scheduler was launched for.
+    pub(crate) fn instance_of(&self, key: &TaskKey) -> Option<(&App, u32)> {
+        let mut parts = key.1.split('.');
+        let app = self.registry.apps.get(&parts.next()?.into())?;
+        Some((app, parts.next()?.parse().ok()?))
+    }
+
+    /// The slot of this task, unless the task has ended or was replaced.
+    pub(crate) fn slot_of(&self, key: &TaskKey) -> Option<&Slot> {
+        let (app, instance) = self.instance_of(key)?;
+        app.slots.get(&instance).filter(|slot| slot.task.key == *key && slot.end.is_none())
+    }
+
+    pub(crate) fn report_of(&self, slot: &Slot) -> Option<&Report> {
+        self.agents.get(&slot.agent)?.tasks.get(&slot.task.key)
+    }
+
+    /// Whether the slot's task runs, passes its health check if it has one, and is not being killed.
+    pub(crate) fn is_serving(&self, slot: &Slot) -> bool {
+        self.report_of(slot).is_some_and(|Report { status, .. }| {
+            status.state == State::Running && status.healthy != Some(false)
+        }) && !self.is_being_killed(slot)
+    }
+
+    fn is_being_killed(&self, slot: &Slot) -> bool {
+        self.agents.get(&slot.agent).is_some_and(|agent| agent.kills.contains_key(&slot.task.key))
+    }
+
+    /// Whether an instance needs a new task because its agent is draining. A task that is never restarted must not run
+    /// twice, so the drain waits for it.
+    pub(crate) fn must_move(&self, app: &App, instance: u32) -> bool {
+        !self.nodes.draining.is_empty()
+            && app.spec.restart != Restart::Never
+            && app.slots.get(&instance).is_some_and(|slot| {
+                slot.end.is_none() && self.is_draining(&slot.agent) && !self.is_being_killed(slot)
+            })
+    }
+
+    /// Whether an instance needs a new task now.
+    pub(crate) fn needs_task(&self, app: &App, instance: u32) -> bool {
+        app.due_ms(instance).is_some_and(|due| due <= self.now_ms) || self.must_move(app, instance)
+    }
+
+    /// Whether a task of an app may go on: it has its slot, or its agent is draining and no replacement serves yet.
+    pub(crate) fn is_wanted(&self, agent: &AgentId, key: &TaskKey) -> bool {
+        let Some((app, instance)) = self.instance_of(key) else { return false };
+        let Some(slot) = app.slots.get(&instance).filter(|_| instance < app.instances) else {
+            return false;
+        };
+        match (slot.task.key == *key, &slot.end) {
+            (true, end) => end.is_none(),
+            (false, None) => self.is_draining(agent) && !self.is_serving(slot),
+            (false, Some(_)) => self.is_draining(agent) && app.due_ms(instance).is_some(),
+        }
     }
 }

@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::{
-    Admission, AgentId, AgentInfo, Container, ContainerId, FrameworkId, FrameworkInfo, Link,
+    Admission, AgentId, AgentInfo, Container, ContainerId, FrameworkId, FrameworkInfo, Link, Nodes,
     OfferId, Policy, Registry, Report, Resources, Role, Standing, Subscription, TaskKey, Text,
 };
 
@@ -99,6 +99,8 @@ pub struct Cluster {
     pub policy: Policy,
     /// What is in the log.
     pub registry: Arc<Registry>,
+    /// The nodes of the cluster.
+    pub nodes: Arc<Nodes>,
     /// The agents.
     pub agents: BTreeMap<AgentId, Arc<AgentView>>,
     /// The frameworks, without the built-in one.

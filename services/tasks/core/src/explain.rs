@@ -37,6 +37,7 @@ pub enum Obstacle {
     Reserved,
     Offered,
     Used,
+    Draining,
 }
 
 impl fmt::Display for Obstacle {
@@ -48,6 +49,7 @@ impl fmt::Display for Obstacle {
             Self::Sluggish => "the framework let an offer lapse, and gets one at a time",
             Self::Declined => "the framework has declined or ignored what is free, for a while",
             Self::Disconnected => "the agent is not connected",
+            Self::Draining => "the agent's node is draining",
             Self::Trouble(what) => what,
             Self::Crowded => "the agent has as many tasks as it may",
             Self::Attribute(key, value) => return write!(f, "the agent lacks {key}={value}"),
@@ -118,6 +120,9 @@ impl Cluster {
         agent: &AgentId,
         pick: impl Fn(&Resources) -> Option<Resources>,
     ) -> Result<Resources, Obstacle> {
+        if self.is_draining(agent) {
+            return Err(Obstacle::Draining);
+        }
         let agent = &self.agents[agent];
         agent.link.ok_or(Obstacle::Disconnected)?;
         if let Some(trouble) = &agent.trouble {
@@ -183,7 +188,7 @@ impl Cluster {
             let why = end.message.as_deref().unwrap_or("no reason was given");
             lines.push(format!("instance {number} ended: {why}{again}"));
         }
-        if (0..app.instances).any(|it| app.due_ms(it).is_some_and(|due| due <= self.now_ms)) {
+        if (0..app.instances).any(|instance| self.needs_task(app, instance)) {
             lines.push(format!("an instance waits for {resources}"));
             lines.extend(self.obstacles(|agent| self.placeable(&app.spec, agent)));
         }

@@ -34,9 +34,11 @@ mod app;
 mod cluster;
 mod duty;
 mod explain;
+mod health;
 mod id;
 pub mod master;
 mod message;
+mod nodes;
 mod registry;
 mod resources;
 mod task;
@@ -53,6 +55,7 @@ pub use message::{
     Call, Event, Launch, News, Operation, Order, Refusal, Registration, Subscription, ToAgent,
     ToExecutor, ToMaster,
 };
+pub use nodes::{NODE_ATTRIBUTES, Nodes, node_attributes};
 pub use registry::{Admission, AgentInfo, FrameworkInfo, Registry, Standing};
 pub use resources::{Amount, Resource, Resources};
 pub use task::{

@@ -1,11 +1,12 @@
 //! The master: one dispatch table, and the holding of what it says until the log has what it recorded.
 //!
 //! Beside this file, one for each party: `agents`, `frameworks`, `operators`; and one for each thing that is done:
-//! `allocator`, `launch`, `reconcile`, `apps`.
+//! `allocator`, `launch`, `reconcile`, `apps`, `drain`.
 
 mod agents;
 mod allocator;
 mod apps;
+mod drain;
 mod frameworks;
 mod launch;
 mod operators;
@@ -24,7 +25,7 @@ use synod_engine::Random;
 use crate::duty::{Command, Mark};
 use crate::registry::Change;
 use crate::{
-    AgentId, AgentView, Call, Cluster, Event, FrameworkId, FrameworkView, Link, News, Order,
+    AgentId, AgentView, Call, Cluster, Event, FrameworkId, FrameworkView, Link, News, Nodes, Order,
     Refusal, Replicated, Resources, Rules, Source, State, Status, Subscription, TaskKey, ToAgent,
     ToMaster,
 };
@@ -56,6 +57,8 @@ pub enum Input {
     /// The same, and for all [`News`] after it.
     Watch(Link),
     Closed(Link),
+    /// The nodes have changed. It is also the first input of every master, if the cluster has nodes.
+    Nodes(Arc<Nodes>),
 }
 
 /// What the master says.
@@ -139,6 +142,7 @@ impl<R: Rules> Master<R> {
             now_ms,
             since_ms: now_ms,
             policy: state.policy,
+            nodes: Arc::default(),
             agents: BTreeMap::new(),
             frameworks: registry.frameworks.keys().map(|id| (id.clone(), Arc::default())).collect(),
             registry,
@@ -221,6 +225,7 @@ impl<R: Rules> Master<R> {
                 let result = self.order(order);
                 self.send(*reply, Output::Reply(result));
             }
+            Input::Nodes(nodes) => self.follow_nodes(nodes),
             Input::Look(link) => self.show(*link),
             Input::Watch(link) => {
                 self.show(*link);
@@ -237,6 +242,7 @@ impl<R: Rules> Master<R> {
     fn tick(&mut self) {
         self.tick_ms = self.cluster.now_ms + TICK_MS;
         self.watch_agents();
+        self.drain();
         self.watch_frameworks();
         self.watch_offers();
         self.answer_questions();

@@ -12,9 +12,11 @@ use axum::response::{IntoResponse, Response};
 use synod_node::refuse;
 use synod_tasks::Link;
 use synod_tasks::master::{Input, Output};
-use synod_tasks_client::link::{Down, PROTOCOL, Piece, Read, Reader, Up, Writer, halves};
+use synod_tasks_client::link::{
+    Down, FOLLOWS_MASTERS, PROTOCOL, Piece, Read, Reader, Up, Writer, halves,
+};
 use synod_tasks_client::random;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::pump::{Front, Session, locked};
@@ -81,6 +83,7 @@ pub(crate) async fn upgrade(AtMaster(front, visit): AtMaster, request: Request) 
     let Ok(permit) = front.links.clone().try_acquire_owned() else {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, "the master has too many agents");
     };
+    let follows = request.uri().query() == Some(FOLLOWS_MASTERS);
     let (upgraded, stopping) = (hyper::upgrade::on(request), visit.stopping());
     tokio::spawn(async move {
         let Ok(upgraded) = upgraded.await else { return };
@@ -89,7 +92,7 @@ pub(crate) async fn upgrade(AtMaster(front, visit): AtMaster, request: Request) 
         locked(&front.readers.0).insert(link.0, sender);
         let ended = tokio::select! {
             ended = listen(&front, link, reader, &owed) => ended,
-            ended = speak(&mut session, writer, reads, &owed) => ended,
+            ended = speak(&mut session, writer, reads, &owed, (front.masters.subscribe(), follows)) => ended,
             () = stopping => Ok(()),
         };
         tracing::debug!(?ended, "the link of an agent has ended");
@@ -113,7 +116,9 @@ async fn speak(
     mut writer: Writer,
     mut reads: mpsc::Receiver<(Read, Reply)>,
     owed: &Owed,
+    (mut masters, follows): (watch::Receiver<Vec<String>>, bool),
 ) -> io::Result<()> {
+    masters.mark_changed();
     loop {
         let message = tokio::select! {
             output = session.next() => match output {
@@ -121,6 +126,7 @@ async fn speak(
                 _ => return Ok(()),
             },
             Some((number, read)) = owed.next(&mut reads) => Down::Read(number, read),
+            Ok(()) = masters.changed(), if follows => Down::Masters(masters.borrow().clone()),
         };
         if !writer.push(&message) || !session.has_more() {
             writer.flush().await?;

@@ -11,6 +11,7 @@
 //! What is shown is made from a copy of the master's view, on other threads (`state`, `overview`).
 
 mod agents;
+mod lifecycle;
 mod operator;
 mod overview;
 mod people;
@@ -20,6 +21,7 @@ mod scheduler;
 mod state;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::Router;
@@ -32,6 +34,7 @@ use synod_runtime::{Handle, Oneshot};
 use synod_tasks::Replicated;
 use synod_tasks_client::link;
 
+pub use lifecycle::TasksLifecycle;
 use pump::Front;
 
 /// The version of Mesos whose API is spoken. Clients take it apart, so it is nothing but numbers.
@@ -45,8 +48,23 @@ pub fn open(
     addresses: BTreeMap<NodeId, String>,
     group: Handle<Replicated, Oneshot<Replicated>>,
 ) -> Small<Replicated> {
+    routes(Front::start(me, addresses, group))
+}
+
+/// As [`open`], with the lifecycle of the node whose data is in `dir`.
+#[must_use]
+pub fn open_with_lifecycle(
+    me: NodeId,
+    addresses: BTreeMap<NodeId, String>,
+    group: Handle<Replicated, Oneshot<Replicated>>,
+    dir: PathBuf,
+) -> (Small<Replicated>, TasksLifecycle) {
+    let front = Front::start(me, addresses, group);
+    (routes(front.clone()), TasksLifecycle::new(front, dir))
+}
+
+fn routes(front: Arc<Front>) -> Small<Replicated> {
     allow_agents();
-    let front: Arc<Front> = Front::start(me, addresses, group.clone());
     let routes = Router::new()
         .route("/api/v1/scheduler", post(scheduler::call))
         .route("/api/v1", post(operator::call))
@@ -70,7 +88,7 @@ pub fn open(
         let it = state.registry();
         json!({ "agents": it.agents.len(), "frameworks": it.frameworks.len(), "apps": it.apps.len() })
     };
-    Small::new("tasks", group, None).shows(shows).streaming(routes.with_state(front))
+    Small::new("tasks", front.group.clone(), None).shows(shows).streaming(routes.with_state(front))
 }
 
 /// Each agent is an open file.

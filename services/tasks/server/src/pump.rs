@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use synod_consensus::Outcome;
 use synod_engine::NodeId;
+use synod_lifecycle::ClusterState;
 use synod_runtime::{Handle, Oneshot};
 use synod_tasks::master::{Input, Output, TICK_MS, Turn};
-use synod_tasks::{Event, Link, Replicated, ToAgent};
+use synod_tasks::{Event, Link, Nodes, Replicated, ToAgent};
 use synod_tasks_client::{now_ms, random};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{sleep, timeout};
@@ -33,6 +34,9 @@ pub(crate) struct Front {
     pub(crate) me: NodeId,
     addresses: BTreeMap<NodeId, String>,
     pub(crate) group: Handle<Replicated, Oneshot<Replicated>>,
+    pub(crate) cluster: Mutex<ClusterState>,
+    /// The HTTP addresses of the members, for agents.
+    pub(crate) masters: watch::Sender<Vec<String>>,
     /// Whether this node has a master that takes turns.
     pub(crate) leading: watch::Sender<bool>,
     inbox: mpsc::Sender<Input>,
@@ -77,6 +81,8 @@ impl Front {
             me,
             addresses,
             group,
+            cluster: Mutex::default(),
+            masters: watch::Sender::default(),
             leading: watch::Sender::new(false),
             inbox,
             outlets: Mutex::default(),
@@ -93,6 +99,29 @@ impl Front {
     /// Where a node serves HTTP.
     pub(crate) fn address(&self, node: NodeId) -> Option<String> {
         self.group.http_address(node).or_else(|| self.addresses.get(&node).cloned())
+    }
+
+    /// Tells the agents if the members or their addresses have changed. This node comes last: an agent uses the list
+    /// when it has lost this node.
+    pub(crate) fn update_masters(&self) {
+        let members = self.group.status().log.members;
+        let others = members.iter().map(|member| member.node).filter(|node| *node != self.me);
+        let all: Vec<_> = others.chain([self.me]).filter_map(|node| self.address(node)).collect();
+        self.masters.send_if_modified(|masters| std::mem::replace(masters, all) != *masters);
+    }
+
+    fn nodes(&self) -> Nodes {
+        let members = self.group.status().log.members;
+        let members = members.iter().map(|member| {
+            (member.node, member.contact.as_ref().map(|contact| contact.incarnation))
+        });
+        let cluster = locked(&self.cluster);
+        let restarting = cluster.restarting.keys().copied();
+        Nodes {
+            members: members.collect(),
+            draining: cluster.draining.clone(),
+            restarting: restarting.filter(|node| cluster.is_restarting(*node)).collect(),
+        }
     }
 
     /// A new link. Its number is random, since that of a scheduler's stream is its stream id.
@@ -138,7 +167,14 @@ impl Front {
     /// One life of a master: until a turn is not taken.
     async fn lead(&self, inbox: &mut mpsc::Receiver<Input>) {
         let (life, mut is_first, mut inputs) = (random(), true, Vec::new());
+        let mut told_nodes = Arc::default();
         loop {
+            let nodes = self.nodes();
+            if nodes != *told_nodes {
+                told_nodes = Arc::new(nodes);
+                inputs.insert(0, Input::Nodes(told_nodes.clone()));
+                self.update_masters();
+            }
             let turn = Turn { life, is_first, now_ms: now_ms(), inputs };
             let Outcome::Done(Some(told)) = self.group.query(Some(Arc::new(turn))).await else {
                 return;

@@ -11,8 +11,9 @@ use synod_cli::output::tell;
 use synod_cli::say;
 use synod_cluster::config::Cluster;
 use synod_cluster::hold::{Holder, holder};
-use synod_cluster::layout::CLUSTER_FILE;
+use synod_cluster::layout::{CLUSTER_FILE, node_dir};
 use synod_cluster::sign::local_dir;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 /// Longer than nodes are given before they are killed.
@@ -44,6 +45,10 @@ async fn go_down(args: &DownArgs) -> Result<Exit> {
         Some(dir) => stop(dir).await?,
         None => None,
     };
+    let ended_tasks = match (&dir, &cluster, stopped) {
+        (Some(dir), Some(cluster), None) => end_tasks(dir, cluster).await,
+        _ => 0,
+    };
     let id = cluster.as_ref().map(|cluster| format!("{:016x}", cluster.cluster));
     let nodes = cluster.as_ref().map(|cluster| cluster.nodes.len());
     if args.json {
@@ -58,9 +63,29 @@ async fn go_down(args: &DownArgs) -> Result<Exit> {
             id.unwrap_or_default(),
             nodes.unwrap_or(0)
         ),
+        None if ended_tasks > 0 => {
+            say!(
+                "no `synod up` runs a cluster {place}; ended {ended_tasks} tasks that it had left"
+            );
+        }
         None => say!("no `synod up` runs a cluster {place}; nothing was stopped"),
     }
     Ok(Exit::Done)
+}
+
+/// Ends the tasks that outlived their nodes, and returns their number. A node leaves its tasks running if it is killed
+/// or gets SIGTERM.
+pub(super) async fn end_tasks(dir: &Path, cluster: &Cluster) -> usize {
+    #[cfg(feature = "tasks")]
+    use synod_tasks_cli::end_tasks;
+    #[cfg(not(feature = "tasks"))]
+    let end_tasks = |_: &Path| 0;
+    let dirs = cluster.nodes.iter().map(|node| node_dir(dir, node.id));
+    let ending: JoinSet<_> = dirs.fold(JoinSet::new(), |mut ending, dir| {
+        ending.spawn_blocking(move || end_tasks(&dir));
+        ending
+    });
+    ending.join_all().await.into_iter().sum()
 }
 
 /// Asks the `synod up` that runs the cluster in `dir` to stop, and waits until it has: which one, if there was one.

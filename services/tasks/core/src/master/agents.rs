@@ -102,12 +102,15 @@ impl<R: Rules> Master<R> {
         }
         match self.cluster.registry.agents.get(id) {
             Some(it) if it.standing == Standing::Gone => Some(ToAgent::Gone),
+            // It was admitted once, so it has been gone for long.
+            None if cluster.is_some() => Some(ToAgent::Gone),
+            _ if self.cluster.nodes.has_left(info) => {
+                refused("its node is not a member of the cluster".into())
+            }
             Some(it) if !info.resources.contains(&it.reserved.reserved_for(None)) => {
                 refused(format!("it no longer has what is reserved on it: {}", it.reserved))
             }
             Some(_) => None,
-            // It was admitted once, so it has been gone for long.
-            None if cluster.is_some() => Some(ToAgent::Gone),
             None if self.cluster.agents.len() >= MAX_AGENTS => {
                 refused(format!("the cluster has {MAX_AGENTS} agents"))
             }
@@ -278,10 +281,15 @@ impl<R: Rules> Master<R> {
 
     pub(super) fn watch_agents(&mut self) {
         let (now_ms, policy) = (self.cluster.now_ms, self.cluster.policy);
-        let silent = self.heard_ms.iter().filter(|(_, at)| now_ms >= **at + policy.unreachable_ms);
+        // The silence of a restarting agent counts from the end of the restart.
+        let silent = self.heard_ms.iter().filter(|(id, at)| {
+            now_ms >= **at + policy.unreachable_ms || self.cluster.is_restarting(id)
+        });
         for id in silent.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             let admission = self.cluster.admission(&id);
-            if admission.standing == Standing::Admitted {
+            if self.cluster.is_restarting(&id) {
+                self.heard_ms.insert(id, now_ms);
+            } else if admission.standing == Standing::Admitted {
                 self.mark(&id, Standing::Unreachable);
             } else if now_ms >= admission.since_ms.saturating_add(policy.gone_ms) {
                 self.mark(&id, Standing::Gone);

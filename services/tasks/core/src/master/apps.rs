@@ -61,13 +61,14 @@ impl<R: Rules> Master<R> {
         for (_, slot) in app.slots.range(instances..).filter(|(_, slot)| slot.end.is_none()) {
             self.kill(&slot.task.key, Some(&slot.agent), None);
         }
+        self.drain();
         self.is_wanted = true;
         Ok(())
     }
 
     pub(super) fn waiting(&self) -> Waiting {
         let apps = self.cluster.registry.apps.iter().map(|(name, app)| {
-            let is_due = |it: &u32| app.due_ms(*it).is_some_and(|due| due <= self.cluster.now_ms);
+            let is_due = |instance: &u32| self.cluster.needs_task(app, *instance);
             (name.clone(), (0..app.instances).filter(is_due).collect::<VecDeque<_>>())
         });
         apps.filter(|(_, instances)| !instances.is_empty()).collect()
@@ -105,20 +106,20 @@ impl<R: Rules> Master<R> {
 
     /// Hears how a task of an app is: writes down its end, or kills it if it is not wanted.
     pub(super) fn tend(&mut self, agent: &AgentId, key: &TaskKey, status: &Status) {
-        let mut parts = key.1.split('.');
-        let name = AppName::from(parts.next().unwrap_or_default());
-        let instance = parts.next().and_then(|it| it.parse().ok()).unwrap_or(u32::MAX);
-        let app = self.cluster.registry.apps.get(&name);
-        let slot = app.and_then(|app| app.slots.get(&instance));
-        let slot = slot.filter(|slot| slot.task.key == *key && slot.end.is_none());
-        if status.state.is_terminal() {
-            if let Some(slot) = slot {
-                // Pauses are measured on the clock of the master.
-                let end = Some(Arc::new(Status { at_ms: self.cluster.now_ms, ..status.brief() }));
-                self.record(Change::Slot(name, instance, Slot { end, ..slot.clone() }));
+        if !status.state.is_terminal() {
+            if !self.cluster.is_wanted(agent, key) {
+                self.kill(key, Some(agent), None);
             }
-        } else if slot.is_none() || app.is_some_and(|app| instance >= app.instances) {
-            self.kill(key, Some(agent), None);
+        } else if let Some(((app, instance), slot)) =
+            self.cluster.instance_of(key).zip(self.cluster.slot_of(key))
+        {
+            // Pauses are measured on the clock of the master.
+            let end = Some(Arc::new(Status { at_ms: self.cluster.now_ms, ..status.brief() }));
+            self.record(Change::Slot(
+                app.spec.name.clone(),
+                instance,
+                Slot { end, ..slot.clone() },
+            ));
         }
     }
 }

@@ -24,6 +24,8 @@ pub(crate) struct Judge {
     pub(crate) calls: BTreeMap<Link, (FrameworkId, Link)>,
     streams: BTreeMap<FrameworkId, Link>,
     gone: BTreeSet<AgentId>,
+    /// Machines that have been draining. A task there may overlap with its replacement.
+    pub(crate) drained: BTreeSet<usize>,
     /// How often each thing happened that a run should reach.
     pub(crate) reached: BTreeMap<String, u64>,
 }
@@ -81,7 +83,9 @@ impl Judge {
             let instance = |key: &TaskKey| key.1.rsplit_once('.').map(|(it, _)| it.to_owned());
             let twins = machines
                 .iter()
-                .flat_map(Machine::running)
+                .enumerate()
+                .filter(|(number, _)| !self.drained.contains(number))
+                .flat_map(|(_, machine)| machine.running())
                 .filter(|it| instance(&it.key) == instance(key));
             let twins = twins.filter(|it| !self.gone.contains(&self.ran[&it.key]));
             assert!(twins.count() <= 1, "an instance is doubled: {key:?}");

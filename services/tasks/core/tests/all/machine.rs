@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use synod_engine::Without;
+use synod_engine::{Incarnation, NodeId, Without};
 use synod_tasks::agent::{Agent, Effect, ExecutorCall, Input, Record};
 use synod_tasks::master::{self, Output};
 use synod_tasks::{
     AgentId, AgentInfo, Container, ContainerId, Link, Resource, Resources, Source, State, Status,
-    Task, TaskId, ToExecutor,
+    Task, TaskId, ToExecutor, node_attributes,
 };
 
 use crate::world::{Packet, World};
@@ -43,7 +43,10 @@ impl Machine {
         let info = AgentInfo {
             hostname: format!("m{number}").into(),
             resources: resources.iter().cloned().chain([Resource::ports(1, 100)]).collect(),
-            attributes: [("rack".into(), number.to_string().into())].into(),
+            attributes: node_attributes(NodeId(number as u64 + 1), Incarnation(7))
+                .into_iter()
+                .chain([("rack".into(), number.to_string().into())])
+                .collect(),
             isolation: "".into(),
         };
         Self {

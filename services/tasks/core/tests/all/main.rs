@@ -7,6 +7,7 @@
 
 mod allocation;
 mod judge;
+mod lifecycle;
 mod machine;
 mod partitions;
 mod recovery;

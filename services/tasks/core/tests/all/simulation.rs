@@ -40,6 +40,11 @@ fn strike(world: &mut World) {
                 Packet::ToMaster(master::Input::Order(link, Order::Scale("web".into(), instances))),
             );
         }
+        // In the other runs no machine is exempt from the check for doubled instances.
+        (12, _) if world.machines.len() == 3 => {
+            let is_cancelled = world.chance(40);
+            world.drain(if is_cancelled { &[] } else { &[1] });
+        }
         (11, Some(old)) => {
             world.kill_scheduler(old);
             world.add_scheduler(world.schedulers[old].framework, world.schedulers[old].is_standby);
@@ -78,6 +83,7 @@ fn calm_down(world: &mut World) -> Vec<usize> {
             world.start_agent(at);
         }
     }
+    world.drain(&[]);
     (0..world.schedulers.len()).for_each(|at| world.kill_scheduler(at));
     world.frameworks.iter_mut().for_each(|it| it.appetite = None);
     world.pass(4_000);

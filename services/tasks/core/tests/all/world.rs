@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Index, Payload, StateMachine};
-use synod_engine::{Instant, Random, Without};
+use synod_engine::{Incarnation, Instant, NodeId, Random, Without};
 use synod_replica::Replica;
 use synod_tasks::master::{Input, Output, Turn};
 use synod_tasks::{
-    AppSpec, Cluster, Duty, Link, Order, Policy, Refusal, Replicated, Resource, Resources, Restart,
-    agent,
+    AppSpec, Cluster, Duty, Link, Nodes, Order, Policy, Refusal, Replicated, Resource, Resources,
+    Restart, agent,
 };
 
 use crate::judge::Judge;
@@ -63,6 +63,7 @@ pub(crate) struct World {
     pub(crate) schedulers: Vec<Scheduler>,
     pub(crate) judge: Judge,
     pub(crate) replica: Replica<Replicated<Without>, Duty<Without>>,
+    nodes: Arc<Nodes>,
     epoch: u64,
     life: Option<u64>,
     /// The links that the master holds.
@@ -88,6 +89,13 @@ impl World {
             schedulers: Vec::new(),
             judge: Judge::default(),
             replica: Replica::new(Replicated::new(POLICY, rules), Index::ZERO),
+            nodes: Arc::new(Nodes {
+                // Some stories add a machine later.
+                members: (1..=machines.len() as u64 + 1)
+                    .map(|node| (NodeId(node), Some(Incarnation(7))))
+                    .collect(),
+                ..Nodes::default()
+            }),
             epoch: 0,
             life: None,
             links: BTreeSet::new(),
@@ -156,8 +164,24 @@ impl World {
         }
     }
 
-    fn turn(&mut self, inputs: Vec<Input>) {
+    pub(crate) fn change_nodes(&mut self, change: impl FnOnce(&mut Nodes)) {
+        change(Arc::make_mut(&mut self.nodes));
+        self.turn(vec![Input::Nodes(self.nodes.clone())]);
+        self.pass(TICK_MS);
+    }
+
+    /// From now on exactly these nodes are draining.
+    pub(crate) fn drain(&mut self, nodes: &[u64]) {
+        let numbers = nodes.iter().map(|node| *node as usize - 1);
+        self.judge.drained.extend(numbers);
+        self.change_nodes(|all| all.draining = nodes.iter().copied().map(NodeId).collect());
+    }
+
+    fn turn(&mut self, mut inputs: Vec<Input>) {
         let (is_first, now_ms) = (self.life.is_none(), self.now_ms);
+        if is_first {
+            inputs.insert(0, Input::Nodes(self.nodes.clone()));
+        }
         let life = self.life.unwrap_or_else(|| self.random.bits());
         let told = self.replica.read(&Some(Arc::new(Turn { life, is_first, now_ms, inputs })));
         let mut proposals = Vec::new();

@@ -1,0 +1,175 @@
+//! The master's answers to operator commands: what is wrong, and what remains to do before a node may leave.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use synod_engine::NodeId;
+use synod_lifecycle::{Departure, Health, Problem};
+
+use crate::app::MAX_PAUSE_MS;
+use crate::{Admission, AgentId, App, BUILT_IN, Cluster, Report, Restart, Standing, State};
+
+/// An instance lacks a task once its restart is overdue by this time.
+const OVERDUE_MS: u64 = 2_000;
+/// An instance keeps failing after this number of early ends in a row.
+const FAILURES: u32 = 3;
+/// An agent that was given up is reported for this time, unless its machine has a new one.
+const GONE_REPORTED_MS: u64 = 3_600_000;
+
+impl Cluster {
+    /// The problems and gauges of the whole service.
+    #[must_use]
+    pub fn health(&self) -> Health {
+        let mut health = Health::default();
+        let problems = self.app_problems().into_iter().chain(self.agent_problems());
+        health.problems.extend(problems.filter(|problem| problem.affected_count > 0));
+        let connected = self.agents.values().filter(|agent| agent.link.is_some()).count();
+        health.gauge("agents_connected", "Agents that are connected", connected as u64);
+        let running = self.tasks().filter(|(_, report)| report.status.state == State::Running);
+        health.gauge("running", "Tasks that are running", running.count() as u64);
+        let missing = self.registry.apps.values().map(|app| self.missing_instances(app) as u64);
+        health.gauge("instances_missing", "Instances of apps that have no task", missing.sum());
+        health
+    }
+
+    fn app_problems(&self) -> [Problem; 2] {
+        let apps = |is_affected: &dyn Fn(&App) -> bool| {
+            let affected = self.registry.apps.values().filter(|app| is_affected(app));
+            affected.map(|app| app.spec.name.to_string()).collect()
+        };
+        let (kind, what) = ("instances_missing", "apps lack instances");
+        let advice = "`synod tasks explain APP` says why; add agents, or scale the app down";
+        // Agents that are expected back may have room.
+        let missing = match self.awaited > 0 || !self.nodes.restarting.is_empty() {
+            true => Problem::warning(kind, what, advice),
+            false => Problem::error(kind, what, advice),
+        };
+        let failing = Problem::warning(
+            "apps_failing",
+            "the tasks of apps keep ending soon after their start",
+            "see `synod tasks explain APP` and `synod tasks logs APP`",
+        );
+        [
+            affecting(missing, apps(&|app| self.missing_instances(app) > 0)),
+            affecting(failing, apps(&|app| self.keeps_failing(app))),
+        ]
+    }
+
+    fn missing_instances(&self, app: &App) -> usize {
+        let is_missing = |instance: &u32| match app.slots.get(instance) {
+            None => true,
+            Some(slot) if slot.end.is_none() => {
+                self.report_of(slot).is_some_and(|report| report.status.state == State::Unreachable)
+            }
+            Some(_) => app.due_ms(*instance).is_some_and(|due| due + OVERDUE_MS <= self.now_ms),
+        };
+        (0..app.instances).filter(is_missing).count()
+    }
+
+    fn keeps_failing(&self, app: &App) -> bool {
+        app.slots.range(..app.instances).any(|(instance, slot)| match &slot.end {
+            Some(end) => app.due_ms(*instance).is_some() && slot.failures_after(end) >= FAILURES,
+            None => slot.failures >= FAILURES && self.now_ms < slot.since_ms + MAX_PAUSE_MS,
+        })
+    }
+
+    fn agent_problems(&self) -> [Problem; 3] {
+        let (mut unreachable, mut gone, mut troubled) = (Vec::new(), Vec::new(), Vec::new());
+        for (id, admission) in &self.registry.agents {
+            let name = || match admission.info.node() {
+                Some(node) => format!("{id} of node {}", node.0),
+                None => format!("{id} on {}", admission.info.hostname),
+            };
+            match admission.standing {
+                Standing::Unreachable => unreachable.push(name()),
+                Standing::Gone => gone.extend(self.is_missed(id, admission).then(name)),
+                Standing::Admitted => {
+                    let agent = self.agents.get(id).filter(|agent| agent.link.is_some());
+                    let trouble = agent.and_then(|agent| agent.trouble.as_ref());
+                    troubled.extend(trouble.map(|why| format!("{} ({why})", name())));
+                }
+            }
+        }
+        [
+            (
+                "agents_unreachable",
+                "agents are unreachable, and their tasks may still run",
+                "start them again; otherwise their apps move elsewhere after `gone_ms`",
+                unreachable,
+            ),
+            (
+                "agents_gone",
+                "agents were given up within the last hour",
+                "start them again, or remove their nodes with `synod members remove`",
+                gone,
+            ),
+            ("agents_refusing", "agents take no tasks", "make room on their disks", troubled),
+        ]
+        .map(|(kind, what, advice, names)| affecting(Problem::warning(kind, what, advice), names))
+    }
+
+    /// Whether an agent was given up lately, nobody asked for that, and no other has taken its place.
+    fn is_missed(&self, id: &AgentId, gone: &Admission) -> bool {
+        let is_successor = |agent: &AgentId| {
+            let info = &self.admission(agent).info;
+            (info.node(), &info.hostname) == (gone.info.node(), &gone.info.hostname)
+        };
+        self.now_ms < gone.since_ms + GONE_REPORTED_MS
+            && !self.nodes.has_left(&gone.info)
+            && !self.is_draining(id)
+            && !self.agents.keys().any(is_successor)
+    }
+
+    /// The tasks that must end before `node` may leave. Tasks are not data, so nothing is reported as lost.
+    #[must_use]
+    pub fn departure(&self, node: NodeId) -> Departure {
+        let (mut pending, mut obstacle) = (0, None);
+        for (id, agent) in &self.agents {
+            if self.admission(id).info.node() != Some(node) {
+                continue;
+            }
+            let live = || agent.tasks.values().filter(|report| report.is_live());
+            let own = (live().count() as u64).max(agent.containers.len() as u64);
+            let blocked = if !self.is_draining(id) {
+                Some("the node is not draining".to_string())
+            } else if agent.session.is_none() || own > 0 && agent.link.is_none() {
+                Some("its agent is not connected".to_string())
+            } else {
+                live().find_map(|report| self.why_it_stays(id, report))
+            };
+            pending += own.max(blocked.is_some().into());
+            obstacle = obstacle.or(blocked);
+        }
+        let tasks = if pending == 1 { "task" } else { "tasks" };
+        let progress = match obstacle {
+            _ if pending == 0 => String::new(),
+            Some(why) => format!("{pending} {tasks} to move; {why}"),
+            None => format!("{pending} {tasks} to move"),
+        };
+        Departure::new(pending, progress, Vec::new())
+    }
+
+    /// Why a task on a draining agent is not about to end.
+    fn why_it_stays(&self, agent: &AgentId, report: &Report) -> Option<String> {
+        let key = &report.task.key;
+        if &*key.0 != BUILT_IN || !self.is_wanted(agent, key) {
+            return None;
+        }
+        let (app, _) = self.instance_of(key)?;
+        let name = &app.spec.name;
+        if app.spec.restart == Restart::Never {
+            return Some(format!(
+                "{name} is never restarted: wait for its end, or run `synod tasks stop {name}`"
+            ));
+        }
+        Some(match self.slot_of(key) {
+            Some(_) => format!("no other agent takes {name}: see `synod tasks explain {name}`"),
+            None => format!("a new task of {name} is not running and healthy yet"),
+        })
+    }
+}
+
+fn affecting(problem: Problem, names: Vec<String>) -> Problem {
+    problem.affecting(names.len() as u64, names)
+}

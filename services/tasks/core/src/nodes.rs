@@ -1,0 +1,75 @@
+//! The nodes of the cluster, and which agent runs on which.
+//!
+//! An agent names its node in two attributes. Attributes are part of the first format of the registry, so masters and
+//! agents of all releases can exchange them. An agent without them runs on a machine that is no node.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::ToString;
+
+use synod_engine::{Incarnation, NodeId};
+
+use crate::{AgentId, AgentInfo, Cluster, Text};
+
+/// The attributes that name an agent's node: its id, and the incarnation of its directory.
+pub const NODE_ATTRIBUTES: [&str; 2] = ["synod.node", "synod.incarnation"];
+
+/// The values of [`NODE_ATTRIBUTES`] for the agent of a node.
+#[must_use]
+pub fn node_attributes(node: NodeId, incarnation: Incarnation) -> [(Text, Text); 2] {
+    let [node_key, incarnation_key] = NODE_ATTRIBUTES;
+    [
+        (node_key.into(), node.0.to_string().into()),
+        (incarnation_key.into(), format!("{:x}", incarnation.0).into()),
+    ]
+}
+
+/// What the master knows of the nodes. Every new master is told again, so none of it is in the registry.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Nodes {
+    /// All members, each with its incarnation if the membership records one. Empty while they are unknown.
+    pub members: BTreeMap<NodeId, Option<Incarnation>>,
+    /// Nodes whose tasks move elsewhere.
+    pub draining: BTreeSet<NodeId>,
+    /// Nodes in a planned restart. Their agents do not time out.
+    pub restarting: BTreeSet<NodeId>,
+}
+
+impl Nodes {
+    /// Whether the agent belongs to a node that was removed, or replaced under the same id.
+    pub(crate) fn has_left(&self, agent: &AgentInfo) -> bool {
+        let Some(node) = agent.node() else { return false };
+        match self.members.get(&node) {
+            Some(Some(incarnation)) => agent.incarnation() != Some(*incarnation),
+            Some(None) => false,
+            None => !self.members.is_empty(),
+        }
+    }
+}
+
+impl AgentInfo {
+    /// The node that runs this agent, if one does.
+    #[must_use]
+    pub fn node(&self) -> Option<NodeId> {
+        self.attributes.get(NODE_ATTRIBUTES[0])?.parse().ok().map(NodeId)
+    }
+
+    fn incarnation(&self) -> Option<Incarnation> {
+        u64::from_str_radix(self.attributes.get(NODE_ATTRIBUTES[1])?, 16).ok().map(Incarnation)
+    }
+}
+
+impl Cluster {
+    pub(crate) fn is_draining(&self, agent: &AgentId) -> bool {
+        self.runs_on(agent, &self.nodes.draining)
+    }
+
+    pub(crate) fn is_restarting(&self, agent: &AgentId) -> bool {
+        self.runs_on(agent, &self.nodes.restarting)
+    }
+
+    fn runs_on(&self, agent: &AgentId, nodes: &BTreeSet<NodeId>) -> bool {
+        let node = || self.registry.agents.get(agent)?.info.node();
+        !nodes.is_empty() && node().is_some_and(|node| nodes.contains(&node))
+    }
+}

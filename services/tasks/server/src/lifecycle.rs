@@ -1,0 +1,117 @@
+//! The cluster manager's part in operating a cluster.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_agent::{Config, Failures};
+use synod_engine::{ClusterId, NodeId};
+use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
+use synod_node::{Lifecycle, Setup};
+use synod_tasks::Cluster;
+use synod_tasks::master::{Input, Output};
+use tokio::sync::{Mutex, watch};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout};
+
+use crate::pump::{Front, locked};
+
+/// Maximum wait for a measurement of the sandboxes. After it, the previous result is reported.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause after a measurement is this multiple of its duration, which bounds the load from frequent scrapes.
+const MEASURE_PAUSE_FACTOR: u32 = 10;
+
+/// The [`Lifecycle`] of the master and the agent on one node.
+pub struct TasksLifecycle {
+    front: Arc<Front>,
+    dir: PathBuf,
+    failures: Failures,
+    usage: watch::Sender<DiskUsage>,
+    /// The earliest time of the next measurement. Locked while one runs.
+    measure_at: Arc<Mutex<Instant>>,
+}
+
+impl TasksLifecycle {
+    pub(crate) fn new(front: Arc<Front>, dir: PathBuf) -> Self {
+        let measure_at = Arc::new(Mutex::new(Instant::now()));
+        Self {
+            front,
+            dir,
+            failures: Failures::default(),
+            usage: watch::Sender::default(),
+            measure_at,
+        }
+    }
+
+    /// Where the node's supervisor records why the agent does not run.
+    #[must_use]
+    pub fn failures(&self) -> Failures {
+        self.failures.clone()
+    }
+
+    /// Evaluates the master's view. `None` unless this node is the master.
+    async fn look<T: Send + 'static>(
+        &self,
+        evaluate: impl FnOnce(&Cluster) -> T + Send + 'static,
+    ) -> Option<T> {
+        if !*self.front.leading.borrow() {
+            return None;
+        }
+        let Output::View(cluster) = self.front.ask(Input::Look).await? else { return None };
+        spawn_blocking(move || evaluate(&cluster)).await.ok()
+    }
+}
+
+impl Lifecycle for TasksLifecycle {
+    fn check(setup: &Setup<'_>) -> Result<(), String> {
+        if setup.lacks_http {
+            return Err(
+                "tasks are served on the HTTP port: give this [[node]] an http address".into()
+            );
+        }
+        Config::read(setup.dir).map(drop)
+    }
+
+    /// Agents know their cluster by an id in the registry, which `recover` keeps. The master gives up the agents of the
+    /// lost nodes because these are no members any more.
+    fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
+        Ok(())
+    }
+
+    async fn health(&self) -> Health {
+        let mut health = self.look(Cluster::health).await.unwrap_or_default();
+        health.problems.extend(self.failures.current().map(|why| {
+            let what = format!("the agent of node {} does not run: {why}", self.front.me.0);
+            Problem::error("agent_fails", what, "the node's log has the details")
+        }));
+        health
+    }
+
+    async fn departure(&self, node: NodeId) -> Option<Departure> {
+        self.look(move |cluster| cluster.departure(node)).await
+    }
+
+    /// The master hears of the new state in its next turn.
+    async fn follow(&self, cluster: &ClusterState) {
+        locked(&self.front.cluster).clone_from(cluster);
+        self.front.update_masters();
+    }
+
+    async fn disk_usage(&self) -> DiskUsage {
+        let free = self.measure_at.clone().try_lock_owned().ok();
+        if let Some(mut measure_at) = free.filter(|at| **at <= Instant::now()) {
+            let (dir, usage) = (self.dir.clone(), self.usage.clone());
+            let measuring = spawn_blocking(move || {
+                let begin = Instant::now();
+                usage.send_replace(synod_agent::disk_usage(&dir));
+                *measure_at = Instant::now() + MEASURE_PAUSE_FACTOR * begin.elapsed();
+            });
+            timeout(MEASURE_TIMEOUT, measuring).await.ok();
+        }
+        *self.usage.borrow()
+    }
+
+    /// The agent's process owns the sandboxes. It checks the same reserve every two seconds, and then removes those of
+    /// ended containers and trims the logs of the others.
+    async fn reclaim(&self) {}
+}
