@@ -1,7 +1,7 @@
 //! The file system in a node: a copy of the master, a chunk server, and WebHDFS.
 
 use synod_engine::{GroupId, Sound};
-use synod_fs::{Config, FileServer, Store};
+use synod_fs::{Config, FileLifecycle, FileServer, Store};
 use synod_namespace::{Namespace, Steward};
 use synod_node::{Hosted, Needs};
 use synod_runtime::{AnySeed, Oneshot};
@@ -13,7 +13,7 @@ pub(crate) const SERVICE: Service = Service {
     group: GroupId(3),
     seed,
     shown: None,
-    offline: Offline::of::<synod_node::Neutral>(),
+    offline: Offline::of::<FileLifecycle>(),
     backup: Backup::LeftOut("`synod backup` copies its files, unless it is told not to"),
     tries: &[],
     hints: &[
@@ -25,7 +25,7 @@ pub(crate) const SERVICE: Service = Service {
 fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
     let (cluster, id, group) = (base.node.cluster, base.node.node, service.group);
     let config = Config::read(&base.node.dir)?;
-    let store = Store::open(&config, cluster, id)?;
+    let store = Store::open(&config, cluster, id)?.with_reserve(&config, base.reserve.clone());
     let empty = Namespace::new(config.policy(), Sound);
     base.front(move |node, file| {
         let Some(address) = file.me().http.clone() else {
@@ -38,7 +38,8 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
         let server = FileServer::start((cluster, id), address, config, store, master);
         let shown = server.shown().streaming(synod_webhdfs::routes(server.client(), id));
         let shown = shown.needs(synod_webhdfs::PREFIX, Needs::User);
-        Ok(Front { shown: Some(Hosted::new(shown)), stop: Some(Box::pin(server.stop())) })
+        let hosted = Hosted::new(shown).with_lifecycle(server.lifecycle());
+        Ok(Front { shown: Some(hosted), stop: Some(Box::pin(server.stop())) })
     });
     Ok(vec![base.seed::<_, Oneshot<_>, Steward>(service, empty)])
 }

@@ -2,6 +2,7 @@
 
 mod commands;
 mod faults;
+mod lifecycle;
 mod webhdfs;
 
 use synod_files::{Change, Client, Error, Layout, Options, Path};

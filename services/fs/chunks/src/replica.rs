@@ -136,6 +136,12 @@ impl<M: Medium, R: Rules> Replica<M, R> {
         self.build(side, mutation.stamp, edits)
     }
 
+    /// Whether one of the replica's two states is exactly `stamp`. The blocks are not checked.
+    #[must_use]
+    pub fn has(&self, stamp: Stamp) -> bool {
+        self.headers.iter().any(|header| header.stamp == stamp)
+    }
+
     /// Whether it may be deleted, given that the master had no use for it when `horizon` was the newest
     /// version. A lease granted since may have brought it back.
     #[must_use]

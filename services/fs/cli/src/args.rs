@@ -91,7 +91,7 @@ pub(crate) enum Command {
     },
     /// Show a file or directory, and where its chunks are
     Stat(Subject),
-    /// Count the files and bytes of a tree
+    /// Count the files and bytes of a tree, and of what was deleted from it
     Du(Subject),
     /// Make a directory, and those above it
     Mkdir {
@@ -145,7 +145,7 @@ pub(crate) enum Command {
         #[arg(long)]
         empty: bool,
     },
-    /// Show the chunk servers; exit code 1 if a chunk lacks copies
+    /// Show the chunk servers and the files that lack copies; exit code 1 if a chunk lacks copies
     Health,
 }
 

@@ -7,13 +7,16 @@ use indicatif::HumanBytes;
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::{table, tell};
-use synod_cli::say;
-use synod_files::{Chunk, Client, Health, Path, Status, Usage};
+use synod_cli::{note, say};
+use synod_files::{Affected, Chunk, Client, Error, Health, Path, Status, Usage};
 
 use crate::About;
 
 /// The end of the year 9999. A client can set any time, but later ones cannot be printed.
 const MAX_TIME_MS: u64 = 253_402_300_799_999;
+
+/// Time limit for the queries that nodes of an older version do not answer.
+const DETAILS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A name with its control characters spelled out, so that it can neither break a line nor steer a terminal.
 pub(crate) fn one_line(name: impl Display) -> String {
@@ -86,15 +89,36 @@ pub(crate) async fn status(client: &Client, path: &Path, json: bool) -> Result<(
     Ok(())
 }
 
+/// Waits for an addition to a command's output, and says so if it does not come.
+async fn details<T>(
+    what: &str,
+    query: impl Future<Output = std::result::Result<T, Error>>,
+) -> Option<T> {
+    let why = match tokio::time::timeout(DETAILS_TIMEOUT, query).await {
+        Ok(Ok(answer)) => return Some(answer),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "the nodes are busy, or not upgraded yet".into(),
+    };
+    note!("{what} cannot be shown: {why}");
+    None
+}
+
 pub(crate) async fn usage(client: &Client, path: &Path, json: bool) -> Result<()> {
     let usage = client.usage(path).await.about(path)?;
-    let Usage { directories, files, bytes, bytes_with_copies } = usage;
-    let (bytes, with_copies) = (HumanBytes(bytes), HumanBytes(bytes_with_copies));
-    match json {
-        true => tell(&json!(usage)),
-        false => {
-            say!("{bytes} ({with_copies} with copies); files: {files}, directories: {directories}");
-        }
+    let trash = details("the size of the trash", client.trash_usage(path)).await;
+    if json {
+        let mut value = json!(usage);
+        value["trash"] = json!(trash);
+        tell(&value);
+        return Ok(());
+    }
+    let line = |Usage { directories, files, bytes, bytes_with_copies }| {
+        let (bytes, with_copies) = (HumanBytes(bytes), HumanBytes(bytes_with_copies));
+        format!("{bytes} ({with_copies} with copies); files: {files}, directories: {directories}")
+    };
+    say!("{}", line(usage));
+    if let Some(trash) = trash.filter(|trash| *trash != Usage::default()) {
+        say!("in the trash: {}", line(trash));
     }
     Ok(())
 }
@@ -108,30 +132,55 @@ pub(crate) async fn trash(client: &Client, path: &Path, json: bool) -> Result<()
 
 pub(crate) async fn health(client: &Client, json: bool) -> Result<Exit> {
     let health = client.health().await.about("health")?;
-    let Health { chunks, under_replicated, unavailable, ref servers } = health;
+    let survey = match health.under_replicated {
+        0 => None,
+        _ => details("the affected files", client.survey()).await,
+    };
+    let (health, lost, short) = match survey {
+        Some(survey) => (survey.health, survey.lost, survey.under_replicated),
+        None => (health, Affected::default(), Affected::default()),
+    };
+    let Health { chunks, under_replicated, unavailable, .. } = health;
+    if json {
+        let mut value = json!(health);
+        (value["lost_files"], value["under_replicated_files"]) = (json!(lost), json!(short));
+        tell(&value);
+    } else {
+        servers(&health);
+        files("lost", &lost, usize::MAX);
+        files("under-replicated", &short, 10);
+        say!("chunks: {chunks}, under-replicated: {under_replicated}, unavailable: {unavailable}");
+    }
+    Ok(if under_replicated == 0 { Exit::Done } else { Exit::No })
+}
+
+fn servers(health: &Health) {
     let mut rows = table(&["node", "address", "rack", "state", "chunks", "size", "damaged"]);
-    for (id, it) in servers {
-        let state = match (it.server.is_up, it.server.is_full) {
+    for (id, node) in &health.servers {
+        let state = match (node.server.is_up, node.server.is_full) {
             (false, _) => "down",
             (true, true) => "full",
             (true, false) => "up",
         };
-        let (address, rack) = (one_line(&it.server.address), one_line(&it.server.rack));
+        let (address, rack) = (one_line(&node.server.address), one_line(&node.server.rack));
         rows.add_row([
             &id.0 as &dyn Display,
             &address,
             &rack,
             &state,
-            &it.chunks,
-            &HumanBytes(it.bytes),
-            &it.damaged,
+            &node.chunks,
+            &HumanBytes(node.bytes),
+            &node.damaged,
         ]);
     }
-    match json {
-        true => tell(&json!(health)),
-        false => say!(
-            "{rows}\nchunks: {chunks}, under-replicated: {under_replicated}, unavailable: {unavailable}"
-        ),
+    say!("{rows}");
+}
+
+fn files(label: &str, affected: &Affected, max_lines: usize) {
+    let shown = &affected.paths[..affected.paths.len().min(max_lines)];
+    shown.iter().for_each(|path| say!("{label}: {}", one_line(path)));
+    match affected.files.saturating_sub(shown.len() as u64) {
+        0 => {}
+        more => say!("{label}: {more} more files"),
     }
-    Ok(if under_replicated == 0 { Exit::Done } else { Exit::No })
 }

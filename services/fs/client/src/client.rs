@@ -11,7 +11,7 @@ use synod_namespace::{Answer, Command, Done, InodeId, PAGE, Query, Response};
 use crate::wire::{Request, random};
 use crate::{
     Access, Change, Deleted, Error, File, Health, Layout, Links, Path, Refusal, Server, Status,
-    Usage,
+    Survey, Usage,
 };
 
 /// How a [`Client`] behaves. Begin with the default, and set what differs.
@@ -138,6 +138,25 @@ impl Client {
     /// How safe the chunks are.
     pub async fn health(&self) -> Result<Health, Error> {
         Ok(ask!(self, Health))
+    }
+
+    /// [`health`](Self::health), with the files that are in danger.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] after the timeout if the leader runs a program without this query.
+    pub async fn survey(&self) -> Result<Survey, Error> {
+        Ok(*ask!(self, Survey))
+    }
+
+    /// How much of the trash was deleted at or below `path`.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] after the timeout if all nodes run a program without this query.
+    pub async fn trash_usage(&self, path: &Path) -> Result<Usage, Error> {
+        if ask!(self, Trash(path.clone(), 0)).is_empty() {
+            return Ok(Usage::default());
+        }
+        Ok(ask!(self, TrashUsage(path.clone())))
     }
 
     /// Opens a file that exists.

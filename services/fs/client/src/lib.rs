@@ -39,7 +39,7 @@ pub use links::Links;
 pub use read::{Reader, Records};
 pub use synod_chunks::Chunk;
 pub use synod_namespace::{
-    Access, Attribute, Change, Deleted, Error as Refusal, Health, Layout, Path, SNAPSHOTS, Server,
-    Status, Usage,
+    Access, Affected, Attribute, Change, Deleted, Error as Refusal, Health, Layout, Path,
+    SNAPSHOTS, Server, Status, Survey, Usage,
 };
 pub use write::Writer;

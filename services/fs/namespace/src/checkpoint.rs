@@ -1,5 +1,6 @@
 //! The state as bytes, which take the place of old log: the rows of all tables, a page to a piece.
 
+use alloc::collections::BTreeSet;
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -34,6 +35,8 @@ enum Row {
     Doomed(InodeId),
     YoungSession(u64, (u64, Response)),
     OldSession(u64, (u64, Response)),
+    /// Present only in an upgraded state, since older programs cannot read it.
+    Draining(BTreeSet<NodeId>),
 }
 
 fn rows<'a, K: Clone + 'a, V: Clone + 'a>(
@@ -55,7 +58,8 @@ impl<R: Rules> Namespace<R> {
             .chain(rows(&self.trash, Row::Trashed))
             .chain(self.doomed.iter().copied().map(Row::Doomed))
             .chain(rows(&self.sessions.young, Row::YoungSession))
-            .chain(rows(&self.sessions.old, Row::OldSession));
+            .chain(rows(&self.sessions.old, Row::OldSession))
+            .chain(self.is_upgraded.then(|| Row::Draining(self.draining.clone())));
         from_fn(move || {
             let page: Vec<Row> = rows.by_ref().take(PIECE_ROWS).collect();
             let mut piece = Vec::new();
@@ -91,6 +95,7 @@ impl<R: Rules> Namespace<R> {
             Row::Doomed(id) => drop(self.doomed.insert(id)),
             Row::YoungSession(id, last) => drop(self.sessions.young.insert(id, last)),
             Row::OldSession(id, last) => drop(self.sessions.old.insert(id, last)),
+            Row::Draining(servers) => (self.is_upgraded, self.draining) = (true, servers),
         }
     }
 }

@@ -1,12 +1,13 @@
 //! What goes into the master's log, and what it answers.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_chunks::{CHUNK_BYTES, Commit, Handle, Lease, RequestId, Version};
+use synod_chunks::{CHUNK_BYTES, Commit, Handle, Lease, RequestId, Stamp, Version};
 use synod_consensus::Epoch;
 use synod_engine::NodeId;
 
@@ -49,6 +50,9 @@ pub enum Command {
     Commit(Commit),
     /// The leader of this epoch does its duty.
     Duty(Epoch, Duty),
+    /// A chunk server has these replicas, and becomes a holder of those that are current:
+    /// [`Done::Noted`]. Only for a state that [is upgraded](crate::Namespace::is_upgraded).
+    Adopt(NodeId, Vec<(Handle, Stamp)>),
 }
 
 /// A change of the tree, at a path.
@@ -195,6 +199,10 @@ pub enum Duty {
         /// How long the trash keeps things.
         trash_ms: u64,
     },
+    /// Sets the servers that get no new chunks. Only proposed when every node is upgraded.
+    Drain(BTreeSet<NodeId>),
+    /// Drops a removed server from the list, unless it holds a chunk.
+    Forget(NodeId),
 }
 
 /// A chunk server.
@@ -230,4 +238,7 @@ pub enum Done {
     Repairing(Box<Lease>),
     /// Any other duty.
     Noted,
+    /// A commit without writes has changed this chunk's holders, but not its stamp. The lease is
+    /// over, and the primary must not build on the stamp that it prepared.
+    Moved(Handle),
 }

@@ -29,7 +29,7 @@ pub(crate) struct Stored {
     /// Decides its placement. A copy on write inherits it, and so stays on the same disks.
     pub(crate) seed: u32,
     /// How many slots have it.
-    references: u32,
+    pub(crate) references: u32,
     /// It has been in a snapshot, and its contents never change again. That holds when one reference is
     /// left, too: a reader of the other file may still know the handle.
     is_sealed: bool,
@@ -71,7 +71,7 @@ impl<R: Rules> Namespace<R> {
             Some(_) | None => Handle(self.next_number()),
         };
         let chunk = Stored { copies: layout.copies, ..self.base(handle, Some(slot)).1 };
-        let chain = placement::for_write(&self.servers, &chunk, &request.avoid)?;
+        let chain = placement::for_write(self, &chunk, &request.avoid)?;
         // A copy is given up only for copies that have been checked.
         let verify = chunk.holders.iter().any(|holder| !chain.contains(holder));
         Ok(Done::Leased(index, self.grant(handle, chain, Some(slot), verify)))
@@ -112,6 +112,10 @@ impl<R: Rules> Namespace<R> {
         if !is_leased || stamp.serial != base.stamp.serial.wrapping_add(1) {
             return Err(Error::Superseded);
         }
+        if self.is_upgraded && commit.writes.is_empty() && self.chunks.contains_key(&handle) {
+            self.move_chunk(handle, grant.chain);
+            return Ok(Done::Moved(handle));
+        }
         let mut chunk = Stored { stamp, length, holders: grant.chain.as_slice().into(), ..base };
         if let Some(slot) = grant.slot {
             let layout = self.inodes[&slot.0].layout.expect("only files have leases");
@@ -133,6 +137,20 @@ impl<R: Rules> Namespace<R> {
         }
         self.chunks.insert(handle, chunk);
         Ok(Done::Committed(handle))
+    }
+
+    /// Makes a verified chain the holders. The stamp stays, so the copies on servers that are down
+    /// stay valid, and these servers remain holders.
+    fn move_chunk(&mut self, handle: Handle, mut holders: Vec<NodeId>) {
+        for &holder in &self.chunks[&handle].holders {
+            let may_return = !self.is_up(holder) && !self.draining.contains(&holder);
+            if may_return && !holders.contains(&holder) {
+                holders.push(holder);
+            }
+        }
+        self.chunks[&handle].holders = holders.into();
+        self.revoke(handle);
+        self.revoke_copies_of(handle);
     }
 
     /// Revokes the leases that would copy a sealed chunk, since a repair has given it another stamp. If one lease
@@ -204,6 +222,11 @@ impl<R: Rules> Namespace<R> {
         if let Some(Grant { slot: Some(slot), .. }) = self.grants.remove(&handle) {
             self.writing.remove(&slot);
         }
+    }
+
+    pub(crate) fn revoke_all(&mut self) {
+        self.grants.clear();
+        self.writing.clear();
     }
 
     fn revoke_within(&mut self, file: InodeId, indexes: RangeInclusive<u32>) {

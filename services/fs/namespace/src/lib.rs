@@ -13,6 +13,10 @@
 //! write, how a snapshot's chunk is copied on write, and, with an empty write, how chunks are repaired and
 //! balanced. A copy is given up only by a commit, when its successors are synced.
 //!
+//! A commit without writes keeps the chunk's stamp, and keeps the holders that are down. A server that
+//! returns therefore still holds every chunk that was not written meanwhile. This rule, draining and
+//! adoption start with the first [`Duty::Drain`], which the leader proposes once all nodes are upgraded.
+//!
 //! Read `command` and `query` first, then `state`, which dispatches to `tree`, `trash` and `leases`.
 
 #![no_std]
@@ -23,13 +27,16 @@ mod checkpoint;
 mod command;
 mod error;
 mod leases;
+mod membership;
 mod path;
 mod placement;
 mod query;
 mod reads;
+mod reports;
 mod sessions;
 mod state;
 mod steward;
+mod survey;
 mod trash;
 mod tree;
 
@@ -38,9 +45,12 @@ pub use command::{
     MAX_COPIES, Response, Server, Target,
 };
 pub use error::Error;
+pub use membership::Roster;
 pub use path::{Path, SNAPSHOTS};
 pub use query::{
     Answer, Deleted, Health, Heartbeat, Holdings, PAGE, Query, ServerHealth, Status, Usage,
 };
+pub use reports::Reports;
 pub use state::{Namespace, Policy};
 pub use steward::Steward;
+pub use survey::{Affected, Drain, Survey};

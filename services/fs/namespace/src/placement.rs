@@ -7,26 +7,30 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use synod_chunks::Rules;
 use synod_codec::hash_chained;
 use synod_engine::NodeId;
 
 use crate::leases::Stored;
-use crate::{Error, Server};
+use crate::{Error, Namespace, Server};
 
 type Servers = BTreeMap<NodeId, Server>;
 
 /// The chain for a write. It prefers the holders, since others must fetch the chunk first.
-pub(crate) fn for_write(
-    servers: &Servers,
+/// Draining servers are used only if the write would fail without them.
+pub(crate) fn for_write<R: Rules>(
+    state: &Namespace<R>,
     chunk: &Stored,
     avoid: &[NodeId],
 ) -> Result<Vec<NodeId>, Error> {
-    let mut ranked = ranked(servers, chunk);
+    let mut ranked = ranked(&state.servers, chunk);
     if !chunk.holders.is_empty() && !ranked.iter().any(|(id, _)| chunk.holders.contains(id)) {
         return Err(Error::NoHolder);
     }
     // An acknowledged write survives the loss of any one disk, unless its file asks for one copy.
-    let least = if chunk.copies == 1 || ranked.iter().any(|(_, it)| it.is_alone) { 1 } else { 2 };
+    let is_alone = ranked.iter().any(|(_, server)| server.is_alone)
+        || !state.draining.is_empty() && state.staying().count() == 1;
+    let least = if chunk.copies == 1 || is_alone { 1 } else { 2 };
     if ranked.len() < least {
         return Err(Error::TooFewServers);
     }
@@ -34,20 +38,30 @@ pub(crate) fn for_write(
     if ranked.len() < least {
         return Err(Error::Full);
     }
-    for suspect in avoid {
+    for unwanted in avoid.iter().chain(&state.draining) {
         if ranked.len() > least {
-            ranked.retain(|(id, _)| id != suspect);
+            ranked.retain(|(id, _)| id != unwanted);
         }
     }
     ranked.sort_by_key(|(id, _)| !chunk.holders.contains(id));
     Ok(across_racks(&ranked, chunk.copies))
 }
 
-/// Where a chunk belongs. A full server keeps what it has, and gets no more.
-pub(crate) fn ideal(servers: &Servers, chunk: &Stored) -> Vec<NodeId> {
-    let mut ranked = ranked(servers, chunk);
-    ranked.retain(|(id, server)| !server.is_full || chunk.holders.contains(id));
-    across_racks(&ranked, chunk.copies)
+/// The servers on which a chunk belongs. A full server keeps an intact copy, and gets no new one.
+/// A draining server keeps its copy only while fewer than `wanted` other servers can have one.
+pub(crate) fn ideal<R: Rules>(
+    state: &Namespace<R>,
+    chunk: &Stored,
+    wanted: usize,
+    is_intact: impl Fn(NodeId) -> bool,
+) -> Vec<NodeId> {
+    let (draining, mut staying): (Vec<_>, Vec<_>) =
+        ranked(&state.servers, chunk).into_iter().partition(|(id, _)| state.draining.contains(id));
+    staying.retain(|(id, server)| !server.is_full || is_intact(*id));
+    let mut chain = across_racks(&staying, chunk.copies);
+    let missing = wanted.saturating_sub(chain.len());
+    chain.extend(draining.into_iter().map(|(id, _)| id).filter(|id| is_intact(*id)).take(missing));
+    chain
 }
 
 fn ranked<'a>(servers: &'a Servers, chunk: &Stored) -> Vec<(NodeId, &'a Server)> {

@@ -1,5 +1,6 @@
 //! What the master can be asked, and what it answers.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use synod_chunks::{Chunk, Handle, Lease, Version};
 use synod_engine::NodeId;
 
-use crate::{Access, InodeId, Layout, Path, Server};
+use crate::{Access, InodeId, Layout, Path, Reports, Roster, Server, Survey};
 
 /// The most items in one answer. After a full page, ask for the next.
 pub const PAGE: usize = 500;
@@ -36,6 +37,14 @@ pub enum Query {
     Health,
     /// This server is alive; what should it repair? For the leader.
     Repairs(NodeId, Heartbeat),
+    /// Gives the leader the state of the cluster's nodes. Only its own node sends this.
+    Roster(Roster),
+    /// What have the servers reported? For the leader, from its own node.
+    Reports,
+    /// Which files are in danger? The leader's server computes the answer from the [`Reports`].
+    Survey,
+    /// How much of the trash was deleted at or below this path?
+    TrashUsage(Path),
 }
 
 /// The answer to the [`Query`] of the same name.
@@ -51,7 +60,7 @@ pub enum Answer {
     Chunks((u64, BTreeMap<u32, Chunk>)),
     /// The oldest first.
     Trash(Vec<Deleted>),
-    /// All that ever reported.
+    /// All that have reported, until they are removed and hold no chunk.
     Servers(BTreeMap<NodeId, Server>),
     /// Within a range of handles.
     Holdings(Holdings),
@@ -59,6 +68,14 @@ pub enum Answer {
     Health(Health),
     /// Leases of which the server is the primary.
     Repairs(Vec<Lease>),
+    /// The leader has received the roster.
+    Roster,
+    /// Of all servers.
+    Reports(Reports),
+    /// Of the whole file system.
+    Survey(Box<Survey>),
+    /// The sum over the deleted trees.
+    TrashUsage(Usage),
 }
 
 /// A file or directory.

@@ -23,7 +23,7 @@ impl<R: Rules> Namespace<R> {
                 let page = self.visible(directory, after).take(PAGE);
                 Answer::Entries(page.map(|(name, id)| (name.into(), self.status(id))).collect())
             }
-            Query::Usage(path) => Answer::Usage(self.usage(self.resolve(path)?)),
+            Query::Usage(path) => Answer::Usage(self.usage([self.resolve(path)?])),
             Query::Chunks(file, from) => {
                 let length = self.inodes.get(file).ok_or(Error::NotFound)?.size;
                 let locate = |(index, handle)| (index, self.locate(handle, &self.chunks[&handle]));
@@ -43,7 +43,15 @@ impl<R: Rules> Namespace<R> {
             }
             Query::Servers => Answer::Servers(self.servers.clone()),
             Query::Holdings(server, from) => Answer::Holdings(self.holdings(*server, *from)),
-            Query::Health | Query::Repairs(..) => return Err(Error::AskLeader),
+            Query::TrashUsage(path) => {
+                let below = self.trash.values().filter(|trashed| trashed.path.starts_with(path));
+                Answer::TrashUsage(self.usage(below.map(|trashed| trashed.root)))
+            }
+            Query::Health
+            | Query::Repairs(..)
+            | Query::Roster(_)
+            | Query::Reports
+            | Query::Survey => return Err(Error::AskLeader),
         })
     }
 
@@ -52,9 +60,9 @@ impl<R: Rules> Namespace<R> {
         Status { id, layout, size, access, modified_ms, accessed_ms }
     }
 
-    fn usage(&self, root: InodeId) -> Usage {
+    fn usage(&self, roots: impl IntoIterator<Item = InodeId>) -> Usage {
         let mut usage = Usage::default();
-        for (_, inode) in self.walk(root) {
+        for (_, inode) in roots.into_iter().flat_map(|root| self.walk(root)) {
             let Some(layout) = inode.layout else {
                 usage.directories += 1;
                 continue;

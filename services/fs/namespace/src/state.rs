@@ -1,6 +1,6 @@
 //! The replicated state, and the one table that dispatches every command.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 
 use bytes::Bytes;
@@ -43,6 +43,10 @@ pub struct Namespace<R = Sound> {
     pub(crate) policy: Policy,
     pub(crate) counters: Counters,
     pub(crate) servers: BTreeMap<NodeId, Server>,
+    /// Whether a [`Duty::Drain`] was applied. Until then the state behaves as older programs do.
+    pub(crate) is_upgraded: bool,
+    /// Servers that get no new chunks, and whose chunks move elsewhere.
+    pub(crate) draining: BTreeSet<NodeId>,
     pub(crate) inodes: OrdMap<InodeId, Inode>,
     /// By directory and name, so that moving a directory touches nothing in it.
     pub(crate) entries: OrdMap<(InodeId, Arc<str>), InodeId>,
@@ -89,6 +93,8 @@ impl<R: Rules> Namespace<R> {
             policy,
             counters: Counters { last: ROOT.0, ..Counters::default() },
             servers: BTreeMap::new(),
+            is_upgraded: false,
+            draining: BTreeSet::new(),
             inodes: OrdMap::unit(ROOT, root),
             entries: OrdMap::new(),
             slots: OrdMap::new(),
@@ -146,8 +152,7 @@ impl<R: Rules> Namespace<R> {
             Duty::Register(id, server) => {
                 // Chains of one server will not do once the cluster has grown.
                 if self.servers.insert(id, server).is_some_and(|before| before.is_alone) {
-                    self.grants.clear();
-                    self.writing.clear();
+                    self.revoke_all();
                 }
             }
             Duty::Repair(handle, chain) => return self.repair(handle, chain),
@@ -156,6 +161,8 @@ impl<R: Rules> Namespace<R> {
                 self.expire_leases();
                 self.expire_trash(trash_ms);
             }
+            Duty::Drain(servers) => self.set_draining(servers),
+            Duty::Forget(server) => self.forget(server),
         }
         Ok(Done::Noted)
     }
@@ -181,11 +188,12 @@ impl<R: Rules> StateMachine for Namespace<R> {
             }
             Command::Commit(commit) => self.commit(&commit),
             Command::Duty(epoch, duty) => self.obey(epoch, duty),
+            Command::Adopt(server, replicas) => self.adopt(server, replicas),
         }
     }
 
     fn is_brief_query(&self, query: &Query) -> bool {
-        matches!(query, Query::Status(_) | Query::Servers)
+        matches!(query, Query::Status(_) | Query::Servers | Query::Roster(_))
     }
 
     fn read(&self, query: &Query) -> Self::Answer {

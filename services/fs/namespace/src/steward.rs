@@ -1,7 +1,7 @@
-//! The leader's duties: it notices silent servers, and has chunks repaired and balanced.
+//! The leader's duties: detecting silent servers, and repairing, draining and balancing chunks.
 //!
-//! It walks over all chunks again and again, queues those that are not where they belong, and starts the
-//! most endangered first, as far as the bandwidth allows. A repair that fails is found by a later walk.
+//! The steward scans all chunks in a loop, queues those that are not where they belong, and starts
+//! the most endangered first, as far as the bandwidth allows. A later scan finds failed repairs.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -13,54 +13,56 @@ use synod_consensus::Epoch;
 use synod_engine::NodeId;
 use synod_replica::{Duties, Orders};
 
-use crate::leases::Stored;
 use crate::{
-    Answer, Command, Done, Duty, Entry, Error, Health, Heartbeat, Namespace, PAGE, Query, Response,
-    Server, ServerHealth, placement,
+    Answer, Command, Done, Duty, Entry, Error, Heartbeat, Namespace, PAGE, Query, Reports,
+    Response, Roster, Server, placement,
 };
 
-/// How often it acts.
+/// Interval of the steward's timer.
 const BEAT_MS: u64 = 250;
-/// How often it tells the log that time has passed, while anything can expire.
+/// Interval between [`Duty::Tick`]s, while a lease or the trash can expire.
 const TICK_MS: u64 = 2_000;
-/// How many chunks it looks at in a beat: a million in a minute.
-const WALK_CHUNKS: usize = 4_096;
-/// What a repair counts for at least, since even the smallest takes its syncs.
+/// Chunks scanned in one beat: a million in a minute.
+const SCAN_CHUNKS: usize = 4_096;
+/// Minimum cost of a repair, since even the smallest needs its syncs.
 const MIN_REPAIR_BYTES: u64 = 512 << 10;
+/// Pause after a successful repair, in which heartbeats withdraw their reports of damage.
+const SETTLE_MS: u64 = 1_000;
+/// A server that is no member is down after this much silence, if `silence_ms` is longer.
+const REMOVED_SILENCE_MS: u64 = 3_000;
 
 /// The duties of the master's leader.
 #[derive(Default)]
 pub struct Steward {
-    /// Counted in beats, so that a leader that stood still does not take all servers for dead.
-    now_ms: u64,
-    reports: BTreeMap<NodeId, Report>,
-    /// Where the walk goes on.
+    reports: Reports,
+    /// Repairs wait for the first [`Roster`], which may say that a silent server is restarting.
+    has_roster: bool,
+    /// Leases of repairs, by their primary. Each goes out with the answer to its next heartbeat.
+    unsent: BTreeMap<NodeId, Vec<Lease>>,
+    /// The next chunk to scan.
     cursor: Handle,
+    /// Removed servers that the current scan has not found among any chunk's holders.
+    unused: BTreeSet<NodeId>,
     queue: BTreeSet<(Urgency, Handle)>,
-    /// Repairs under way, and when each began.
-    started: BTreeMap<Handle, u64>,
+    /// Chunks whose repair has started, and the time until which no other is started.
+    busy_until_ms: BTreeMap<Handle, u64>,
     /// Chunks without an intact copy whose repair has been tried.
     tried: BTreeSet<Handle>,
     /// Bytes that repairs have been granted ahead of the bandwidth.
     debt_bytes: u64,
 }
 
-/// What a server said last, and what it will be told next.
-#[derive(Default)]
-struct Report {
-    heard_at_ms: u64,
-    damaged: BTreeSet<Handle>,
-    repairs: Vec<Lease>,
-}
-
-/// The lower, the sooner.
+/// The order of repairs, most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
-    /// It has only so many intact copies.
+    /// The chunk has only this many intact copies.
     Short(usize),
-    /// It has enough, but not where they belong.
+    /// A draining server holds the chunk.
+    Draining,
+    /// The chunk has enough copies, but not where they belong.
     Misplaced,
-    /// It has none, and a repair has failed. It must not use up the bandwidth of those that can be saved.
+    /// The chunk has no intact copy, and a repair has failed. It must not use up the bandwidth of
+    /// chunks that can be saved.
     Lost,
 }
 
@@ -89,33 +91,47 @@ impl<R: Rules> Duties<Namespace<R>> for Steward {
     }
 
     fn applied(&mut self, response: &Response, _: &mut Orders<()>) {
-        if let Ok(Done::Committed(handle)) = response {
-            self.tried.remove(handle);
-        }
-        if let Ok(Done::Repairing(lease)) = response
-            && let Some(report) = lease.chain.first().and_then(|id| self.reports.get_mut(id))
-            && report.repairs.len() < PAGE
-        {
-            report.repairs.push(Lease::clone(lease));
+        match response {
+            Ok(Done::Committed(handle)) => drop(self.tried.remove(handle)),
+            Ok(Done::Moved(handle)) => {
+                self.tried.remove(handle);
+                self.busy_until_ms.insert(*handle, self.reports.now_ms + SETTLE_MS);
+            }
+            Ok(Done::Repairing(lease)) => {
+                let Some(primary) = lease.chain.first() else { return };
+                let unsent = self.unsent.entry(*primary).or_default();
+                if unsent.len() < PAGE {
+                    unsent.push(Lease::clone(lease));
+                }
+            }
+            _ => {}
         }
     }
 
     fn fired(&mut self, state: &Namespace<R>, (): (), orders: &mut Orders<()>) {
         orders.set_timer((), Duration::from_millis(BEAT_MS));
-        self.now_ms += BEAT_MS;
-        for (id, server) in state.servers.iter().filter(|(_, server)| server.is_up) {
-            let heard_at_ms = self.reports.entry(*id).or_default().heard_at_ms;
-            if self.now_ms - heard_at_ms > state.policy.silence_ms {
-                propose(orders, Duty::Register(*id, Server { is_up: false, ..server.clone() }));
+        self.reports.now_ms += BEAT_MS;
+        let (now_ms, policy) = (self.reports.now_ms, state.policy);
+        for (&id, server) in state.servers.iter().filter(|(_, server)| server.is_up) {
+            let silent_ms = self.reports.silent_ms(id);
+            if silent_ms > policy.silence_ms
+                || silent_ms > REMOVED_SILENCE_MS && self.is_removed(id)
+            {
+                propose(orders, Duty::Register(id, Server { is_up: false, ..server.clone() }));
+                // By the time the server returns, other chains may be better.
+                self.unsent.remove(&id);
             }
         }
         let is_idle = state.grants.is_empty() && state.trash.is_empty() && state.doomed.is_empty();
-        if self.now_ms.is_multiple_of(TICK_MS) && !is_idle {
-            propose(orders, Duty::Tick { elapsed_ms: TICK_MS, trash_ms: state.policy.trash_ms });
+        if now_ms.is_multiple_of(TICK_MS) && !is_idle {
+            let trash_ms = state.shortened_trash_ms().unwrap_or(u64::MAX).min(policy.trash_ms);
+            propose(orders, Duty::Tick { elapsed_ms: TICK_MS, trash_ms });
         }
-        self.started.retain(|_, at_ms| self.now_ms - *at_ms <= state.policy.silence_ms);
-        self.walk(state);
-        self.start_repairs(state, orders);
+        self.busy_until_ms.retain(|_, until_ms| now_ms <= *until_ms);
+        if self.has_roster {
+            self.scan(state, orders);
+            self.start_repairs(state, orders);
+        }
     }
 
     fn asked(
@@ -124,30 +140,73 @@ impl<R: Rules> Duties<Namespace<R>> for Steward {
         query: &Query,
         orders: &mut Orders<()>,
     ) -> Option<Result<Answer, Error>> {
-        let Query::Repairs(id, Heartbeat { server, range, damaged }) = query else {
-            return matches!(query, Query::Health).then(|| Ok(Answer::Health(self.health(state))));
-        };
-        if state.servers.get(id) != Some(server) {
-            propose(orders, Duty::Register(*id, server.clone()));
-        }
-        let damaged = damaged.iter().take(PAGE).copied().filter(|it| state.chunks.contains_key(it));
-        let report = self.reports.entry(*id).or_default();
-        report.heard_at_ms = self.now_ms;
-        report.damaged.retain(|handle| !range.contains(handle));
-        report.damaged.extend(damaged.clone());
-        let repairs = core::mem::take(&mut report.repairs);
-        damaged.for_each(|handle| self.consider(state, handle));
-        Some(Ok(Answer::Repairs(repairs)))
+        Some(Ok(match query {
+            Query::Repairs(id, heartbeat) => {
+                self.receive_heartbeat(state, *id, heartbeat, orders);
+                Answer::Repairs(self.unsent.remove(id).unwrap_or_default())
+            }
+            Query::Roster(roster) => {
+                self.receive_roster(state, roster, orders);
+                Answer::Roster
+            }
+            Query::Health => Answer::Health(state.health(&self.reports)),
+            Query::Reports if self.has_roster => Answer::Reports(self.reports.clone()),
+            _ => return None,
+        }))
     }
 }
 
 impl Steward {
-    fn walk<R: Rules>(&mut self, state: &Namespace<R>) {
-        let mut handles = state.chunks.range(self.cursor..).map(|(handle, _)| *handle);
-        handles.by_ref().take(WALK_CHUNKS).for_each(|handle| self.consider(state, handle));
-        self.cursor = handles.next().unwrap_or_default();
+    fn receive_heartbeat<R: Rules>(
+        &mut self,
+        state: &Namespace<R>,
+        id: NodeId,
+        Heartbeat { server, range, damaged }: &Heartbeat,
+        orders: &mut Orders<()>,
+    ) {
+        if state.servers.get(&id) != Some(server) {
+            propose(orders, Duty::Register(id, server.clone()));
+        }
+        self.reports.heard_at_ms.insert(id, self.reports.now_ms);
+        let damaged = damaged.iter().take(PAGE).copied().filter(|h| state.chunks.contains_key(h));
+        let known = self.reports.damaged.entry(id).or_default();
+        known.retain(|handle| !range.contains(handle));
+        known.extend(damaged.clone());
+        damaged.for_each(|handle| self.consider(state, handle));
+    }
+
+    fn receive_roster<R: Rules>(
+        &mut self,
+        state: &Namespace<R>,
+        roster: &Roster,
+        orders: &mut Orders<()>,
+    ) {
+        (self.reports.roster, self.has_roster) = (roster.clone(), true);
+        let servers = state.servers.keys().copied();
+        let draining =
+            servers.filter(|id| roster.draining.contains(id) || self.is_removed(*id)).collect();
+        if roster.is_upgraded && (!state.is_upgraded || state.draining != draining) {
+            propose(orders, Duty::Drain(draining));
+        }
+    }
+
+    fn is_removed(&self, server: NodeId) -> bool {
+        self.has_roster && !self.reports.roster.members.contains(&server)
+    }
+
+    fn scan<R: Rules>(&mut self, state: &Namespace<R>, orders: &mut Orders<()>) {
+        let mut chunks = state.chunks.range(self.cursor..);
+        for (handle, chunk) in chunks.by_ref().take(SCAN_CHUNKS) {
+            self.unused.retain(|id| !chunk.holders.contains(id));
+            self.consider(state, *handle);
+        }
+        self.cursor = chunks.next().map(|(handle, _)| *handle).unwrap_or_default();
         if self.cursor == Handle::default() {
             self.tried.retain(|handle| state.chunks.contains_key(handle));
+            let removed: BTreeSet<_> =
+                state.draining.iter().copied().filter(|id| self.is_removed(*id)).collect();
+            removed.intersection(&self.unused).for_each(|id| propose(orders, Duty::Forget(*id)));
+            self.unused = removed;
         }
     }
 
@@ -166,72 +225,51 @@ impl Steward {
             let Some((urgency, chain)) = self.need(state, handle) else { continue };
             self.tried.extend((urgency == Urgency::Short(0)).then_some(handle));
             let chunk = &state.chunks[&handle];
-            let fetches = chain.iter().filter(|id| !self.is_intact(**id, handle, chunk)).count();
+            let fetches = chain.iter().filter(|id| !self.reports.is_intact(**id, handle, chunk));
             self.debt_bytes +=
-                MIN_REPAIR_BYTES.max(u64::from(chunk.length) * fetches.max(1) as u64);
-            self.started.insert(handle, self.now_ms);
+                MIN_REPAIR_BYTES.max(u64::from(chunk.length) * fetches.count().max(1) as u64);
+            self.busy_until_ms.insert(handle, self.reports.now_ms + state.policy.silence_ms);
             propose(orders, Duty::Repair(handle, chain));
         }
     }
 
-    /// How urgently a chunk should go to which chain, if that is possible and would help.
+    /// Returns the chain that a chunk should move to, if a move is possible and would help.
     fn need<R: Rules>(
         &self,
         state: &Namespace<R>,
         handle: Handle,
     ) -> Option<(Urgency, Vec<NodeId>)> {
-        let chunk = state.chunks.get(&handle)?;
-        if self.started.contains_key(&handle) || !chunk.holders.iter().any(|id| state.is_up(*id)) {
+        let (chunk, reports) = (state.chunks.get(&handle)?, &self.reports);
+        let up = chunk.holders.iter().filter(|id| state.is_up(**id)).count();
+        if up == 0 || self.busy_until_ms.contains_key(&handle) {
             return None;
         }
-        let (chain, copies) = (placement::ideal(&state.servers, chunk), usize::from(chunk.copies));
-        let intact = self.intact(state, handle, chunk);
-        // The commit disowns the holders that are down, and that must not leave a single copy.
-        if chain.len() < chunk.holders.len().min(copies).min(2) {
+        let is_intact = |id: NodeId| reports.is_intact(id, handle, chunk);
+        let copies = usize::from(chunk.copies);
+        // A chain of one would let writers go on with a single copy.
+        let least = copies.min(state.staying().count().clamp(1, 2));
+        let present = state.staying().filter(|id| state.is_up(*id) || reports.is_restarting(*id));
+        let wanted = present.count().clamp(least, copies);
+        let chain = placement::ideal(state, chunk, wanted, is_intact);
+        if chain.len() < least.min(chunk.holders.len()) {
             return None;
         }
-        if intact == 0 && self.tried.contains(&handle) {
+        let available = reports.available(state, handle, chunk);
+        if available == 0 && self.tried.contains(&handle) {
             return Some((Urgency::Lost, chain));
         }
-        if intact < chain.len() {
-            return Some((Urgency::Short(intact), chain));
+        if available + reports.awaited(state, chunk) < chain.len() {
+            return Some((Urgency::Short(available), chain));
         }
-        let is_misplaced = chain.iter().any(|id| !self.is_intact(*id, handle, chunk))
-            || chain.len() == copies && chunk.holders.len() > copies;
-        // Balance is no reason to interrupt a writer.
-        (is_misplaced && !state.grants.contains_key(&handle)).then_some((Urgency::Misplaced, chain))
-    }
-
-    fn is_intact(&self, server: NodeId, handle: Handle, chunk: &Stored) -> bool {
-        chunk.holders.contains(&server)
-            && self.reports.get(&server).is_none_or(|report| !report.damaged.contains(&handle))
-    }
-
-    fn intact<R: Rules>(&self, state: &Namespace<R>, handle: Handle, chunk: &Stored) -> usize {
-        chunk
-            .holders
-            .iter()
-            .filter(|id| state.is_up(**id) && self.is_intact(**id, handle, chunk))
-            .count()
-    }
-
-    fn health<R: Rules>(&self, state: &Namespace<R>) -> Health {
-        let mut health = Health { chunks: state.chunks.len() as u64, ..Health::default() };
-        for (id, server) in state.servers.clone() {
-            health.servers.insert(id, ServerHealth { server, chunks: 0, bytes: 0, damaged: 0 });
+        let is_replaced = |id: &NodeId| state.draining.contains(id) && !chain.contains(id);
+        if chain.len() >= wanted && chunk.holders.iter().any(is_replaced) {
+            return Some((Urgency::Draining, chain));
         }
-        for (handle, chunk) in &state.chunks {
-            let intact = self.intact(state, *handle, chunk);
-            let wanted = state.servers.len().min(chunk.copies.into());
-            health.unavailable += u64::from(intact == 0);
-            health.under_replicated += u64::from(intact < wanted);
-            for id in &chunk.holders {
-                let server = health.servers.get_mut(id).expect("holders have registered");
-                server.chunks += 1;
-                server.bytes += u64::from(chunk.length);
-                server.damaged += u64::from(!self.is_intact(*id, *handle, chunk));
-            }
-        }
-        health
+        let is_misplaced =
+            chain.iter().any(|id| !is_intact(*id)) || chain.len() == copies && up > copies;
+        // Balance does not interrupt a writer, and would only move chunks back after a restart.
+        let may_balance =
+            !state.grants.contains_key(&handle) && reports.roster.restarting.is_empty();
+        (is_misplaced && may_balance).then_some((Urgency::Misplaced, chain))
     }
 }

@@ -2,7 +2,9 @@
 //!
 //! Nobody tells the chunk servers. They find their garbage by asking for their [`Holdings`](crate::Holdings).
 
+use alloc::vec;
 use alloc::vec::Vec;
+use core::iter::{from_fn, once};
 
 use serde::{Deserialize, Serialize};
 use synod_chunks::Rules;
@@ -13,6 +15,8 @@ use crate::{Error, InodeId, Namespace, Path};
 const MAX_TRASHED: usize = 100_000;
 /// How many entries and inodes one command frees.
 const FREE_STEPS: usize = 20_000;
+/// Maximum number of deleted files that are searched for a chunk on a full server.
+const SEARCH_STEPS: usize = 20_000;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Trashed {
@@ -61,6 +65,41 @@ impl<R: Rules> Namespace<R> {
         let now_ms = self.counters.uptime_ms;
         let expired = self.trash.iter().take_while(|(_, it)| now_ms - it.uptime_ms > trash_ms);
         self.discard(expired.map(|(number, _)| *number).collect());
+    }
+
+    /// A shorter life for the trash, if it holds space on a full server. Each tick with this value
+    /// drops the oldest deletions that hold such space, so the newest ones last longest.
+    #[must_use]
+    pub fn shortened_trash_ms(&self) -> Option<u64> {
+        let is_full = |id| {
+            self.servers.get(id).is_some_and(|server| server.is_up && server.is_full)
+                && !self.draining.contains(id)
+        };
+        self.servers.keys().find(|id| is_full(*id))?;
+        let takes_space =
+            |file| self.slots_of(file, 0).any(|(_, h)| self.chunks[&h].holders.iter().any(is_full));
+        let files = self
+            .trash
+            .values()
+            .flat_map(|trashed| self.subtree(trashed.root).map(|file| (file, trashed.uptime_ms)));
+        let (_, (_, deleted_at_ms)) = files
+            .enumerate()
+            .find(|(step, (file, _))| *step >= SEARCH_STEPS || takes_space(*file))?;
+        Some((self.counters.uptime_ms - deleted_at_ms) / 4)
+    }
+
+    /// All inodes at and below `root`, including snapshots.
+    pub(crate) fn subtree(&self, root: InodeId) -> impl Iterator<Item = InodeId> {
+        let mut stack = vec![self.children(root, "")];
+        once(root).chain(from_fn(move || {
+            loop {
+                if let Some((_, child)) = stack.last_mut()?.next() {
+                    stack.push(self.children(child, ""));
+                    return Some(child);
+                }
+                stack.pop();
+            }
+        }))
     }
 
     /// Takes these deletions out of the trash, and frees some of what has left it.

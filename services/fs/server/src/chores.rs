@@ -9,12 +9,10 @@ use synod_files::wire::{PATIENCE, Request};
 use synod_namespace::{Answer, Error, Heartbeat, Holdings, Query, Server};
 use tokio::time::sleep;
 
-use crate::Store;
 use crate::server::Node;
+use crate::{Store, locked};
 
 const HEARTBEAT: Duration = Duration::from_millis(250);
-/// The pause between two pages of the audit.
-const AUDIT_PAUSE: Duration = Duration::from_secs(1);
 const SCRUB_PIECE_BYTES: u32 = 1 << 20;
 
 impl Node {
@@ -23,7 +21,9 @@ impl Node {
         loop {
             self.buffers.expire();
             self.primaries.expire();
-            if let Err(fault) = self.on_disk(Store::probe).await {
+            if self.store.is_unproven() {
+                // The audit is looking for the proof. Until then `doctor` reports the directory.
+            } else if let Err(fault) = self.on_disk(Store::probe).await {
                 // Without heartbeats this server counts as down, and its chunks are copied elsewhere.
                 tracing::error!(%fault, "the directory of chunks cannot be written");
                 sleep(PATIENCE).await;
@@ -47,7 +47,7 @@ impl Node {
             address: self.address.clone(),
             rack: self.config.rack.as_deref().unwrap_or(host).into(),
             is_up: true,
-            is_full: self.store.is_full(),
+            is_full: self.store.space.is_full(),
             is_alone: self.master.members() == 1,
         };
         let (damaged, next) = self.store.damaged(*from);
@@ -56,24 +56,12 @@ impl Node {
         Heartbeat { server, range, damaged }
     }
 
-    /// Compares the directory with what the master says it holds, and deletes the garbage. The first pass
-    /// also checks every stamp, since the directory may be an old one, or empty.
-    pub(crate) async fn audit(self: Arc<Self>) {
-        let (mut from, mut is_first_pass) = (Handle::default(), true);
+    /// While this node leads, tells its steward which nodes are members, draining or restarting.
+    pub(crate) async fn send_rosters(self: Arc<Self>) {
         loop {
-            let holdings = self.holdings(from).await;
-            let next = holdings.next;
-            let page = self.on_disk(move |store| {
-                store.collect_garbage(from, &holdings);
-                for chunk in holdings.held.iter().filter(|_| is_first_pass) {
-                    drop(store.read(chunk.handle, chunk.stamp, 0..0));
-                }
-                Ok(())
-            });
-            if page.await.is_ok() {
-                (from, is_first_pass) = (next.unwrap_or_default(), is_first_pass && next.is_some());
-            }
-            sleep(AUDIT_PAUSE).await;
+            let cluster = locked(&self.cluster_state).clone();
+            self.master.send_roster(&cluster).await;
+            sleep(HEARTBEAT).await;
         }
     }
 
@@ -109,7 +97,7 @@ impl Node {
     }
 
     /// Waits until the master says what this server should hold.
-    async fn holdings(&self, from: Handle) -> Holdings {
+    pub(crate) async fn holdings(&self, from: Handle) -> Holdings {
         loop {
             if self.master.members() > 0
                 && let Ok(Ok(Answer::Holdings(holdings))) =

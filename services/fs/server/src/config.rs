@@ -15,8 +15,10 @@ const MAX_FILE_BYTES: usize = 64 << 10;
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
     pub(crate) dir: PathBuf,
+    #[serde(skip)]
+    pub(crate) node_dir: PathBuf,
     pub(crate) rack: Option<String>,
-    pub(crate) reserve_bytes: u64,
+    pub(crate) reserve_bytes: Option<u64>,
     pub(crate) scrub_bytes_per_s: u64,
     pub(crate) scrub_pause_ms: u64,
     silence_ms: u64,
@@ -29,9 +31,9 @@ impl Default for Config {
         let Policy { silence_ms, repair_bytes_per_s, trash_ms } = Policy::default();
         Self {
             dir: "chunks".into(),
+            node_dir: PathBuf::new(),
             rack: None,
-            // More than the log's own reserve, so that files can be deleted when the disk is full.
-            reserve_bytes: 512 << 20,
+            reserve_bytes: None,
             scrub_bytes_per_s: 8 << 20,
             scrub_pause_ms: 60_000,
             silence_ms,
@@ -57,7 +59,7 @@ impl Config {
         let config = config.and_then(Self::checked);
         let config =
             config.map_err(|why| format!("{FILE}: {}; nothing was changed", why.trim_end()))?;
-        Ok(Self { dir: dir.join(&config.dir), ..config })
+        Ok(Self { dir: dir.join(&config.dir), node_dir: dir.to_owned(), ..config })
     }
 
     fn checked(self) -> Result<Self, String> {

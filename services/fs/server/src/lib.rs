@@ -10,20 +10,27 @@
 //! | `master` | commands and queries, to this node's copy of the master |
 //! | `push` | bytes on their way along a chain |
 //! | `rounds` | the primary's rounds, and a replica's part in them |
-//! | `store` | chunk files |
-//! | `chores` | heartbeats, garbage collection, the scrub |
+//! | `store`, `owner`, `space` | chunk files; whose they are; the disk reserve |
+//! | `chores`, `audit` | heartbeats and the scrub; garbage collection and adoption |
+//! | `lifecycle`, `scan` | answers to operator commands |
 
+mod audit;
 mod chores;
 mod config;
 mod connection;
+mod lifecycle;
 mod master;
+mod owner;
 mod permit;
 mod push;
 mod rounds;
+mod scan;
 mod server;
+mod space;
 mod store;
 
 pub use config::Config;
+pub use lifecycle::FileLifecycle;
 pub use server::FileServer;
 pub use store::Store;
 

@@ -3,15 +3,22 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use synod_consensus::{Outcome, Refusal, StateMachine};
+use synod_consensus::{Outcome, Refusal, Role, StateMachine};
+use synod_engine::NodeId;
 use synod_files::wire::Declined;
-use synod_namespace::{Answer, Command, Entry, Error, Heartbeat, Namespace, Query, Response};
+use synod_lifecycle::{ClusterState, DiskUsage, FeatureLevel};
+use synod_namespace::{
+    Answer, Command, Entry, Error, Heartbeat, Namespace, Query, Reports, Response, Roster, Survey,
+};
 use synod_runtime::{Handle, Oneshot};
 
 use crate::locked;
+use crate::scan::Scan;
 
 /// The longest name of a host, with a port.
 const MAX_NAME_BYTES: usize = 261;
+/// Time that chunk servers get to delete the chunks of the trash before a write is refused.
+const RECLAIM_TIME: Duration = Duration::from_secs(5);
 
 type Answered = Result<Answer, Error>;
 
@@ -19,11 +26,16 @@ pub(crate) struct Master {
     pub(crate) group: Handle<Namespace, Oneshot<Namespace>>,
     /// This node has applied all that was committed before then. The audit's reads keep it recent.
     current_at: Mutex<Option<Instant>>,
+    /// The last time at which a write was waiting for space in the trash.
+    reclaiming_at: Mutex<Option<Instant>>,
+    survey: Scan<Survey>,
+    disk_usage: Scan<DiskUsage>,
 }
 
 impl Master {
     pub(crate) fn new(group: Handle<Namespace, Oneshot<Namespace>>) -> Self {
-        Self { group, current_at: Mutex::default() }
+        let (current_at, reclaiming_at, survey, disk_usage) = Default::default();
+        Self { group, current_at, reclaiming_at, survey, disk_usage }
     }
 
     pub(crate) async fn command(&self, command: Command) -> Result<Response, Declined> {
@@ -33,18 +45,91 @@ impl Master {
         let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
         match self.group.write(Entry { now_ms, command }.encode()).await {
             Outcome::Refused(Refusal::TooLarge { .. }) => Ok(Err(Error::Malformed)),
+            // Clients repeat a declined request until their timeout.
+            Outcome::Done(Err(Error::Full)) if self.is_reclaiming().await => {
+                Err(Declined::Refused("the disks are full, and the trash is being emptied".into()))
+            }
             outcome => self.done(outcome),
         }
     }
 
-    pub(crate) async fn query(&self, query: Query) -> Result<Answered, Declined> {
-        // What a heartbeat says goes into the log for good.
-        if let Query::Repairs(id, Heartbeat { server, .. }) = &query
-            && (self.group.status().log.members.member(*id).is_none()
-                || server.address.len().max(server.rack.len()) > MAX_NAME_BYTES)
-        {
-            return Err(Declined::Refused("the heartbeat is not that of a member".into()));
+    async fn is_reclaiming(&self) -> bool {
+        if self.group.look(Namespace::shortened_trash_ms).await.flatten().is_some() {
+            *locked(&self.reclaiming_at) = Some(Instant::now());
         }
+        locked(&self.reclaiming_at).is_some_and(|at| at.elapsed() < RECLAIM_TIME)
+    }
+
+    pub(crate) async fn query(&self, query: Query) -> Result<Answered, Declined> {
+        match &query {
+            // The contents of a heartbeat go into the log for good.
+            Query::Repairs(id, Heartbeat { server, .. })
+                if server.address.len().max(server.rack.len()) > MAX_NAME_BYTES
+                    || !self.is_server(*id).await =>
+            {
+                Err(Declined::Refused("the heartbeat is not that of a member".into()))
+            }
+            Query::Roster(_) | Query::Reports => Ok(Err(Error::Malformed)),
+            Query::Survey => Ok(Ok(Answer::Survey(Box::new(self.survey().await?)))),
+            _ => self.read(query).await,
+        }
+    }
+
+    /// A removed node stays a chunk server until its chunks have moved.
+    async fn is_server(&self, id: NodeId) -> bool {
+        let is_leaving = move |state: &Namespace| state.is_upgraded() && state.has_server(id);
+        self.group.status().log.members.contains(id)
+            || self.group.look(is_leaving).await == Some(true)
+    }
+
+    pub(crate) async fn send_roster(&self, cluster: &ClusterState) {
+        let log = self.group.status().log;
+        if log.role != Role::Leader {
+            return;
+        }
+        let members = || log.members.iter().map(|member| member.node);
+        let roster = Roster {
+            is_upgraded: cluster.require(FeatureLevel::LIFECYCLE).is_ok(),
+            members: members().collect(),
+            draining: cluster.draining.clone(),
+            restarting: members().filter(|id| cluster.is_restarting(*id)).collect(),
+        };
+        // If this fails, the next roster takes its place.
+        drop(self.read(Query::Roster(roster)).await);
+    }
+
+    /// The leader's state and reports, for a computation that would block the log for too long.
+    pub(crate) async fn inspect(&self) -> Result<(Namespace, Reports), Declined> {
+        if self.group.status().log.role == Role::Leader
+            && let Ok(Answer::Reports(reports)) = self.read(Query::Reports).await?
+            && let Some(state) = self.group.look(Namespace::clone).await
+        {
+            return Ok((state, reports));
+        }
+        Err(Declined::NotLeader(self.leader()))
+    }
+
+    pub(crate) async fn survey(&self) -> Result<Survey, Declined> {
+        let (state, reports) = self.inspect().await?;
+        self.survey.run(move || state.survey(&reports)).await.ok_or(Declined::Unknown)
+    }
+
+    pub(crate) async fn disk_usage(&self, id: NodeId) -> Option<DiskUsage> {
+        let state = self.group.look(Namespace::clone).await?;
+        let measure = move || DiskUsage::new(state.held_bytes(id), state.trashed_bytes(id));
+        self.disk_usage.run(measure).await
+    }
+
+    /// The members that have announced an HTTP address, and so will run a chunk server.
+    pub(crate) fn http_members(&self) -> impl Iterator<Item = NodeId> {
+        let members = self.group.status().log.members;
+        let ids: Vec<_> = members.iter().map(|member| member.node).collect();
+        let serves =
+            move |id: &NodeId| !members.is_arbiter(*id) && self.group.http_address(*id).is_some();
+        ids.into_iter().filter(serves)
+    }
+
+    async fn read(&self, query: Query) -> Result<Answered, Declined> {
         let asked_at = Instant::now();
         let answer = self.done(self.group.query(query).await)?;
         *locked(&self.current_at) = Some(asked_at);

@@ -121,15 +121,24 @@ fn by_name(caller: &Caller, request: &Request) -> Result<(), Denial> {
         },
         Request::Query(query) | Request::StaleQuery(query) => match query {
             Query::Status(path) => may_see(caller, path),
-            Query::Entries(path, _) | Query::Usage(path) | Query::Trash(path, _) => {
-                may(caller, Kind::Read, path)
-            }
+            Query::Entries(path, _)
+            | Query::Usage(path)
+            | Query::Trash(path, _)
+            | Query::TrashUsage(path) => may(caller, Kind::Read, path),
             Query::Servers if caller.counts() => Ok(()),
-            Query::Servers | Query::Health => may(caller, Kind::Read, &Path::root()),
-            Query::Chunks(..) | Query::Holdings(..) | Query::Repairs(..) => of_nodes(),
+            Query::Servers | Query::Health | Query::Survey => {
+                may(caller, Kind::Read, &Path::root())
+            }
+            Query::Chunks(..)
+            | Query::Holdings(..)
+            | Query::Repairs(..)
+            | Query::Roster(_)
+            | Query::Reports => of_nodes(),
         },
         Request::Push(_) => caller.may(Kind::Write.on(FS, Names::Any)),
-        Request::Command(Command::Lease(_) | Command::Commit(_) | Command::Duty(..))
+        Request::Command(
+            Command::Lease(_) | Command::Commit(_) | Command::Duty(..) | Command::Adopt(..),
+        )
         | Request::Write(..)
         | Request::Prepare(_)
         | Request::Read(..)

@@ -11,7 +11,7 @@ use synod_chunks::{
 };
 use synod_engine::NodeId;
 use synod_files::wire::{PATIENCE, Request, random};
-use synod_namespace::{Command, MAX_COPIES, Response};
+use synod_namespace::{Command, Done, MAX_COPIES, Response};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -104,8 +104,8 @@ impl Node {
         replicas.join_all().await.into_iter().collect::<Result<(), _>>()?;
         let commit = Request::Command(Command::Commit(round.commit));
         match self.client.links().master::<Response>(&commit, PATIENCE).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => Err(WriteError::LeaseOver),
+            Ok(Ok(Done::Committed(_))) => Ok(()),
+            Ok(_) => Err(WriteError::LeaseOver),
             // A primary that is cut off from the master must not get the next lease, too.
             Err(error) => Err(WriteError::Server(self.id, Fault::Io(error.to_string()))),
         }
@@ -126,6 +126,9 @@ impl Node {
         };
         match attempt(None).await {
             Err(fault) if fault.needs_copy() => {
+                // Nothing is fetched that could not be stored.
+                let length = u64::from(mutation.base.length);
+                self.on_disk(move |store| store.space.book(length).map(drop)).await?;
                 let _memory = self.fetching.acquire_many(mutation.base.length).await;
                 attempt(Some(self.fetch(&mutation.base).await?)).await
             }

@@ -1,6 +1,6 @@
 //! What the tasks of one node share, and how they start and stop.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Router;
@@ -10,17 +10,18 @@ use synod_chunks::Fault;
 use synod_engine::{ClusterId, NodeId};
 use synod_files::wire::ROUTE;
 use synod_files::{Client, Options};
+use synod_lifecycle::ClusterState;
 use synod_namespace::{Namespace, Query};
 use synod_node::{Needs, Small};
 use synod_runtime::{Handle, Oneshot};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
 use crate::master::Master;
 use crate::push::Buffers;
 use crate::rounds::Primaries;
-use crate::{Config, Store, connection};
+use crate::{Config, FileLifecycle, Store, connection};
 
 const MAX_CONNECTIONS: u32 = 1_024;
 /// Bytes that have been read and are not sent yet. Further reads wait.
@@ -50,6 +51,9 @@ pub(crate) struct Node {
     pub(crate) connections: Arc<Semaphore>,
     pub(crate) reading: Semaphore,
     pub(crate) fetching: Semaphore,
+    pub(crate) cluster_state: Mutex<ClusterState>,
+    /// Ends the audit's current pause.
+    pub(crate) hurry_audit: Notify,
     pub(crate) stopping: watch::Sender<bool>,
 }
 
@@ -78,10 +82,13 @@ impl FileServer {
             connections: Arc::new(Semaphore::new(MAX_CONNECTIONS as usize)),
             reading: Semaphore::new(MAX_READING_BYTES),
             fetching: Semaphore::new(MAX_FETCHING_BYTES),
+            cluster_state: Mutex::default(),
+            hurry_audit: Notify::new(),
             stopping: watch::Sender::new(false),
         });
         let mut chores = JoinSet::new();
         chores.spawn(node.clone().send_heartbeats());
+        chores.spawn(node.clone().send_rosters());
         chores.spawn(node.clone().audit());
         chores.spawn(node.clone().scrub());
         Self { node, chores }
@@ -91,6 +98,12 @@ impl FileServer {
     #[must_use]
     pub fn client(&self) -> Client {
         self.node.client.clone()
+    }
+
+    /// The server's part in operator commands.
+    #[must_use]
+    pub fn lifecycle(&self) -> FileLifecycle {
+        FileLifecycle(self.node.clone())
     }
 
     /// What the node's HTTP server must show for the file system to work.

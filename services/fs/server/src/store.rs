@@ -1,32 +1,38 @@
 //! The directory of chunk files. Whatever touches a file here blocks.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
 use rustix::io::Errno;
-use synod_chunks::{Fault, Handle, Medium, Mutation, Replica, Stamp};
+use synod_chunks::{Chunk, Fault, Handle, Medium, Mutation, Replica, Stamp, Version};
 use synod_engine::{ClusterId, NodeId, Sound};
 use synod_files::wire::{fault, random};
 use synod_namespace::{Holdings, PAGE};
+use synod_runtime::{DiskReserve, FreeSpace};
 
+use crate::owner::{self, Claim, Owner};
+use crate::space::Space;
 use crate::{Config, locked};
 
-/// The file that says whose chunks these are.
-const OWNER: &str = "owner";
+/// The reserve of a store that is given neither the node's nor one in `fs.toml`.
+const DEFAULT_RESERVE_BYTES: u64 = 512 << 20;
 /// Chunks share so many locks. It is a prime, since handles come in strides.
 const LOCKS: usize = 1_021;
 
 /// The replicas of one chunk server.
 pub struct Store {
     path: PathBuf,
+    /// Locked, since two nodes in one directory would delete each other's chunks.
     directory: File,
-    reserve_bytes: u64,
+    /// Set while the [`Claim`] of this owner is unproven. No replica is served or changed meanwhile.
+    unproven: Mutex<Option<Owner>>,
+    pub(crate) space: Space,
     locks: Vec<RwLock<()>>,
     present: Mutex<BTreeSet<Handle>>,
     /// Replicas that are reported until they are repaired or disowned.
@@ -58,57 +64,115 @@ impl Medium for ChunkFile {
     }
 }
 
+/// An upper bound of the bytes that edits add to a replica, including the zeros before them.
+fn growth_bytes(mutation: &Mutation, edits: &[(u32, Bytes)]) -> u64 {
+    let last_offset = edits.iter().map(|(offset, _)| *offset).max().unwrap_or(0);
+    let gap_bytes = u64::from(last_offset.saturating_sub(mutation.base.length));
+    gap_bytes + edits.iter().map(|(_, bytes)| bytes.len() as u64).sum::<u64>()
+}
+
+/// The handles of the files in `dir` that have this extension.
+fn list(dir: &Path, extension: &str) -> io::Result<impl Iterator<Item = io::Result<Handle>>> {
+    let handle = move |entry: fs::DirEntry| {
+        let name = entry.file_name();
+        let stem = name.to_str()?.strip_suffix(extension)?.strip_suffix('.')?;
+        u64::from_str_radix(stem, 16).ok().filter(|_| stem.len() == 16).map(Handle)
+    };
+    Ok(fs::read_dir(dir)?.filter_map(move |entry| entry.map(handle).transpose()))
+}
+
+fn claim(config: &Config, owner: Owner) -> io::Result<Claim> {
+    match list(&config.dir, "chunk").and_then(|mut chunks| chunks.next().transpose()) {
+        Ok(Some(_)) => owner.claim(&config.dir, &config.node_dir),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        Ok(None) | Err(_) => Ok(Claim::Certain),
+    }
+}
+
 impl Store {
-    /// Opens the directory of this node's chunks, or makes it.
+    /// Opens the chunk directory, or creates it, and makes it private to its owner.
     ///
     /// # Errors
-    /// A message for the operator, if it cannot be used or is another node's.
+    /// A message for the operator, if it cannot be used or holds the chunks of another cluster.
     pub fn open(config: &Config, cluster: ClusterId, node: NodeId) -> Result<Self, String> {
-        let owner = format!("node {} of cluster {:016x}", node.0, cluster.0);
-        Self::load(config, &owner).map_err(|error| format!("{}: {error}", config.dir.display()))
+        Self::load(config, Owner { cluster, node })
+            .map_err(|error| format!("{}: {error}", config.dir.display()))
     }
 
-    fn load(config: &Config, owner: &str) -> io::Result<Self> {
+    /// Puts the store under the node's reserve. A `reserve_bytes` in `fs.toml` can raise that, and
+    /// can lower it only for a chunk directory on another file system than the log.
+    #[must_use]
+    pub fn with_reserve(mut self, config: &Config, shared: DiskReserve) -> Self {
+        let device = |dir: &Path| fs::metadata(dir).map(|metadata| metadata.dev()).ok();
+        let is_shared = device(&config.dir) == device(&config.node_dir);
+        if config.reserve_bytes.is_none_or(|bytes| is_shared && bytes <= shared.kept_bytes()) {
+            self.space.reserve = shared;
+        }
+        self
+    }
+
+    /// Finds the errors of [`open`](Self::open) that can be found without changing anything.
+    pub(crate) fn check(config: &Config, owner: Owner) -> Result<(), String> {
+        claim(config, owner).map(drop).map_err(|error| format!("{}: {error}", config.dir.display()))
+    }
+
+    fn load(config: &Config, owner: Owner) -> io::Result<Self> {
         let path = config.dir.clone();
-        fs::create_dir_all(&path)?;
-        let (mut present, mut unfinished) = (BTreeSet::new(), Vec::new());
-        for entry in fs::read_dir(&path)? {
-            let name = entry?.file_name();
-            let Some((stem, ending)) = name.to_str().and_then(|name| name.split_once('.')) else {
-                continue;
-            };
-            match (u64::from_str_radix(stem, 16), ending) {
-                (Ok(handle), "chunk") => drop(present.insert(Handle(handle))),
-                (Ok(_), "fetched") => unfinished.push(path.join(&name)),
-                _ => {}
-            }
+        DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
+        let directory = File::open(&path)?;
+        if let Err(TryLockError::WouldBlock) = directory.try_lock() {
+            return Err(io::Error::other("another node uses it; nothing was changed"));
         }
-        let found = match fs::read_to_string(path.join(OWNER)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-            found => found?,
-        };
-        if found.is_empty() && present.is_empty() {
-            fs::write(path.join(OWNER), format!("{owner}\n"))?;
-        } else if found.trim_end() != owner {
-            // The master would disown these chunks, and they would be deleted.
-            let found = if found.is_empty() { "an unknown node" } else { found.trim_end() };
-            return Err(io::Error::other(format!(
-                "it holds the chunks of {found}, but this is {owner}; nothing was changed; move it away, \
-                 and the node fetches its own chunks again"
-            )));
+        let claim = claim(config, owner)?;
+        if directory.metadata()?.mode() & 0o077 != 0
+            && let Err(error) = directory.set_permissions(Permissions::from_mode(0o700))
+        {
+            tracing::warn!(dir = %path.display(), %error, "the chunk directory is not private");
         }
-        unfinished.into_iter().try_for_each(fs::remove_file)?;
-        for name in [OWNER, ".", ".."] {
-            File::open(path.join(name))?.sync_all()?;
+        if claim == Claim::Certain {
+            owner.write(&path)?;
         }
+        for handle in list(&path, "fetched")? {
+            fs::remove_file(path.join(format!("{}.fetched", handle?)))?;
+        }
+        directory.sync_all()?;
+        File::open(path.join(".."))?.sync_all()?;
+        let reserve_bytes = config.reserve_bytes.unwrap_or(DEFAULT_RESERVE_BYTES);
+        let present = list(&path, "chunk")?.collect::<io::Result<_>>()?;
         Ok(Self {
-            directory: File::open(&path)?,
-            path,
-            reserve_bytes: config.reserve_bytes,
+            directory,
+            unproven: Mutex::new((claim == Claim::Unproven).then_some(owner)),
+            space: Space::new(&path, DiskReserve::new(FreeSpace::default(), reserve_bytes)),
             locks: (0..LOCKS).map(|_| RwLock::default()).collect(),
             present: Mutex::new(present),
             damaged: Mutex::default(),
+            path,
         })
+    }
+
+    pub(crate) fn is_unproven(&self) -> bool {
+        locked(&self.unproven).is_some()
+    }
+
+    /// Takes the directory over if it has the current state of one of these chunks. Stamps contain
+    /// a random number, so another cluster's replicas do not match.
+    pub(crate) fn prove(&self, chunks: &[Chunk]) -> Result<(), Fault> {
+        let Some(owner) = *locked(&self.unproven) else { return Ok(()) };
+        if chunks.iter().any(|chunk| self.is_current(chunk)) {
+            owner.write(&self.path).map_err(fault)?;
+            *locked(&self.unproven) = None;
+        }
+        Ok(())
+    }
+
+    fn require_proof(&self) -> Result<(), Fault> {
+        let why = "its file `owner` names another cluster, and no chunk in it is known to this one";
+        if self.is_unproven() { Err(Fault::Io(why.into())) } else { Ok(()) }
+    }
+
+    pub(crate) fn is_current(&self, chunk: &Chunk) -> bool {
+        let _shared = self.lock(chunk.handle).read().unwrap_or_else(PoisonError::into_inner);
+        self.replica(chunk.handle, &mut File::options()).is_ok_and(|found| found.has(chunk.stamp))
     }
 
     pub(crate) fn read(
@@ -117,6 +181,7 @@ impl Store {
         stamp: Stamp,
         range: Range<u32>,
     ) -> Result<Bytes, Fault> {
+        self.require_proof()?;
         let _shared = self.lock(handle).read().unwrap_or_else(PoisonError::into_inner);
         let read = self
             .replica(handle, &mut File::options())
@@ -139,10 +204,9 @@ impl Store {
     ) -> Result<(), Fault> {
         let handle = mutation.handle;
         let is_new = mutation.base.stamp == Stamp::default() || fetched.is_some();
-        // A repair may dip into the reserve to replace a damaged copy: the master sends it no new ones.
-        if !edits.is_empty() && self.is_full() {
-            return Err(Fault::Full);
-        }
+        self.require_proof()?;
+        let fetched_bytes = fetched.as_ref().map_or(0, Bytes::len) as u64;
+        let _booking = self.space.book(fetched_bytes + growth_bytes(mutation, edits))?;
         let _exclusive = self.lock(handle).write().unwrap_or_else(PoisonError::into_inner);
         if is_new {
             locked(&self.present).insert(handle);
@@ -151,8 +215,8 @@ impl Store {
             self.install(mutation, contents)?;
         }
         let prepared = self
-            .replica(handle, File::options().write(true).create(is_new))
-            .and_then(|mut it| it.prepare(mutation, edits));
+            .replica(handle, File::options().write(true).create(is_new).mode(0o600))
+            .and_then(|mut replica| replica.prepare(mutation, edits));
         if is_new {
             // Even after a failure, since the next mutation will not know that the name is new.
             self.directory.sync_all().map_err(fault)?;
@@ -170,33 +234,38 @@ impl Store {
         }
         let path = self.file(mutation.handle);
         let fetched = path.with_extension("fetched");
-        let file = ChunkFile(File::create(&fetched).map_err(fault)?);
+        let file =
+            File::options().write(true).create(true).truncate(true).mode(0o600).open(&fetched);
+        let file = ChunkFile(file.map_err(fault)?);
         match Replica::create(file, Sound, mutation.base.stamp, contents) {
             Ok(()) => fs::rename(&fetched, path).map_err(fault),
             Err(failure) => fs::remove_file(&fetched).map_err(fault).and(Err(failure)),
         }
     }
 
-    /// Deletes the replicas from `from` on that the master disowns.
-    pub(crate) fn collect_garbage(&self, from: Handle, holdings: &Holdings) {
+    /// The replicas from `from` on that the master does not list for this server. Their damage is
+    /// not reported any more.
+    pub(crate) fn unlisted(&self, from: Handle, holdings: &Holdings) -> Vec<Handle> {
         let range = from..holdings.next.unwrap_or(Handle(u64::MAX));
-        locked(&self.damaged).extract_if(range.clone(), |it| holdings.disowns(*it)).for_each(drop);
-        let garbage: Vec<Handle> = locked(&self.present)
-            .range(range)
-            .copied()
-            .filter(|it| holdings.disowns(*it))
-            .collect();
-        for handle in garbage {
+        let is_unlisted = |handle: &Handle| holdings.disowns(*handle);
+        locked(&self.damaged).extract_if(range.clone(), is_unlisted).for_each(drop);
+        locked(&self.present).range(range).copied().filter(is_unlisted).collect()
+    }
+
+    /// Deletes replicas, except those that a lease after `horizon` has written.
+    pub(crate) fn delete(&self, garbage: &[Handle], horizon: Version) -> Result<(), Fault> {
+        self.require_proof()?;
+        for &handle in garbage {
             let _exclusive = self.lock(handle).write().unwrap_or_else(PoisonError::into_inner);
             let replica = self.replica(handle, &mut File::options());
-            if replica.map_or_else(|fault| fault.needs_copy(), |it| it.is_garbage(holdings.horizon))
-            {
+            if replica.map_or_else(|fault| fault.needs_copy(), |found| found.is_garbage(horizon)) {
                 locked(&self.present).remove(&handle);
                 if let Err(error) = fs::remove_file(self.file(handle)) {
                     tracing::warn!(chunk = %handle, %error, "garbage cannot be deleted");
                 }
             }
         }
+        Ok(())
     }
 
     pub(crate) fn has(&self, handle: Handle) -> bool {
@@ -217,12 +286,8 @@ impl Store {
 
     /// Fails if the directory is gone, or its disk has turned read-only.
     pub(crate) fn probe(&self) -> Result<(), Fault> {
-        File::options().write(true).open(self.path.join(OWNER)).map(drop).map_err(fault)
-    }
-
-    pub(crate) fn is_full(&self) -> bool {
-        let disk = rustix::fs::fstatvfs(&self.directory);
-        disk.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < self.reserve_bytes)
+        self.require_proof()?;
+        File::options().write(true).open(self.path.join(owner::FILE)).map(drop).map_err(fault)
     }
 
     fn replica(

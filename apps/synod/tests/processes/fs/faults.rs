@@ -19,7 +19,7 @@ use crate::serving::get;
 const HEADER_BYTES: usize = 24 << 10;
 const WRITERS: u64 = 4;
 
-fn chunk_files(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
+pub(super) fn chunk_files(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
     let entries = fs::read_dir(cluster.path(&format!("node{node}/chunks"))).unwrap();
     let files = entries.map(|entry| entry.unwrap().path());
     files.filter(|file| file.extension().is_some_and(|it| it == "chunk")).collect()
@@ -171,7 +171,7 @@ async fn an_old_or_empty_directory_is_refilled_and_a_foreign_one_refused() {
     on_disk(&cluster, first, b"new").await;
 
     cluster.kill(2);
-    fs::copy(cluster.path("node1/chunks/owner"), cluster.path("node2/chunks/owner")).unwrap();
+    fs::write(cluster.path("node2/chunks/owner"), "node 1 of cluster 00000000000000ff\n").unwrap();
     let refused = run(synod(&cluster.path("")).args(["node", "--config"]).arg(cluster.config(2)));
     assert!(
         refused.code == Some(6) && refused.err.contains("holds the chunks of node 1"),

@@ -128,6 +128,9 @@ impl World {
             else {
                 unreachable!()
             };
+            if self.roster.draining.contains(id) && !holdings.held.is_empty() {
+                return Err(format!("{id} is not drained"));
+            }
             if server.files.keys().any(|handle| holdings.disowns(*handle)) {
                 return Err(format!("{id} keeps garbage"));
             }

@@ -7,7 +7,10 @@
 mod clients;
 mod disk;
 mod judge;
+mod leader;
 mod master;
+mod operator;
 mod servers;
 mod simulation;
+mod steward;
 mod world;

@@ -16,7 +16,7 @@ struct Master {
     requests: u64,
 }
 
-fn path(text: &str) -> Path {
+pub(crate) fn path(text: &str) -> Path {
     text.parse().unwrap()
 }
 
@@ -216,4 +216,19 @@ fn a_change_of_copies_ends_the_lease_and_the_copy_that_stays_is_checked() {
         assert_eq!((lease.chain.len(), lease.verify), (copies.into(), verify));
         master.commit(&lease).unwrap();
     }
+}
+
+/// Otherwise a primary that restarts could copy the chunk again, over what was written since.
+#[test]
+fn the_repair_of_a_shared_chunk_ends_the_lease_that_copies_it() {
+    let mut master = Master::with("aaa");
+    let file = master.change("/f", create()).unwrap();
+    let first = master.lease(file, 0).unwrap();
+    master.commit(&first).unwrap();
+    master.change("/f", Change::Snapshot(path("/copy"))).unwrap();
+    let copying = master.lease(file, 0).unwrap();
+    let repair = master.apply(Command::Duty(Epoch(1), Duty::Repair(first.handle, first.chain)));
+    let Ok(Done::Repairing(repair)) = repair else { panic!() };
+    master.commit(&repair).unwrap();
+    assert_ne!(master.lease(file, 0).unwrap().version, copying.version);
 }

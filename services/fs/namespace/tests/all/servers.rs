@@ -12,7 +12,7 @@ use synod_chunks::{
     Chunk, Fault, Handle, Lease, Mutation, Payload, Primary, Replica, Round, Version, WriteError,
 };
 use synod_engine::NodeId;
-use synod_namespace::{Answer, Command, Heartbeat, Holdings, Query, Server};
+use synod_namespace::{Answer, Command, Done, Heartbeat, Holdings, Query, Server};
 
 use crate::disk::{CHUNK_BYTES, ChunkFile};
 use crate::world::{Then, World};
@@ -27,6 +27,7 @@ pub(crate) struct ChunkServer {
     pub(crate) files: BTreeMap<Handle, ChunkFile>,
     backup: BTreeMap<Handle, ChunkFile>,
     life: u32,
+    has_audited: bool,
     primaries: BTreeMap<Version, Primary<Waiter>>,
     damaged: BTreeSet<Handle>,
 }
@@ -64,7 +65,7 @@ impl World {
         self.after(1_000, Self::make_mischief);
     }
 
-    fn crash(&mut self, id: NodeId) {
+    pub(crate) fn crash(&mut self, id: NodeId) {
         let ChunkServer { mut files, backup, life, .. } = std::mem::take(self.server(id));
         files.values_mut().for_each(|file| file.crash(&mut self.dice));
         *self.server(id) =
@@ -101,11 +102,29 @@ impl World {
         holdings.held.iter().for_each(|chunk| drop(self.serve_read(id, chunk)));
         let server = self.servers.get_mut(&id).unwrap();
         server.damaged.retain(|handle| !holdings.disowns(*handle));
+        if !std::mem::replace(&mut server.has_audited, true) {
+            return self.offer(id, holdings);
+        }
         let garbage = server.files.extract_if(.., |handle, file| {
             holdings.disowns(*handle)
                 && Replica::open(file, self.rules).unwrap().is_garbage(holdings.horizon)
         });
         self.points.extend(garbage.map(|_| "garbage collected"));
+    }
+
+    /// Offers both states of every unlisted replica. The master must take only the current one.
+    fn offer(&mut self, id: NodeId, holdings: &Holdings) {
+        let (files, mut replicas) = (&mut self.servers.get_mut(&id).unwrap().files, Vec::new());
+        for (handle, file) in files.iter_mut().filter(|(handle, _)| holdings.disowns(**handle)) {
+            let replica = Replica::open(file, self.rules).unwrap();
+            let stamps = self.stamps[handle].iter().filter(|stamp| replica.has(**stamp));
+            replicas.extend(stamps.map(|stamp| (*handle, *stamp)));
+        }
+        if !replicas.is_empty() {
+            self.command(Command::Adopt(id, replicas), |world, response| {
+                world.points.extend(response.is_ok().then_some("replicas offered"));
+            });
+        }
     }
 
     pub(crate) fn on_disk(&self, id: NodeId, chunk: &Chunk) -> Result<Bytes, Fault> {
@@ -161,6 +180,7 @@ impl World {
         let id = lease.chain[0];
         assert!(lease.chain.len() >= 2, "a commit would leave a single copy: {lease:?}");
         self.points.extend((commit.writes.len() > 1).then_some("writes share a round"));
+        self.stamps.entry(mutation.handle).or_default().push(mutation.stamp);
         let (life, chain) = (self.servers[&id].life, lease.chain.clone());
         let finish = move |world: &mut Self, result| {
             if world.servers[&id].life == life {
@@ -172,7 +192,10 @@ impl World {
             &mutation,
             Box::new(|world, prepared| match prepared {
                 Ok(()) => world.command(Command::Commit(commit), |world, response| {
-                    finish(world, response.map(drop).map_err(|_| WriteError::LeaseOver));
+                    let is_moved = matches!(response, Ok(Done::Moved(_)));
+                    world.points.extend(is_moved.then_some("chunk moved with its stamp"));
+                    let is_committed = matches!(response, Ok(Done::Committed(_)));
+                    finish(world, is_committed.then_some(()).ok_or(WriteError::LeaseOver));
                 }),
                 failed => finish(world, failed),
             }),

@@ -69,6 +69,12 @@ fn holds(runs: u64) {
         "damaged replica refused",
         "garbage collected",
         "snapshot installed",
+        "chunk moved with its stamp",
+        "replicas offered",
+        "drain begun",
+        "drain cancelled",
+        "planned restart",
+        "upgraded",
     ];
     assert_eq!(summary.missed(&points), [""; 0]);
     println!("{summary}");
@@ -83,23 +89,6 @@ fn nothing_acknowledged_is_lost_and_all_damage_heals() {
 #[ignore = "takes minutes"]
 fn the_same_in_ten_thousand_runs() {
     holds(10_000);
-}
-
-/// A repair on the only server that was up disowned the others' copies, and then its disk failed.
-#[test]
-fn a_repair_never_leaves_a_single_copy() {
-    for seed in [930, 1_641, 1_698, 1_740, 2_250] {
-        assert!(run(seed, &[]).verdict.is_sound(), "{seed}");
-    }
-}
-
-/// A shared chunk was repaired while a lease to copy it was out. Its primary restarted, and copied it again over
-/// what had been written since.
-#[test]
-fn a_copy_on_write_is_made_once() {
-    for seed in [4_207, 8_605] {
-        assert!(run(seed, &[]).verdict.is_sound(), "{seed}");
-    }
 }
 
 /// Without `rule`, some run ends in this harm, and the same seed is sound with it.

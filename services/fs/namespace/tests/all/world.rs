@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use synod_chunks::{Handle, Stamp};
 use synod_consensus::Outcome;
 use synod_engine::{NodeId, Without};
-use synod_namespace::{Answer, Command, Entry, Error, Query, Response};
+use synod_namespace::{Answer, Command, Entry, Error, Query, Response, Roster};
 use synod_raft::Raft;
 use synod_sim::replicated::{self, Call};
 use synod_sim::{ClientId, Dice, Outside, Workload};
@@ -24,6 +25,9 @@ pub(crate) struct World {
     /// No more faults, and no new work.
     pub(crate) is_calm: bool,
     pub(crate) servers: BTreeMap<NodeId, ChunkServer>,
+    pub(crate) roster: Roster,
+    /// Every stamp that was ever prepared, committed or not.
+    pub(crate) stamps: BTreeMap<Handle, Vec<Stamp>>,
     pub(crate) judge: Judge,
     pub(crate) points: Vec<&'static str>,
     numbers: u32,
@@ -38,11 +42,19 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(seed: u64, rules: Without) -> Self {
+        let members = (1..=3 + seed % 3).map(NodeId);
         Self {
             rules,
             dice: Dice::new(seed),
             is_calm: false,
-            servers: (1..=3 + seed % 3).map(|id| (NodeId(id), ChunkServer::default())).collect(),
+            servers: members.clone().map(|id| (id, ChunkServer::default())).collect(),
+            // The other runs are upgraded at some point, or never.
+            roster: Roster {
+                is_upgraded: seed % 5 < 3,
+                members: members.collect(),
+                ..Roster::default()
+            },
+            stamps: BTreeMap::new(),
             judge: Judge::default(),
             points: Vec::new(),
             numbers: 0,
@@ -158,6 +170,7 @@ impl Workload<Raft, Master> for World {
     fn begin(&mut self, outside: &mut Outside<'_, Raft, Master>) {
         self.start_servers();
         self.start_clients();
+        self.start_operator();
         self.flush(outside);
     }
 

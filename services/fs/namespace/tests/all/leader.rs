@@ -1,0 +1,180 @@
+//! A leader with its steward, and chunk servers that answer at once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_chunks::{Chunk, Commit, Handle, Lease, RequestId, Stamp};
+use synod_consensus::{Batch, Epoch, Index, Outcome, Payload};
+use synod_engine::{Instant, NodeId};
+use synod_namespace::{
+    Access, Answer, Change, Command, Done, Drain, Entry, Heartbeat, Layout, LeaseRequest,
+    Namespace, Query, Reports, Response, Roster, Server, Steward, Survey, Target,
+};
+use synod_replica::Replica;
+
+use crate::master::path;
+
+pub(crate) const CHUNK_BYTES: u32 = 1 << 16;
+
+pub(crate) struct Leader {
+    replica: Replica<Namespace, Steward>,
+    now: Instant,
+    requests: u64,
+    pub(crate) roster: Roster,
+    pub(crate) running: BTreeSet<NodeId>,
+    pub(crate) full: BTreeSet<NodeId>,
+    /// The committed state that each server has of each chunk. Nothing is ever deleted.
+    pub(crate) disks: BTreeMap<(NodeId, Handle), Stamp>,
+    /// The number of replicas that were copied from one server to another.
+    pub(crate) fetches: u32,
+}
+
+pub(crate) fn nodes<const N: usize>(ids: [u64; N]) -> BTreeSet<NodeId> {
+    ids.map(NodeId).into()
+}
+
+impl Leader {
+    pub(crate) fn new(servers: u64, is_upgraded: bool) -> Self {
+        let members: BTreeSet<_> = (1..=servers).map(NodeId).collect();
+        let mut leader = Self {
+            replica: Replica::new(Namespace::default(), Index::ZERO),
+            now: Instant::START,
+            requests: 0,
+            roster: Roster { is_upgraded, members: members.clone(), ..Roster::default() },
+            running: members,
+            full: BTreeSet::new(),
+            disks: BTreeMap::new(),
+            fetches: 0,
+        };
+        leader.elect(1);
+        leader.run(2);
+        leader
+    }
+
+    /// Starts a new steward, as after an election.
+    pub(crate) fn elect(&mut self, epoch: u64) {
+        self.replica.lead(Some(Epoch(epoch)));
+    }
+
+    pub(crate) fn state(&self) -> &Namespace {
+        self.replica.state()
+    }
+
+    pub(crate) fn run(&mut self, seconds: u32) {
+        for _ in 0..4 * seconds {
+            self.beat();
+            drop(self.replica.read(&Query::Roster(self.roster.clone())));
+        }
+    }
+
+    /// A quarter of a second, without a roster.
+    pub(crate) fn beat(&mut self) {
+        self.now = self.now + Duration::from_millis(250);
+        let mut proposals = Vec::new();
+        self.replica.attend(self.now, |entry| proposals.push(entry));
+        proposals.into_iter().for_each(|entry| drop(self.append(entry)));
+        for id in self.running.clone() {
+            let (address, rack, is_full) = (String::new(), String::new(), self.full.contains(&id));
+            let server = Server { address, rack, is_up: true, is_full, is_alone: false };
+            let heartbeat = Heartbeat { server, range: Handle(0)..Handle(0), damaged: Vec::new() };
+            let is_known = self.roster.members.contains(&id) || self.state().has_server(id);
+            if is_known
+                && let Ok(Answer::Repairs(leases)) =
+                    self.replica.read(&Query::Repairs(id, heartbeat))
+            {
+                for lease in leases {
+                    self.round(&lease, Vec::new());
+                }
+            }
+        }
+    }
+
+    fn append(&mut self, entry: Bytes) -> Response {
+        let (index, mut response) = (self.replica.applied().next(), None);
+        let batch = Batch::new(index, Epoch(1), [Payload::Command(entry)]);
+        self.replica
+            .commit(&batch, vec![(index, ())], |(), answer| response = Some(answer))
+            .unwrap();
+        let Some(synod_replica::Answer::Written(Outcome::Done(response))) = response else {
+            unreachable!()
+        };
+        response
+    }
+
+    pub(crate) fn apply(&mut self, command: Command) -> Response {
+        self.append(Entry { now_ms: 0, command }.encode())
+    }
+
+    /// Runs a round under `lease`, unless a server of the chain is stopped or finds no source.
+    fn round(&mut self, lease: &Lease, writes: Vec<(RequestId, u32)>) -> Option<()> {
+        let Lease { handle, base, chain, .. } = lease;
+        let has_base = |id: &NodeId| {
+            base.length == 0 || self.disks.get(&(*id, base.handle)) == Some(&base.stamp)
+        };
+        let fetches = chain.iter().filter(|id| !has_base(id)).count() as u32;
+        let has_source = base.holders.iter().any(|id| self.running.contains(id) && has_base(id));
+        if chain.iter().any(|id| !self.running.contains(id)) || fetches > 0 && !has_source {
+            return None;
+        }
+        self.fetches += fetches;
+        let stamp = Stamp { version: lease.version, serial: base.stamp.serial + 1, nonce: 0 };
+        let commit = Commit { handle: *handle, stamp, length: CHUNK_BYTES, writes };
+        self.apply(Command::Commit(commit)).ok()?;
+        let stamp = self.state().chunk(*handle)?.stamp;
+        self.disks.extend(chain.iter().map(|id| ((*id, *handle), stamp)));
+        Some(())
+    }
+
+    fn request_id(&mut self) -> RequestId {
+        self.requests += 1;
+        RequestId { session: 1, number: self.requests }
+    }
+
+    pub(crate) fn change(&mut self, at: &str, change: Change) -> Response {
+        let id = self.request_id();
+        self.apply(Command::Change(id, path(at), change))
+    }
+
+    pub(crate) fn put(&mut self, at: &str, copies: u8, chunks: u32) {
+        let (access, layout) =
+            (Access::new("ann", 0o644), Layout { copies, chunk_bytes: CHUNK_BYTES });
+        self.change(at, Change::Create { access, layout, replace: false }).unwrap();
+        (0..chunks).for_each(|index| self.write(at, index));
+    }
+
+    pub(crate) fn write(&mut self, at: &str, index: u32) {
+        let (id, file) = (self.request_id(), self.state().find(&path(at)).unwrap());
+        let request =
+            LeaseRequest { id, file, target: Target::Index(index), failed: None, avoid: vec![] };
+        let Done::Leased(_, lease) = self.apply(Command::Lease(request)).unwrap() else { panic!() };
+        self.round(&lease, vec![(id, 0)]).unwrap();
+    }
+
+    pub(crate) fn chunks(&mut self, at: &str) -> Vec<Chunk> {
+        let query = Query::Chunks(self.state().find(&path(at)).unwrap(), 0);
+        let Ok(Answer::Chunks((_, chunks))) = self.replica.read(&query) else { panic!() };
+        chunks.into_values().collect()
+    }
+
+    /// The different sets of holders among the chunks of a file.
+    pub(crate) fn holders(&mut self, at: &str) -> Vec<BTreeSet<NodeId>> {
+        let sets = self.chunks(at).into_iter().map(|chunk| chunk.holders.into_iter().collect());
+        sets.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    fn reports(&mut self) -> Reports {
+        let Ok(Answer::Reports(reports)) = self.replica.read(&Query::Reports) else { panic!() };
+        reports
+    }
+
+    pub(crate) fn survey(&mut self) -> Survey {
+        let reports = self.reports();
+        self.state().survey(&reports)
+    }
+
+    pub(crate) fn drain(&mut self, server: u64) -> Option<Drain> {
+        let reports = self.reports();
+        self.state().drain(&reports, NodeId(server))
+    }
+}

@@ -1,0 +1,186 @@
+//! The file system's answers to operator commands.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use synod_engine::{ClusterId, NodeId};
+use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
+use synod_namespace::{Affected, Drain, Survey};
+use synod_node::{Lifecycle, Setup};
+use synod_runtime::DiskReserve;
+use tokio::task::spawn_blocking;
+
+use crate::owner::Owner;
+use crate::server::Node;
+use crate::{Config, Store, locked};
+
+/// The [`Lifecycle`] of a [`FileServer`](crate::FileServer).
+pub struct FileLifecycle(pub(crate) Arc<Node>);
+
+impl Lifecycle for FileLifecycle {
+    fn check(setup: &Setup<'_>) -> Result<(), String> {
+        if setup.lacks_http {
+            let why =
+                "the file system is served on the HTTP port: give this [[node]] an http address";
+            return Err(why.into());
+        }
+        Store::check(&Config::read(setup.dir)?, Owner { cluster: setup.cluster, node: setup.node })
+    }
+
+    fn adopt_identity(dir: &Path, cluster: ClusterId, node: NodeId) -> Result<(), String> {
+        let chunks = Config::read(dir)?.dir;
+        let adopt = || match Owner::read(&chunks)? {
+            Some(_) => Owner { cluster, node }.write(&chunks),
+            None => Ok(()),
+        };
+        adopt().map_err(|error| format!("{}: {error}", chunks.display()))
+    }
+
+    async fn health(&self) -> Health {
+        let mut health = Health::default();
+        health.problems.extend(self.local_problem().await);
+        if let Ok(survey) = self.0.master.survey().await {
+            add_chunk_health(&mut health, &survey);
+            add_server_health(&mut health, &survey);
+        }
+        health
+    }
+
+    async fn departure(&self, node: NodeId) -> Option<Departure> {
+        let master = &self.0.master;
+        if master.members() == 0 {
+            // This node has joined a cluster without a file system, or is still catching up.
+            return None;
+        }
+        let (state, reports) = master.inspect().await.ok()?;
+        // A successor that was added a moment ago must get its share of the chunks.
+        let starting = master.http_members().find(|id| *id != node && !state.has_server(*id));
+        let drain = spawn_blocking(move || state.drain(&reports, node)).await.ok()??;
+        Some(departure(node, &drain, starting))
+    }
+
+    async fn follow(&self, cluster: &ClusterState) {
+        locked(&self.0.cluster_state).clone_from(cluster);
+    }
+
+    async fn disk_usage(&self) -> DiskUsage {
+        self.0.master.disk_usage(self.0.id).await.unwrap_or_default()
+    }
+
+    async fn reclaim(&self) {
+        // The leader shortens the life of the trash when heartbeats report a full disk.
+        self.0.hurry_audit.notify_one();
+    }
+}
+
+impl FileLifecycle {
+    async fn local_problem(&self) -> Option<Problem> {
+        let (node, dir) = (self.0.id.0, self.0.config.dir.clone());
+        let place = format!("the chunk directory of node {node}, {},", dir.display());
+        let probe = self.0.on_disk(move |store| {
+            store.probe().map(|()| (store.space.is_full(), DiskReserve::lacks_inodes(&dir)))
+        });
+        match probe.await {
+            Err(fault) => Some(Problem::error(
+                "chunk_directory_failed",
+                format!("{place} cannot be used: {fault}"),
+                "mount or replace the disk, or set `dir` in fs.toml, and restart the node",
+            )),
+            Ok((false, _)) => None,
+            Ok((true, lacks_inodes)) => Some(Problem::warning(
+                "chunk_disk_full",
+                match lacks_inodes {
+                    true => format!("{place} takes no chunks: its disk has no free inodes"),
+                    false => format!("{place} takes no chunks: its disk is full up to the reserve"),
+                },
+                "delete files or add a node; the trash is being emptied, oldest first",
+            )),
+        }
+    }
+}
+
+fn naming(problem: Problem, affected: &Affected) -> Problem {
+    problem.affecting(affected.files, &affected.paths)
+}
+
+fn chunks(count: u64) -> String {
+    format!("{count} chunk{}", if count == 1 { "" } else { "s" })
+}
+
+fn nodes(ids: &[NodeId]) -> String {
+    let numbers: Vec<_> = ids.iter().map(|id| id.0.to_string()).collect();
+    format!("node{} {}", if ids.len() == 1 { "" } else { "s" }, numbers.join(", "))
+}
+
+fn add_chunk_health(health: &mut Health, survey: &Survey) {
+    let Survey { lost, under_replicated: short, .. } = survey;
+    if lost.chunks > 0 {
+        let problem = Problem::error(
+            "chunks_lost",
+            format!("no running node has an intact copy of {}", chunks(lost.chunks)),
+            "start the nodes that are down, or put their chunk directories into other nodes; \
+             otherwise delete the files that `synod fs health` lists, empty the trash, and restore \
+             them from a backup",
+        );
+        health.problems.push(naming(problem, lost));
+    }
+    if short.chunks > 0 {
+        let problem = Problem::warning(
+            "chunks_under_replicated",
+            format!("there are too few copies of {}", chunks(short.chunks)),
+            "repair runs by itself if enough nodes are up and have room; see `synod fs health`",
+        );
+        health.problems.push(naming(problem, short));
+    }
+    health.gauge("chunks", "Chunks of all files, including the trash.", survey.health.chunks);
+    health.gauge("chunks_lost", "Chunks without an intact copy on a running node.", lost.chunks);
+    health.gauge("chunks_under_replicated", "Other chunks with too few copies.", short.chunks);
+    health.gauge("files_lost", "Files that have a lost chunk.", lost.files);
+}
+
+fn add_server_health(health: &mut Health, survey: &Survey) {
+    let servers = survey.health.servers.iter().filter(|(id, _)| !survey.draining.contains(id));
+    let (up, down): (Vec<_>, Vec<_>) = servers.partition(|(_, node)| node.server.is_up);
+    let with_room = up.iter().filter(|(_, node)| !node.server.is_full).count();
+    let failed = down.iter().map(|(id, _)| **id).filter(|id| !survey.restarting.contains(id));
+    let failed: Vec<_> = failed.collect();
+    if !failed.is_empty() {
+        health.problems.push(Problem::warning(
+            "chunk_servers_down",
+            format!("the leader gets no heartbeats from the chunk server of {}", nodes(&failed)),
+            "start the node and check its HTTP port, or remove it with `synod members remove`",
+        ));
+    }
+    if with_room < up.len().min(2) {
+        health.problems.push(Problem::error(
+            "no_space",
+            "files cannot be written: too few chunk servers have room",
+            "delete files, or add a node",
+        ));
+    }
+    let full = up.len() - with_room;
+    health.gauge("chunk_servers_down", "Chunk servers that send no heartbeats.", down.len() as u64);
+    health.gauge("chunk_servers_full", "Chunk servers that take no chunks.", full as u64);
+}
+
+fn departure(node: NodeId, drain: &Drain, starting: Option<NodeId>) -> Departure {
+    let mut progress = format!("{} to move", chunks(drain.chunks));
+    if drain.chunks > 0 {
+        for (ids, state) in [(&drain.down, "down"), (&drain.full, "full")] {
+            if !ids.is_empty() {
+                progress += &format!("; {state}: {}", nodes(ids));
+            }
+        }
+    }
+    if let Some(NodeId(id)) = starting {
+        progress += &format!("; the chunk server of node {id} has not reported yet");
+    }
+    let loss = Problem::error(
+        "only_copies",
+        format!("node {} has the only copy of {}", node.0, chunks(drain.only_copies.chunks)),
+        "start the node and drain it, or put its chunk directory into another node",
+    );
+    let losses = (drain.only_copies.chunks > 0).then(|| naming(loss, &drain.only_copies));
+    let pending = drain.chunks + u64::from(drain.takes_chunks || starting.is_some());
+    Departure::new(pending, progress, losses.into_iter().collect())
+}

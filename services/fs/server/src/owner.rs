@@ -1,0 +1,77 @@
+//! The file `owner`, which names the cluster and the node that a chunk directory belongs to.
+//!
+//! Handles and stamps mean the same on every node of a cluster, so any node may take over a
+//! directory of its own cluster. The chunks of another cluster would be deleted as garbage.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use synod_engine::{ClusterId, NodeId};
+use synod_runtime::write_durably;
+
+pub(crate) const FILE: &str = "owner";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Owner {
+    pub(crate) cluster: ClusterId,
+    pub(crate) node: NodeId,
+}
+
+/// The right of a node to a chunk directory.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Claim {
+    /// The directory has no chunks, or those of this cluster.
+    Certain,
+    /// Only the cluster id differs, as after a `synod recover` that did not update the file.
+    /// A replica with a stamp from the master's log proves that the chunks are this cluster's.
+    Unproven,
+}
+
+impl Owner {
+    /// Returns `None` if the file is missing or malformed.
+    pub(crate) fn read(dir: &Path) -> io::Result<Option<Self>> {
+        let text = match fs::read_to_string(dir.join(FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            text => text?,
+        };
+        let parse = || {
+            let (node, cluster) =
+                text.trim_end().strip_prefix("node ")?.split_once(" of cluster ")?;
+            let cluster = ClusterId(u64::from_str_radix(cluster, 16).ok()?);
+            Some(Self { cluster, node: NodeId(node.parse().ok()?) })
+        };
+        Ok(parse())
+    }
+
+    pub(crate) fn write(self, dir: &Path) -> io::Result<()> {
+        // A node must be able to start on a full disk.
+        if Self::read(dir)? == Some(self) {
+            return Ok(());
+        }
+        write_durably(&dir.join(FILE), format!("{self}\n").as_bytes())
+    }
+
+    /// Decides whether this node may use the chunks in `dir`. Changes nothing.
+    pub(crate) fn claim(self, dir: &Path, node_dir: &Path) -> io::Result<Claim> {
+        let found = match Self::read(dir)? {
+            Some(found) if found.cluster == self.cluster => return Ok(Claim::Certain),
+            Some(found) if found.node == self.node && node_dir.join("log").exists() => {
+                return Ok(Claim::Unproven);
+            }
+            Some(found) => found.to_string(),
+            None => "an unknown cluster".into(),
+        };
+        Err(io::Error::other(format!(
+            "it holds the chunks of {found}, but this is {self}; nothing was changed; they may be \
+             the last copies, so keep them, and set `dir` in fs.toml to another directory; if they \
+             are from this cluster before a `synod recover`, write \"{self}\" into its file `owner`"
+        )))
+    }
+}
+
+impl std::fmt::Display for Owner {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "node {} of cluster {:016x}", self.node.0, self.cluster.0)
+    }
+}

@@ -1,0 +1,57 @@
+//! The free space of a chunk directory, and the writes that are about to use it.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+use synod_chunks::Fault;
+use synod_files::wire::fault;
+use synod_runtime::DiskReserve;
+
+pub(crate) struct Space {
+    dir: PathBuf,
+    pub(crate) reserve: DiskReserve,
+    /// The sum of all [`Booking`]s.
+    booked_bytes: AtomicU64,
+    /// The size of the last refused write. The server reports itself as full until that would fit,
+    /// so that the master sends the chunk elsewhere.
+    refused_bytes: AtomicU64,
+}
+
+/// Space for a write in progress, which the file system does not count as used yet.
+pub(crate) struct Booking<'a> {
+    space: &'a Space,
+    bytes: u64,
+}
+
+impl Space {
+    pub(crate) fn new(dir: &Path, reserve: DiskReserve) -> Self {
+        let (booked_bytes, refused_bytes) = Default::default();
+        Self { dir: dir.to_owned(), reserve, booked_bytes, refused_bytes }
+    }
+
+    pub(crate) fn book(&self, bytes: u64) -> Result<Booking<'_>, Fault> {
+        let booked_bytes = self.booked_bytes.fetch_add(bytes, Relaxed) + bytes;
+        let booking = Booking { space: self, bytes };
+        if bytes > 0 && self.reserve.available(&self.dir).map_err(fault)? < booked_bytes {
+            self.refused_bytes.fetch_max(bytes, Relaxed);
+            return Err(Fault::Full);
+        }
+        Ok(booking)
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        let needed_bytes = self.refused_bytes.load(Relaxed).max(1);
+        let is_full = self.reserve.available(&self.dir).is_ok_and(|bytes| bytes < needed_bytes);
+        if !is_full {
+            self.refused_bytes.store(0, Relaxed);
+        }
+        is_full
+    }
+}
+
+impl Drop for Booking<'_> {
+    fn drop(&mut self) {
+        self.space.booked_bytes.fetch_sub(self.bytes, Relaxed);
+    }
+}
