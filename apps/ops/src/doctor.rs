@@ -1,20 +1,23 @@
 //! `synod doctor`: asks every node how it and its machine are, then goes through a list of checks.
 //!
-//! To add a check: a function in `cluster` or `machines`, and its line in [`CHECKS`].
+//! To add a check: a function in `cluster` or `machines`, and its line in [`CHECKS`]. Services need
+//! none: each reports its own problems through its lifecycle.
 
 mod cluster;
 mod machines;
+mod services;
 #[cfg(test)]
 mod tests;
 
 use std::time::{Instant, SystemTime};
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use serde_json::json;
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::tell;
 use synod_cli::place::Target;
-use synod_node::Machine;
+use synod_lifecycle::NodeHealth;
+use synod_node::{Machine, Unreachable};
 
 use crate::args::NodesArgs;
 use crate::finding::{Finding, show};
@@ -27,6 +30,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("members", cluster::members),
     ("leaders", cluster::leaders),
     ("links", cluster::links),
+    ("connections", services::connections),
     ("lag", cluster::lag),
     ("versions", cluster::versions),
     ("certificates", cluster::certificates),
@@ -44,6 +48,10 @@ struct Examined {
     hosts: Vec<Host>,
     /// Nodes that told nothing of their machines, and why.
     untold: Vec<(u64, String)>,
+    /// Each member's report on its services, or the reason why it gave none.
+    healths: Vec<(u64, std::result::Result<NodeHealth, String>)>,
+    /// The ports of other members that each member cannot reach.
+    unreachable: Vec<(u64, Unreachable)>,
 }
 
 /// The machine of one node.
@@ -60,8 +68,8 @@ struct Host {
 pub(crate) async fn run(args: &NodesArgs) -> Result<Exit> {
     let examined = examine(&args.target()?).await?;
     let mut exit = Exit::Done;
-    for (name, check) in CHECKS {
-        let findings = check(&examined);
+    let checks = CHECKS.iter().map(|(name, check)| (*name, check(&examined)));
+    for (name, findings) in checks.chain(services::problems(&examined)) {
         if findings.iter().any(Finding::is_problem) {
             exit = Exit::No;
         }
@@ -81,6 +89,20 @@ async fn examine(target: &Target) -> Result<Examined> {
             Ok(host) => examined.hosts.push(host),
             Err(why) => examined.untold.push((node.status.node, why)),
         }
+    }
+    let is_member =
+        |node: &&Node| examined.survey.members.iter().any(|member| member.node == node.status.node);
+    let reports = nodes.iter().filter(is_member).map(async |node| {
+        let health = async { get(target, &node.address, "/health/services").await?.json().await };
+        let ports = async {
+            get(target, &node.address, "/health/connections").await?.json::<Vec<_>>().await
+        };
+        (node.status.node, join(health, ports).await)
+    });
+    for (node, (health, ports)) in join_all(reports).await {
+        examined.healths.push((node, health));
+        // A node that refuses this route also refuses `/machine`, which is reported.
+        examined.unreachable.extend(ports.into_iter().flatten().map(|port| (node, port)));
     }
     Ok(examined)
 }

@@ -190,15 +190,30 @@ pub(crate) enum Membering {
     Promote { node: u64 },
     /// Make a voter a learner
     Demote { node: u64 },
-    /// Let a member go
-    Remove { node: u64 },
-    /// Let the node at an address take the seat of a member: another node, or the same one after
-    /// `synod repair`
+    /// Move all data and tasks off a member, and give it no new ones; it keeps its vote
+    Drain {
+        node: u64,
+        /// Let the member take data and tasks again
+        #[arg(long)]
+        cancel: bool,
+    },
+    /// Drain a member, then remove it
+    Remove {
+        node: u64,
+        /// Go on even if the member is down and holds the last copies of data
+        #[arg(long)]
+        accept_data_loss: bool,
+    },
+    /// Drain a member, and give its seat to the node at an address: another node, or the same one
+    /// after `synod repair`
     Replace {
         /// The member whose seat it is
         node: u64,
         /// Where the new node serves clients, `host:port`
         address: String,
+        /// Go on even if the member is down and holds the last copies of data
+        #[arg(long)]
+        accept_data_loss: bool,
     },
     /// Prefer a member as leader; with priority 0 it never leads
     Priority { node: u64, priority: u8 },

@@ -2,11 +2,12 @@
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
-use crate::{ClusterCommand, ClusterState, Departure, DiskUsage, Health};
+use crate::{ClusterCommand, ClusterState, Departure, DiskUsage, Health, Problem};
 
 /// A request to one node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -14,6 +15,8 @@ use crate::{ClusterCommand, ClusterState, Departure, DiskUsage, Health};
 pub enum AdminRequest {
     /// Asks for the node's health.
     Health,
+    /// Asks for the cluster's state.
+    Cluster,
     /// Asks every service what would happen if this node left.
     Departure(NodeId),
     /// Changes the cluster's state. Only the leader accepts it.
@@ -26,6 +29,8 @@ pub enum AdminRequest {
 pub enum AdminReply {
     /// The answer to [`AdminRequest::Health`].
     Health(NodeHealth),
+    /// The cluster's state, as far as the node has applied it.
+    Cluster(ClusterState),
     /// The answer of each service by name; `None` where only another node can answer.
     Departure(BTreeMap<String, Option<Departure>>),
     /// The change is committed.
@@ -49,6 +54,24 @@ pub struct NodeHealth {
     pub cluster: ClusterState,
     /// Each service by name. Problems of the node itself are under `cluster`.
     pub services: BTreeMap<String, ServiceHealth>,
+}
+
+impl NodeHealth {
+    /// The problems that `nodes` report, each once, by service.
+    pub fn problems<'a>(
+        nodes: impl IntoIterator<Item = &'a Self>,
+    ) -> BTreeMap<&'a str, Vec<&'a Problem>> {
+        let mut merged: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (name, service) in nodes.into_iter().flat_map(|node| &node.services) {
+            let problems = merged.entry(name.as_str()).or_default();
+            for problem in &service.health.problems {
+                if !problems.contains(&problem) {
+                    problems.push(problem);
+                }
+            }
+        }
+        merged
+    }
 }
 
 /// The condition of one service on one node.

@@ -122,3 +122,43 @@ fn faults_of_a_machine_are_found() {
         ["Warning clocks: the clock of node 3 is 1000 ms ahead of that of node 1"]
     );
 }
+
+#[test]
+fn a_blocked_port_is_found_unless_its_node_is_down() {
+    fn block(examined: &mut Examined) {
+        let port = json!({ "node": 3, "port": "http", "address": "c:7301", "error": "timed out" });
+        let port: Unreachable = serde_json::from_value(port).unwrap();
+        examined.unreachable = vec![(1, port.clone()), (2, port)];
+    }
+    assert_eq!(
+        found(block),
+        [
+            "Problem connections: the `http` port of node 3, c:7301, cannot be reached from node 1, 2: timed out"
+        ]
+    );
+    let down = found(|examined| {
+        block(examined);
+        examined.survey.nodes.pop();
+        examined
+            .survey
+            .nodes
+            .iter_mut()
+            .for_each(|node| node.status.peers.retain(|peer| peer.node != 3));
+    });
+    assert!(down.len() == 1 && down[0].starts_with("Problem members"), "{down:?}");
+}
+
+#[test]
+fn a_problem_that_several_nodes_report_is_shown_once_with_its_files() {
+    let lost = synod_lifecycle::Problem::error("lost", "1 file is lost", "restore it")
+        .affecting(1, ["/a"]);
+    let mut health = NodeHealth::default();
+    health.services.entry("fs".into()).or_default().health.problems.push(lost);
+    let healths = vec![(1, Ok(health.clone())), (2, Ok(health)), (3, Err("404".into()))];
+    let examined = Examined { healths, ..Examined::default() };
+    let checks = services::problems(&examined);
+    assert!(
+        matches!(&checks["fs"][..], [lost] if lost.is_problem() && lost.what == "1 file is lost: /a")
+    );
+    assert!(checks["cluster"][0].what.starts_with("node 3 does not report"));
+}

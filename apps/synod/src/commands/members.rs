@@ -1,73 +1,107 @@
-//! `synod members`: who belongs to a cluster, and how that changes. [`Operator`] has it done.
+//! `synod members`: lists and changes the members of a cluster.
+
+use std::time::{Duration, Instant};
 
 use synod_clerk::{Joining, Operator};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::place;
+use synod_cli::place::{self, ClusterArgs, Target};
 use synod_consensus::Change;
 use synod_engine::NodeId;
+use synod_lifecycle::ClusterCommand;
 
 use crate::cli::{Membering, MembersArgs};
 
+mod departure;
+mod leave;
 mod list;
 mod progress;
 
 use progress::Progress;
 
-pub(crate) async fn run(args: MembersArgs) -> Result<Exit> {
-    let json = args.cluster.json;
+/// Time limit of a step that follows a drain, unless `--timeout-ms` limits the whole command.
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The cluster that the command works on.
+struct Session {
+    args: ClusterArgs,
+    target: Target,
+}
+
+pub(crate) async fn run(MembersArgs { cluster: args, what }: MembersArgs) -> Result<Exit> {
+    let json = args.json;
     let work = async {
-        let target = args.cluster.target()?;
-        let mut progress = Progress::new(json);
-        let mut operator =
-            target.operator().telling(move |node, behind| progress.show(node, behind));
-        if args.cluster.timeout_ms.is_none() {
-            operator = operator.patient();
+        let mut session = Session { target: args.target()?, args };
+        let is_change =
+            !matches!(what, Membering::List | Membering::Lead { .. } | Membering::Drain { .. });
+        if is_change {
+            // A cluster without a leader is reported within the usual time limit.
+            session.operator().led().await?;
         }
-        let is_change = !matches!(args.what, Membering::List | Membering::Lead { .. });
-        #[cfg(feature = "store")]
-        if let Membering::Remove { node } | Membering::Replace { node, .. } = args.what {
-            let successor = match &args.what {
-                Membering::Replace { address, .. } => Some(place::address(address)?),
-                _ => None,
-            };
-            let cluster = (&args.cluster, &target);
-            synod_store_cli::drain(&mut operator, cluster, NodeId(node), successor.as_deref())
-                .await?;
-        }
-        fulfil(&mut operator, args.what).await?;
+        session.execute(what).await?;
+        let operator = session.operator();
         if is_change {
             operator.followed().await?;
         }
-        let nodes = operator.led().await?;
-        // The bar goes before the table comes.
-        drop(operator);
-        list::show(&nodes, &target, json);
+        list::show(&operator.led().await?, &session.target, json);
         Ok(Exit::Done)
     };
     work.await.map_err(|failure: Failure| failure.in_json(json))
 }
 
-async fn fulfil(operator: &mut Operator, what: Membering) -> Result<()> {
-    let change = match what {
-        Membering::List => return Ok(()),
-        Membering::Add { address, learner, arbiter, hidden } => {
-            let joining = match (learner, arbiter) {
-                (_, true) => Joining::Arbiter,
-                (true, false) => Joining::Learner,
-                (false, false) => Joining::Voter,
-            };
-            return Ok(operator.add(&place::address(&address)?, joining, hidden).await?);
+impl Session {
+    fn operator(&self) -> Operator {
+        let mut progress = Progress::new(self.args.json);
+        let operator =
+            self.target.operator().telling(move |node, behind| progress.show(node, behind));
+        if self.args.timeout_ms.is_none() { operator.patient() } else { operator }
+    }
+
+    /// Allows `more` time from now on, unless the user set a time limit.
+    fn extend(&mut self, more: Duration) {
+        if self.args.timeout_ms.is_none() {
+            self.target.deadline = Instant::now() + more;
         }
-        Membering::Replace { node, address } => {
-            return Ok(operator.replace(NodeId(node), &place::address(&address)?).await?);
+    }
+
+    async fn execute(&mut self, what: Membering) -> Result<()> {
+        match what {
+            Membering::List => return Ok(()),
+            Membering::Add { address, learner, arbiter, hidden } => {
+                let joining = match (learner, arbiter) {
+                    (_, true) => Joining::Arbiter,
+                    (true, false) => Joining::Learner,
+                    (false, false) => Joining::Voter,
+                };
+                let address = place::address(&address)?;
+                self.forget_drain(&address).await?;
+                self.operator().add(&address, joining, hidden).await?;
+            }
+            Membering::Drain { node, cancel: false } => self.drain(NodeId(node)).await?,
+            Membering::Drain { node, cancel: true } => {
+                self.operator().change_cluster(ClusterCommand::CancelDrain(NodeId(node))).await?;
+            }
+            Membering::Remove { node, accept_data_loss } => {
+                self.prepare_leaving(NodeId(node), None, accept_data_loss).await?;
+                self.change(Change::Remove(NodeId(node))).await?;
+            }
+            Membering::Replace { node, address, accept_data_loss } => {
+                let address = place::address(&address)?;
+                self.prepare_leaving(NodeId(node), Some(&address), accept_data_loss).await?;
+                self.forget_drain(&address).await?;
+                self.operator().replace(NodeId(node), &address).await?;
+            }
+            Membering::Lead { node } => self.operator().lead(node.map(NodeId)).await?,
+            Membering::Promote { node } => self.change(Change::Promote(NodeId(node))).await?,
+            Membering::Demote { node } => self.change(Change::Demote(NodeId(node))).await?,
+            Membering::Priority { node, priority } => {
+                self.change(Change::Prioritise { node: NodeId(node), priority }).await?;
+            }
         }
-        Membering::Lead { node } => return Ok(operator.lead(node.map(NodeId)).await?),
-        Membering::Promote { node } => Change::Promote(NodeId(node)),
-        Membering::Demote { node } => Change::Demote(NodeId(node)),
-        Membering::Remove { node } => Change::Remove(NodeId(node)),
-        Membering::Priority { node, priority } => {
-            Change::Prioritise { node: NodeId(node), priority }
-        }
-    };
-    Ok(operator.change(vec![change]).await?)
+        self.extend(STEP_TIMEOUT);
+        Ok(())
+    }
+
+    async fn change(&self, change: Change) -> Result<()> {
+        Ok(self.operator().change(vec![change]).await?)
+    }
 }

@@ -1,5 +1,6 @@
 //! `synod status`: how the nodes of a cluster are.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use comfy_table::{Cell, Color, Table};
@@ -9,27 +10,44 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{table, tell};
 use synod_cli::{note, say};
 use synod_consensus::Role;
+use synod_engine::NodeId;
+use synod_lifecycle::{AdminReply, AdminRequest, NodeHealth, Problem, Severity};
 use synod_tls::{Connector, Tls};
 
 use crate::cli::StatusArgs;
+
+/// Time that nodes have for their health. They give each service two seconds.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The health of each node that reported one.
+type Healths = BTreeMap<NodeId, NodeHealth>;
 
 pub(crate) async fn run(args: StatusArgs) -> Result<Exit> {
     let json = args.cluster.json;
     let target = args.cluster.target()?;
     let nodes = target.operator().nodes(Duration::MAX).await;
+    let replies = target.operator().ask_all(&nodes, &AdminRequest::Health, HEALTH_TIMEOUT).await;
+    let healths = replies.into_iter().filter_map(|(node, reply)| match reply {
+        AdminReply::Health(health) => Some((node, health)),
+        _ => None,
+    });
+    let healths: Healths = healths.collect();
     if json {
-        nodes.iter().for_each(|node| tell(&as_json(node, &nodes)));
+        nodes.iter().for_each(|node| tell(&as_json(node, &nodes, &healths)));
         nodes.hidden().for_each(|member| {
             let (node, is_heard) = (member.node, nodes.is_heard(member.node));
             let seat = member.seat.name();
             tell(&json!({ "node": node.0, "address": null, "seat": seat, "heard": is_heard }));
         });
     } else {
-        say!("{}", as_table(&nodes));
+        say!("{}", as_table(&nodes, &healths));
+        let members = healths.iter().filter(|(node, _)| nodes.members.contains(**node));
+        let problems = NodeHealth::problems(members.map(|(_, health)| health));
         let services = nodes.services();
         if services.len() > 1 {
-            say!("\n{}", services_as_table(&services));
+            say!("\n{}", services_as_table(&services, &problems));
         }
+        show_problems(&problems);
     }
     warn_of_certificates(&nodes);
     // A leader that is too busy to be asked leads all the same.
@@ -42,6 +60,28 @@ pub(crate) async fn run(args: StatusArgs) -> Result<Exit> {
         }
         led => led.map(|()| Exit::Done).map_err(|why| Failure::from(why).in_json(json)),
     }
+}
+
+fn show_problems(problems: &BTreeMap<&str, Vec<&Problem>>) {
+    for (service, problems) in problems {
+        for problem in problems {
+            let level = if problem.severity == Severity::Warning { "warning" } else { "PROBLEM" };
+            say!("\n{level}  {service}: {problem}\n         {}", problem.advice);
+        }
+    }
+}
+
+/// The state of a node that answered, with the reason if it is not ready.
+fn describe(state: State, node: NodeId, health: Option<&NodeHealth>) -> String {
+    let mut text = state.name().to_owned();
+    let Some(health) = health else { return text };
+    if let (State::NotReady, Some(reason)) = (state, &health.not_ready) {
+        text = format!("{text}: {reason}");
+    }
+    if state != State::Removed && health.cluster.draining.contains(&node) {
+        text += ", draining";
+    }
+    text
 }
 
 /// Tells which certificates expire soon: those that the nodes have shown, the authority's, and that of this command.
@@ -58,7 +98,7 @@ fn warn_of_certificates(nodes: &Nodes) {
     }
 }
 
-fn as_table(nodes: &Nodes) -> Table {
+fn as_table(nodes: &Nodes, healths: &Healths) -> Table {
     let mut table =
         table(&["node", "pid", "address", "role", "term", "commit", "applied", "lag", "state"]);
     for node in nodes.iter() {
@@ -67,7 +107,7 @@ fn as_table(nodes: &Nodes) -> Table {
                 let log = &report.log;
                 let role = Cell::new(log.role);
                 let state = nodes.state(report);
-                let name = Cell::new(state.name());
+                let name = Cell::new(describe(state, log.node, healths.get(&log.node)));
                 table.add_row([
                     Cell::new(log.node.0),
                     Cell::new(report.pid),
@@ -91,6 +131,10 @@ fn as_table(nodes: &Nodes) -> Table {
                             format!("unreachable from here, but not for the leader: {error}");
                         Cell::new(what).fg(Color::Yellow)
                     }
+                    false if node.id.is_some_and(|id| is_restarting(id, healths)) => {
+                        Cell::new(format!("unreachable (planned restart): {error}"))
+                            .fg(Color::Yellow)
+                    }
                     false => Cell::new(format!("unreachable: {error}")).fg(Color::Red),
                 };
                 table.add_row(row);
@@ -109,15 +153,25 @@ fn as_table(nodes: &Nodes) -> Table {
     table
 }
 
+fn is_restarting(node: NodeId, healths: &Healths) -> bool {
+    healths.values().any(|health| health.cluster.is_restarting(node))
+}
+
 /// Who leads each service, and whether the nodes of the cluster take part in it.
-fn services_as_table(services: &[Service<'_>]) -> Table {
+fn services_as_table(services: &[Service<'_>], problems: &BTreeMap<&str, Vec<&Problem>>) -> Table {
     let mut table = table(&["service", "leader", "members", "state"]);
     for service in services {
         let Service { name, log, changes, without } = service;
         let members: Vec<_> = log.members.iter().map(|member| member.node.0.to_string()).collect();
         let steps = changes.iter().map(|change| format!("to do: {change}"));
         let without = without.iter().map(|node| format!("node {} does not host it", node.0));
-        let state: Vec<_> = steps.chain(without).collect();
+        let has_errors = problems
+            .get(name)
+            .into_iter()
+            .flatten()
+            .any(|problem| problem.severity > Severity::Warning);
+        let errors = has_errors.then(|| "has problems, see below".to_owned());
+        let state: Vec<_> = steps.chain(without).chain(errors).collect();
         table.add_row([
             Cell::new(name),
             Cell::new(log.leader.map_or("-".to_owned(), |leader| leader.0.to_string())),
@@ -156,11 +210,24 @@ fn services_as_json(services: &[ServiceReport]) -> Value {
     services.map(service).collect()
 }
 
-fn as_json(node: &Node, nodes: &Nodes) -> Value {
+/// The problems that one node reports, each with the name of its service.
+fn problems_as_json(health: &NodeHealth) -> Value {
+    let problems = health.services.iter().flat_map(|(name, service)| {
+        service.health.problems.iter().map(move |problem| {
+            let mut problem = json!(problem);
+            problem["service"] = json!(name);
+            problem
+        })
+    });
+    problems.collect()
+}
+
+fn as_json(node: &Node, nodes: &Nodes, healths: &Healths) -> Value {
     let address = &node.address;
     match &node.report {
         Ok(report) => {
             let NodeReport { log, contact: _, is_ready, pid, version, uptime_ms } = report;
+            let health = healths.get(&log.node);
             json!({
                 "node": log.node.0,
                 "address": address,
@@ -176,6 +243,10 @@ fn as_json(node: &Node, nodes: &Nodes) -> Value {
                 "lag": nodes.lag(report),
                 "ready": is_ready,
                 "state": nodes.state(report).name(),
+                "reason": health.and_then(|health| health.not_ready.as_ref()),
+                "draining": health.map(|health| health.cluster.draining.contains(&log.node)),
+                "feature_level": health.map(|health| health.cluster.level),
+                "problems": health.map(problems_as_json),
                 "version": version,
                 "uptime_ms": uptime_ms,
                 "services": services_as_json(&node.services),

@@ -21,6 +21,7 @@ mod gossip;
 mod greedy;
 mod history;
 mod job;
+mod lifecycle;
 mod logs;
 mod manual;
 mod members;

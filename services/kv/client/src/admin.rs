@@ -1,15 +1,19 @@
 //! Admin requests: the health of nodes, and changes of the cluster's state.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use synod_engine::NodeId;
 use synod_kv::wire::FromServer;
 use synod_kv::wire::admin::{self, Message};
 use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand};
+use synod_tls::Connector;
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::members::{ANSWER, PAUSE};
 use crate::operator::{leader_of, open};
-use crate::{NotOperated, OpenError, Operator, Options};
+use crate::{Nodes, NotOperated, OpenError, Operator, Options};
 
 /// Time for which a refusal for want of an upgrade is retried. A new cluster reaches its feature
 /// level a moment after its last node has started.
@@ -49,6 +53,26 @@ pub async fn ask_admin(
 }
 
 impl Operator {
+    /// Sends `request` to all `nodes` that answered, at the same time. Nodes that are too old or do
+    /// not reply within `most` are left out.
+    pub async fn ask_all(
+        &self,
+        nodes: &Nodes,
+        request: &AdminRequest,
+        most: Duration,
+    ) -> BTreeMap<NodeId, AdminReply> {
+        let mut asked = JoinSet::new();
+        for node in nodes.iter() {
+            let Ok(report) = &node.report else { continue };
+            let (id, address, request) = (report.log.node, node.address.clone(), request.clone());
+            let options = self.rest(most);
+            asked.spawn(Connector::current().scope(async move {
+                Some((id, ask_admin(&address, &request, &options).await.ok()??))
+            }));
+        }
+        asked.join_all().await.into_iter().flatten().collect()
+    }
+
     /// Has the leader change the cluster's state, retrying until the deadline.
     ///
     /// # Errors

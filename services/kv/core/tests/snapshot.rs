@@ -28,6 +28,21 @@ fn busy() -> Log {
 }
 
 #[test]
+fn the_state_of_the_cluster_is_in_the_snapshot_and_changes_no_key() {
+    use synod_kv::wire::{encode_cluster_command, is_for_hosts};
+    use synod_lifecycle::{ClusterCommand, FeatureLevel};
+
+    let command = encode_cluster_command(&ClusterCommand::RaiseLevel(FeatureLevel::LIFECYCLE));
+    assert_eq!(command, b"\x7fcluster\x00\x01", "the format of the log is frozen");
+    assert!(is_for_hosts(&command));
+    let mut store = Store::new();
+    store.apply(synod_consensus::Index(1), &command);
+    let restored = Store::new().restore(Store::chunks(&store)).unwrap();
+    assert_eq!(restored.cluster().level, FeatureLevel::LIFECYCLE);
+    assert_eq!((restored.keys(), restored.revision()), (0, 0));
+}
+
+#[test]
 fn a_restored_store_equals_the_one_it_was_taken_from() {
     let log = busy();
     let pieces = snapshot(&log.store);

@@ -40,6 +40,7 @@ async fn answer(
     }
     match request {
         AdminRequest::Health => AdminReply::Health(services.health(caller).await),
+        AdminRequest::Cluster => AdminReply::Cluster(services.cluster()),
         AdminRequest::Departure(node) => {
             AdminReply::Departure(services.departure(node, caller).await)
         }

@@ -67,7 +67,7 @@ pub(crate) async fn maintain(
     http: &HttpServer,
     own: PeerVersion,
 ) {
-    let mut maintainer = Maintainer { own, ..Maintainer::default() };
+    let mut maintainer = Maintainer { own, restarts: BTreeMap::new(), removed: BTreeMap::new() };
     loop {
         let (status, cluster) = (handle.status(), http.cluster());
         for command in maintainer.due(&status, &cluster, Instant::now()) {
@@ -90,12 +90,6 @@ struct Maintainer {
     removed: BTreeMap<NodeId, Instant>,
 }
 
-impl Default for Maintainer {
-    fn default() -> Self {
-        Self { own: PeerVersion::NEWEST, restarts: BTreeMap::new(), removed: BTreeMap::new() }
-    }
-}
-
 impl Maintainer {
     fn due(
         &mut self,
@@ -105,7 +99,11 @@ impl Maintainer {
     ) -> Vec<ClusterCommand> {
         let log = &status.log;
         let restarts = cluster.restarting.iter().map(|(node, index)| (*node, *index));
-        let restarts = expired(&mut self.restarts, restarts, now, RESTART_TIMEOUT);
+        let (restarts, gone): (Vec<_>, Vec<_>) =
+            restarts.partition(|(node, _)| log.members.contains(*node));
+        let restarts =
+            [expired(&mut self.restarts, restarts.into_iter(), now, RESTART_TIMEOUT), gone]
+                .concat();
         let removed = cluster.draining.iter().copied().filter(|node| !log.members.contains(*node));
         let removed = expired(&mut self.removed, removed, now, REMOVED_TIMEOUT);
         if log.role != Role::Leader || !log.members_settled || log.members.is_joint() {

@@ -1,0 +1,64 @@
+//! Checks from what nodes report about their services and about their connections to each other.
+
+use std::collections::BTreeMap;
+
+use synod_lifecycle::{NodeHealth, Problem, Severity};
+use synod_node::Unreachable;
+
+use super::Examined;
+use crate::finding::Finding;
+
+/// The name under which a node reports problems that belong to no service.
+const CLUSTER: &str = "cluster";
+
+/// Members that run can reach each other's client and HTTP ports.
+pub(super) fn connections(Examined { survey, unreachable, .. }: &Examined) -> Vec<Finding> {
+    let mut sources = BTreeMap::<_, (Vec<String>, &str)>::new();
+    for (from, Unreachable { node, port, address, error, .. }) in unreachable {
+        let mut peers = survey.nodes.iter().flat_map(|node| &node.status.peers);
+        // The check of the members reports a node that is down.
+        if survey.node(*node).is_some() || peers.any(|peer| peer.node == *node && peer.connected) {
+            sources
+                .entry((node, port, address))
+                .or_insert((Vec::new(), error))
+                .0
+                .push(from.to_string());
+        }
+    }
+    let findings = sources.into_iter().map(|((node, port, address), (sources, error))| {
+        let what = format!(
+            "the `{port}` port of node {node}, {address}, cannot be reached from node {}: {error}",
+            sources.join(", ")
+        );
+        Finding::problem(
+            what,
+            "nodes need each other's client, peer and http ports: open it in the firewall",
+        )
+    });
+    findings.collect()
+}
+
+/// One check for the cluster and for each service, with the problems that its nodes report.
+pub(super) fn problems(Examined { healths, .. }: &Examined) -> BTreeMap<&str, Vec<Finding>> {
+    let reported =
+        NodeHealth::problems(healths.iter().filter_map(|(_, health)| health.as_ref().ok()));
+    let checks = reported
+        .into_iter()
+        .map(|(name, problems)| (name, problems.into_iter().map(finding).collect()));
+    let mut checks: BTreeMap<_, Vec<_>> = checks.collect();
+    for (node, health) in healths {
+        if let Err(why) = health {
+            let what = format!("node {node} does not report on its services: {why}");
+            let advice = "problems of its services may be missing here; upgrade it if it is older";
+            checks.entry(CLUSTER).or_default().push(Finding::warning(what, advice));
+        }
+    }
+    checks
+}
+
+fn finding(problem: &Problem) -> Finding {
+    match problem.severity {
+        Severity::Warning => Finding::warning(problem, &problem.advice),
+        _ => Finding::problem(problem, &problem.advice),
+    }
+}

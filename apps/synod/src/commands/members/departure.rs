@@ -1,0 +1,116 @@
+//! Asks all nodes what would happen if one of them left, and merges their answers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use synod_clerk::{Nodes, Operator};
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_engine::NodeId;
+use synod_lifecycle::{AdminReply, AdminRequest, Departure};
+
+/// Time that nodes have for an answer. They give each service two seconds.
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The consequences of one node's departure, at one moment.
+pub(super) struct Outlook {
+    /// Whether the node answers, or is in contact with the leader.
+    pub(super) is_running: bool,
+    /// Each service's answer; `None` if no node could give one.
+    services: BTreeMap<String, Option<Departure>>,
+}
+
+impl Outlook {
+    pub(super) async fn ask(operator: &Operator, nodes: &Nodes, node: NodeId) -> Result<Self> {
+        let names = nodes.services().into_iter().map(|service| (service.name.to_owned(), None));
+        let is_running = nodes.report(node).is_some() || nodes.is_heard(node);
+        let mut outlook = Self { is_running, services: names.collect() };
+        let replies = operator.ask_all(nodes, &AdminRequest::Departure(node), ANSWER_TIMEOUT).await;
+        for (_, reply) in replies.into_iter().filter(|(from, _)| nodes.members.contains(*from)) {
+            match reply {
+                AdminReply::Departure(answers) => outlook.merge(answers),
+                AdminReply::Refused(why) => {
+                    return Err(Failure::new(Exit::NotDone, format!("{why}; nothing was changed")));
+                }
+                _ => {}
+            }
+        }
+        Ok(outlook)
+    }
+
+    /// Where two nodes answer for one service, the less favourable answer counts.
+    fn merge(&mut self, answers: BTreeMap<String, Option<Departure>>) {
+        let weight = |answer: &Option<Departure>| {
+            answer.as_ref().map(|answer| (answer.losses.len(), answer.pending))
+        };
+        for (name, answer) in answers {
+            let known = self.services.entry(name).or_default();
+            if weight(&answer) > weight(known) {
+                *known = answer;
+            }
+        }
+    }
+
+    fn answers(&self) -> impl Iterator<Item = (&str, &Departure)> {
+        self.services.iter().filter_map(|(name, answer)| Some((name.as_str(), answer.as_ref()?)))
+    }
+
+    /// The services that gave no answer.
+    pub(super) fn unanswered(&self) -> Vec<&str> {
+        let unanswered = self.services.iter().filter(|(_, answer)| answer.is_none());
+        unanswered.map(|(name, _)| name.as_str()).collect()
+    }
+
+    /// Whether every service agrees that the node may leave.
+    pub(super) fn is_drained(&self) -> bool {
+        let is_empty = |answer: &Departure| answer.pending == 0 && answer.losses.is_empty();
+        !self.services.is_empty()
+            && self.services.values().all(|answer| answer.as_ref().is_some_and(is_empty))
+    }
+
+    /// Units of work left, by service.
+    pub(super) fn pending(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.answers().map(|(name, answer)| (name, answer.pending))
+    }
+
+    /// What is left to do, in one line.
+    pub(super) fn progress(&self) -> String {
+        let busy = self.answers().filter(|(_, answer)| answer.pending > 0);
+        let busy = busy.map(|(name, answer)| format!("{name}: {}", answer.progress));
+        let silent =
+            self.unanswered().into_iter().map(|name| format!("{name}: waiting for its leader"));
+        busy.chain(silent).collect::<Vec<_>>().join("; ")
+    }
+
+    /// What would be lost, one indented line for each loss.
+    pub(super) fn losses(&self) -> Option<String> {
+        let lines = self.answers().flat_map(|(name, answer)| {
+            answer.losses.iter().map(move |loss| format!("\n  {name}: {loss}"))
+        });
+        Some(lines.collect::<String>()).filter(|lines| !lines.is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_lifecycle::Problem;
+
+    use super::*;
+
+    #[test]
+    fn a_node_is_drained_only_when_every_service_says_so_on_every_node() {
+        let answer = |name: &str, answer| BTreeMap::from([(name.to_owned(), answer)]);
+        let mut outlook = Outlook { is_running: true, services: BTreeMap::new() };
+        assert!(!outlook.is_drained(), "nobody has answered");
+        outlook.merge(answer("fs", None));
+        assert_eq!((outlook.is_drained(), outlook.unanswered()), (false, vec!["fs"]));
+        outlook.merge(answer("fs", Some(Departure::default())));
+        outlook.merge(answer("fs", None));
+        assert!(outlook.is_drained());
+        let lost = Problem::error("lost", "1 file", "").affecting(1, ["/a"]);
+        outlook.merge(answer("fs", Some(Departure::new(2, "2 chunks to copy", vec![lost]))));
+        outlook.merge(answer("fs", Some(Departure::default())));
+        assert!(!outlook.is_drained());
+        assert_eq!(outlook.progress(), "fs: 2 chunks to copy");
+        assert_eq!(outlook.losses().unwrap(), "\n  fs: 1 file: /a");
+    }
+}

@@ -1,0 +1,248 @@
+//! Drains a node, and checks that nothing is lost when it leaves.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use synod_clerk::{Joining, NodeReport, Nodes, status_of};
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::note;
+use synod_consensus::Member;
+use synod_engine::NodeId;
+use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand, ClusterState, FeatureLevel};
+use tokio::time::sleep;
+
+use super::departure::{ANSWER_TIMEOUT, Outlook};
+use super::{STEP_TIMEOUT, Session};
+
+/// Interval between questions to the services.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Minimum interval between two lines of progress.
+const NOTE_INTERVAL: Duration = Duration::from_secs(2);
+/// Time without progress after which the command gives up, unless `--timeout-ms` is given.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time for which a silent service is waited for if the command goes on without its answer anyway.
+const OPTIONAL_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time that a node which was just started may take to answer.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Session {
+    /// `members drain`.
+    pub(super) async fn drain(&mut self, node: NodeId) -> Result<()> {
+        self.operator().change_cluster(ClusterCommand::Drain(node)).await?;
+        let needs_node = |outlook: &Outlook| !outlook.is_running && outlook.losses().is_some();
+        let outlook = self.await_drain(node, needs_node).await?;
+        let Some(losses) = outlook.losses() else { return Ok(()) };
+        let what = format!(
+            "node {} is down, and holds the last copies of:{losses}\nStart it: the drain then goes on by itself",
+            node.0
+        );
+        Err(Failure::new(Exit::NotDone, what))
+    }
+
+    /// Makes it safe to remove `node`: drains it if it runs, and otherwise checks for last copies.
+    /// The node at `successor` joins first, so that it can take the data.
+    pub(super) async fn prepare_leaving(
+        &mut self,
+        node: NodeId,
+        successor: Option<&str>,
+        accept_loss: bool,
+    ) -> Result<()> {
+        let nodes = self.operator().led().await?;
+        let Some(member) = nodes.members.member(node).filter(|_| !nodes.members.is_arbiter(node))
+        else {
+            return Ok(());
+        };
+        let newcomer = match successor {
+            Some(address) => Some(self.newcomer(address).await?),
+            None => None,
+        };
+        let returning = newcomer.filter(|newcomer| newcomer.log.node == node);
+        if returning.as_ref().is_some_and(|report| has_same_directory(member, report)) {
+            return Ok(());
+        }
+        self.extend(STEP_TIMEOUT);
+        let outlook = Outlook::ask(&self.operator(), &nodes, node).await?;
+        if outlook.is_drained() {
+            return Ok(());
+        }
+        let can_drain = self.cluster_state(&nodes).await?.level >= FeatureLevel::LIFECYCLE;
+        if !can_drain {
+            // Before the upgrade is finished, only the tunable store can hand over its data.
+            #[cfg(feature = "store")]
+            synod_store_cli::drain(
+                &mut self.operator(),
+                (&self.args, &self.target),
+                node,
+                successor,
+            )
+            .await?;
+        } else if outlook.is_running && returning.is_none() {
+            if let Some(address) = successor {
+                let hidden =
+                    member.contact.as_ref().is_some_and(|contact| !contact.serves_clients());
+                self.forget_drain(address).await?;
+                self.operator().add(address, Joining::Voter, hidden).await?;
+                self.extend(STEP_TIMEOUT);
+                self.operator().followed().await?;
+            }
+            self.operator().change_cluster(ClusterCommand::Drain(node)).await?;
+            if self.await_drain(node, |outlook| !outlook.is_running).await?.is_drained() {
+                self.extend(STEP_TIMEOUT);
+                return Ok(());
+            }
+        }
+        self.check_losses(node, accept_loss, can_drain).await
+    }
+
+    /// Clears the draining mark that an earlier member left on the id of the node at `address`.
+    pub(super) async fn forget_drain(&self, address: &str) -> Result<()> {
+        let (operator, newcomer) = (self.operator(), self.newcomer(address).await?);
+        let (nodes, node) = (operator.led().await?, newcomer.log.node);
+        let is_member =
+            nodes.members.member(node).is_some_and(|member| has_same_directory(member, &newcomer));
+        if !is_member && self.cluster_state(&nodes).await?.draining.contains(&node) {
+            operator.change_cluster(ClusterCommand::CancelDrain(node)).await?;
+        }
+        Ok(())
+    }
+
+    /// Shows progress until `node` is drained or `gives_up` holds.
+    async fn await_drain(
+        &mut self,
+        node: NodeId,
+        gives_up: impl Fn(&Outlook) -> bool,
+    ) -> Result<Outlook> {
+        let mut pending = BTreeMap::<String, u64>::new();
+        let (mut progress, mut noted_at) = (String::new(), None::<Instant>);
+        self.extend(STALL_TIMEOUT);
+        loop {
+            let operator = self.operator();
+            let nodes = operator.nodes(ANSWER_TIMEOUT).await;
+            let outlook = Outlook::ask(&operator, &nodes, node).await?;
+            let is_late = Instant::now() + POLL_INTERVAL >= self.target.deadline;
+            if outlook.is_drained() || !is_late && nodes.leader().is_some() && gives_up(&outlook) {
+                return Ok(outlook);
+            }
+            if is_late {
+                let id = node.0;
+                let what = format!(
+                    "node {id} is not drained yet ({progress}). It is still a member: do not stop it. The drain \
+                     goes on by itself; repeat this command to wait for it, or undo it with `synod members \
+                     drain {id} --cancel`"
+                );
+                return Err(Failure::new(Exit::NotDone, what));
+            }
+            for (service, now) in outlook.pending() {
+                if pending.insert(service.to_owned(), now).is_some_and(|before| now < before) {
+                    self.extend(STALL_TIMEOUT);
+                }
+            }
+            if outlook.progress() != progress
+                && noted_at.is_none_or(|at| at.elapsed() >= NOTE_INTERVAL)
+            {
+                (progress, noted_at) = (outlook.progress(), Some(Instant::now()));
+                if !self.args.json {
+                    note!("draining node {}: {progress}", node.0);
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Fails if removing `node` as it is would lose data, unless the operator accepts that.
+    /// Services may lack an answer only if `must_answer` is false, as with leaders of an older version.
+    async fn check_losses(
+        &mut self,
+        node: NodeId,
+        accept_loss: bool,
+        must_answer: bool,
+    ) -> Result<()> {
+        self.extend(STEP_TIMEOUT);
+        let must_answer = must_answer && !accept_loss;
+        let until = match must_answer {
+            true => self.target.deadline,
+            false => self.target.deadline.min(Instant::now() + OPTIONAL_ANSWER_TIMEOUT),
+        };
+        let (operator, id) = (self.operator(), node.0);
+        let outlook = loop {
+            let outlook = Outlook::ask(&operator, &operator.led().await?, node).await?;
+            if outlook.unanswered().is_empty() || Instant::now() + 2 * POLL_INTERVAL >= until {
+                break outlook;
+            }
+            sleep(POLL_INTERVAL).await;
+        };
+        let refuse = |why: String| {
+            let way_out = "To give that data up, repeat this command with --accept-data-loss";
+            Err(Failure::new(Exit::NotDone, format!("{why}. {way_out}. Node {id} was not removed")))
+        };
+        match outlook.losses() {
+            Some(losses) if accept_loss => {
+                note!("node {id} leaves with the last copies of:{losses}");
+            }
+            Some(losses) => {
+                return refuse(format!(
+                    "node {id} cannot be drained now, and these would be lost with it:{losses}\nStart it on its \
+                     old directory, and finish any upgrade, so that it can be drained"
+                ));
+            }
+            None => {}
+        }
+        match outlook.unanswered().join(", ") {
+            services if services.is_empty() => {}
+            services if must_answer => {
+                return refuse(format!(
+                    "{services} cannot tell whether node {id} holds last copies; see `synod doctor`, and try again"
+                ));
+            }
+            services => note!(
+                "{services} cannot tell whether node {id} holds last copies: keep its directory"
+            ),
+        }
+        self.extend(STEP_TIMEOUT);
+        Ok(())
+    }
+
+    /// The cluster's state at the leader. A leader of an older version is at the initial level.
+    async fn cluster_state(&self, nodes: &Nodes) -> Result<ClusterState> {
+        let leader = nodes.iter().find(|node| {
+            node.id.is_some() && node.id == nodes.leader().map(|leader| leader.log.node)
+        });
+        let address = &leader.expect("callers have waited for a leader").address;
+        match synod_clerk::ask_admin(address, &AdminRequest::Cluster, &self.target.options).await {
+            Ok(Some(AdminReply::Cluster(cluster))) => Ok(cluster),
+            Ok(Some(AdminReply::Refused(why))) => {
+                Err(Failure::new(Exit::NotDone, format!("{why}; nothing was changed")))
+            }
+            Ok(_) => Ok(ClusterState::default()),
+            Err(error) => Err(Failure::unreachable(format!(
+                "the leader at {address} does not answer: {error}"
+            ))),
+        }
+    }
+
+    /// The report of the node at `address`, which may just have been started.
+    async fn newcomer(&self, address: &str) -> Result<NodeReport> {
+        let until = self.target.deadline.min(Instant::now() + START_TIMEOUT);
+        loop {
+            match status_of(address, &self.target.options).await {
+                Ok(report) => return Ok(report),
+                Err(_) if Instant::now() < until => sleep(POLL_INTERVAL).await,
+                Err(error) => {
+                    let what = format!(
+                        "{address} cannot be asked who it is: {error}; nothing was changed; start the node \
+                         first (`synod node`, with `join = true` in its configuration)"
+                    );
+                    return Err(Failure::new(Exit::Unreachable, what));
+                }
+            }
+        }
+    }
+}
+
+/// Whether the node that gave `report` runs on the directory with which `member` was admitted.
+fn has_same_directory(member: &Member, report: &NodeReport) -> bool {
+    match &member.contact {
+        Some(admitted) => admitted.incarnation == report.contact.incarnation,
+        None => !report.contact.incarnation.is_newcomer(),
+    }
+}

@@ -1,0 +1,103 @@
+//! The cluster's own state: the feature level, draining, planned restarts, and the reports of nodes.
+
+use std::fs;
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use crate::cluster::{Cluster, until};
+use crate::serving::get;
+
+/// The cluster's state as `node` has applied it, once `is_expected` holds.
+async fn await_state(cluster: &Cluster, node: usize, is_expected: impl Fn(&Value) -> bool) {
+    until("the node has the expected state of the cluster", async || {
+        cluster.status(node).await?;
+        let page = get(&cluster.https[node - 1], "/health/services");
+        let health: Value = serde_json::from_str(page.lines().last()?).ok()?;
+        is_expected(&health["cluster"]).then_some(())
+    })
+    .await;
+}
+
+fn edit(cluster: &Cluster, node: usize, from: &str, to: &str) {
+    let text = fs::read_to_string(cluster.config(node)).unwrap();
+    fs::write(cluster.config(node), text.replacen(from, to, 1)).unwrap();
+}
+
+#[tokio::test]
+async fn the_level_rises_with_the_last_node_and_then_keeps_older_nodes_out() {
+    let mut cluster = Cluster::make(3, "[limits]");
+    edit(&cluster, 3, "[limits]", "[limits]\npeer_version = 5");
+    cluster.run_all();
+    cluster.ready().await;
+    let refused = cluster.patiently(&["members", "drain", "1"]);
+    assert!(refused.code == Some(3) && refused.err.contains("feature level 1"), "{refused:?}");
+    assert!(cluster.patiently(&["status"]).out.contains("the cluster is at feature level 0"));
+
+    cluster.kill(3);
+    edit(&cluster, 3, "peer_version = 5", "");
+    cluster.run(3);
+    await_state(&cluster, 3, |state| state["level"] == 1).await;
+    assert_eq!(cluster.patiently(&["members", "drain", "1"]).code, Some(0));
+    assert_eq!(cluster.patiently(&["kv", "range"]).out, "", "the state is not among the keys");
+
+    // A directory that has never seen the level learns of it only from the refusal.
+    let old = cluster.join_with("[limits]\npeer_version = 5");
+    let added =
+        cluster.synod(&["members", "add", &cluster.clients[old - 1], "--timeout-ms", "3000"]);
+    assert_eq!(added.code, Some(3), "{added:?}");
+    assert_eq!(cluster.status(old).await.unwrap().log.last.0, 0);
+
+    cluster.signal(3, Signal::TERM);
+    assert_eq!(cluster.ended(3).await, Some(0));
+    edit(&cluster, 3, "[limits]", "[limits]\npeer_version = 5");
+    cluster.run(3);
+    assert_eq!(cluster.ended(3).await, Some(6));
+    assert!(
+        fs::read_to_string(cluster.path("node3.log")).unwrap().contains("remove `peer_version`")
+    );
+}
+
+#[tokio::test]
+async fn a_drain_is_shown_until_it_is_cancelled_and_never_takes_the_last_voter() {
+    let cluster = Cluster::start(2).await;
+    await_state(&cluster, 1, |state| state["level"] == 1).await;
+    assert_eq!(cluster.patiently(&["members", "drain", "2"]).code, Some(0));
+    await_state(&cluster, 2, |state| state["draining"][0] == 2).await;
+    let status = cluster.patiently(&["status"]).out;
+    assert!(status.contains(", draining") && status.contains("drain 2 --cancel"), "{status}");
+    let metrics = get(&cluster.https[1], "/metrics");
+    for series in
+        ["synod_feature_level 1", "synod_problems{service=\"cluster\",severity=\"warning\"} 1"]
+    {
+        assert!(metrics.contains(series), "{metrics}");
+    }
+    for (node, why) in [("1", "the last voter"), ("9", "not a member")] {
+        let refused = cluster.patiently(&["members", "drain", node]);
+        assert!(refused.code == Some(3) && refused.err.contains(why), "{refused:?}");
+    }
+    assert_eq!(cluster.patiently(&["members", "drain", "2", "--cancel"]).code, Some(0));
+    await_state(&cluster, 1, |state| state["draining"][0].is_null()).await;
+}
+
+#[tokio::test]
+async fn a_node_announces_its_restart_and_status_gives_the_reason_for_a_low_disk() {
+    let mut cluster = Cluster::start(3).await;
+    await_state(&cluster, 3, |state| state["level"] == 1).await;
+    cluster.signal(3, Signal::TERM);
+    assert_eq!(cluster.ended(3).await, Some(0));
+    await_state(&cluster, 1, |state| state["restarting"]["3"].is_u64()).await;
+    assert!(cluster.patiently(&["status"]).out.contains("planned restart"));
+    cluster.run(3);
+    await_state(&cluster, 1, |state| state["restarting"]["3"].is_null()).await;
+
+    cluster.kill(3);
+    edit(&cluster, 3, "[[node]]", "[limits]\ndisk_reserve_bytes = 1000000000000000000\n[[node]]");
+    cluster.run(3);
+    until("status gives the reason", async || {
+        let status = cluster.patiently(&["status"]).out;
+        let says = ["not ready: its disk is low", "PROBLEM  cluster: node 3 refuses all writes"];
+        says.iter().all(|words| status.contains(words)).then_some(())
+    })
+    .await;
+}
