@@ -126,14 +126,14 @@ fn as_table(nodes: &Nodes, healths: &Healths) -> Table {
                 row[2] = Cell::new(&node.address);
                 row[8] = match nodes.is_removed(node) {
                     true => Cell::new(State::Removed.name()),
+                    false if node.id.is_some_and(|id| is_restarting(id, healths)) => {
+                        Cell::new(format!("unreachable (planned restart): {error}"))
+                            .fg(Color::Yellow)
+                    }
                     false if node.id.is_some_and(|id| nodes.is_heard(id)) => {
                         let what =
                             format!("unreachable from here, but not for the leader: {error}");
                         Cell::new(what).fg(Color::Yellow)
-                    }
-                    false if node.id.is_some_and(|id| is_restarting(id, healths)) => {
-                        Cell::new(format!("unreachable (planned restart): {error}"))
-                            .fg(Color::Yellow)
                     }
                     false => Cell::new(format!("unreachable: {error}")).fg(Color::Red),
                 };
