@@ -15,6 +15,9 @@ pub const MAX_SIBLINGS: usize = 32;
 /// message.
 pub(crate) const MAX_ROW_BYTES: usize = 2 * MAX_VALUE_BYTES;
 
+/// Maximum size of a node's hints. They also take no more than a quarter of the room on its disk.
+pub(crate) const MAX_HINT_BYTES: u64 = 256 << 20;
+
 /// The most copies that a keyspace may ask for.
 pub const MAX_N: u8 = 7;
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_gossip::tree::{Digest, Span};
 
-use crate::{Address, Clock, Layout, Life, Range, Refusal, Row, Write};
+use crate::{Address, Backlog, Clock, Layout, Life, Range, Refusal, Row, Write};
 
 /// What a replica can do. All but the two that make a version may be done any number of times.
 #[derive(Clone, Hash, Debug, Serialize, Deserialize)]
@@ -83,6 +83,7 @@ pub struct Done {
     pub(crate) holdings: Holdings,
     /// Whether it would use another batch, with jobs or without.
     pub(crate) has_chores: bool,
+    pub(crate) backlog: Backlog,
 }
 
 /// What a replica has.
@@ -106,6 +107,27 @@ fn size_bytes(rows: &[(Address, Row)]) -> usize {
 }
 
 impl Job {
+    /// Whether the job may change the disk.
+    pub(crate) fn writes(&self) -> bool {
+        matches!(
+            self,
+            Self::Write(..)
+                | Self::WriteHint(..)
+                | Self::Merge(_)
+                | Self::Hint(..)
+                | Self::Unhint(_)
+        )
+    }
+
+    /// Whether the job stores deletions and no value.
+    pub(crate) fn only_deletes(&self) -> bool {
+        match self {
+            Self::Write(_, write) => write.value.is_none(),
+            Self::Merge(rows) => rows.iter().all(|(_, row)| !row.has_values()),
+            _ => false,
+        }
+    }
+
     pub(crate) fn size_bytes(&self) -> usize {
         OVERHEAD_BYTES
             + match self {

@@ -81,6 +81,34 @@ impl Layout {
         Some([old, new].map(|nodes| self.each(nodes).collect()))
     }
 
+    /// The keyspaces in which a quorum write may be on `node` and on no other node that is `up`.
+    #[must_use]
+    pub fn keyspaces_that_need(&self, node: NodeId, up: &BTreeSet<NodeId>) -> Vec<&str> {
+        let (node, up) = (self.one(node), self.set(up.iter().copied()));
+        self.keyspaces_where(|keyspace, owners| {
+            let [copies, _] = self.copies(keyspace);
+            let missing = copies - ((owners.old & up) - node).len();
+            owners.old.meets(node) && missing >= Level::Quorum.of(copies)
+        })
+    }
+
+    /// The keyspaces in which some key has no quorum among `nodes`.
+    #[must_use]
+    pub fn keyspaces_without_quorum(&self, nodes: &BTreeSet<NodeId>) -> Vec<&str> {
+        let nodes = self.set(nodes.iter().copied());
+        self.keyspaces_where(|keyspace, owners| {
+            self.shortfall((keyspace, Level::Quorum), owners, nodes).is_some()
+        })
+    }
+
+    /// The keyspaces with a partition that `is_affected`.
+    fn keyspaces_where(&self, is_affected: impl Fn(u8, Owners) -> bool) -> Vec<&str> {
+        let affected = self.ring.live_keyspaces().filter(|&(number, _)| {
+            self.partitions().any(|span| is_affected(number, self.owners(number, span)))
+        });
+        affected.map(|(_, keyspace)| &*keyspace.name).collect()
+    }
+
     pub(crate) fn partitions(&self) -> impl Iterator<Item = Span> + use<> {
         let bits = self.ring.partition_bits;
         (0..).map_while(move |index| Span::part(bits, index))
@@ -92,13 +120,14 @@ impl Layout {
 
     /// Every partition of every keyspace, with its owners.
     pub(crate) fn shares(&self) -> impl Iterator<Item = ((u8, Span), Owners)> {
-        (0..self.ring.keyspaces.len() as u8).flat_map(move |keyspace| {
+        self.ring.live_keyspaces().flat_map(move |(keyspace, _)| {
             self.partitions().map(move |span| ((keyspace, span), self.owners(keyspace, span)))
         })
     }
 
     pub(crate) fn owners(&self, keyspace: u8, partition: Span) -> Owners {
-        let Some(keyspace) = self.ring.keyspaces.get(usize::from(keyspace)) else {
+        let keyspace = self.ring.keyspaces.get(usize::from(keyspace));
+        let Some(keyspace) = keyspace.filter(|keyspace| !keyspace.is_dropped()) else {
             return Owners::default();
         };
         let (partition, last) = (partition.index() as usize, usize::from(keyspace.n) - 1);

@@ -33,7 +33,8 @@
 //!
 //! 1. **Regular**: with W + R > N, a read shows every write that was acknowledged before it began, or one that replaced it.
 //! 2. **Durable**: an acknowledged write is not lost while fewer than W of its copies are destroyed.
-//! 3. **Deleted stays deleted**, and replaced stays replaced.
+//! 3. **Deleted stays deleted**, and replaced stays replaced. A deletion with weak quorums also removes, in the end, every
+//!    value that was acknowledged before it began; for values on owners that it cannot reach, clocks decide.
 //! 4. **Convergent**: once nothing goes wrong, the owners of a key hold the same row, and no hint is left.
 //!
 //! # What is left out
@@ -72,8 +73,8 @@ pub use job::{Batch, Done, Holdings, Job, Outcome};
 pub use layout::Layout;
 pub use message::{Hello, Message};
 pub use node::Store;
-pub use replica::{Disk, Fault, Replica, Visitor};
-pub use ring::{Command, Conflicts, DEFAULT_KEYSPACE, Keyspace, Life, Members, Ring};
+pub use replica::{Backlog, Disk, Fault, Replica, Space, Visitor};
+pub use ring::{Command, Conflicts, DEFAULT_KEYSPACE, Keyspace, Life, Members, Ring, RingChange};
 pub use row::{Clock, GRACE_ROUNDS, Row, Write};
 pub use rules::{MEANINGS, RULES, Rules};
 pub use user::{Event, Request};

@@ -22,8 +22,8 @@ use synod_engine::{
 };
 
 use crate::{
-    Batch, Config, Done, Event, Hello, Layout, Message, Outcome, Refusal, Request, Ring, Rules,
-    View,
+    Backlog, Batch, Config, Done, Event, Hello, Layout, Message, Outcome, Refusal, Request, Ring,
+    Rules, View,
 };
 use calls::Calls;
 use cluster::Cluster;
@@ -133,8 +133,9 @@ impl<R: Rules> Store<R> {
         if ring.epoch > own.epoch && !ring.contradicts(own) {
             self.since = self.cluster.now;
             (self.handoff, self.repair) = Default::default();
+            let old = self.cluster.layout.clone();
             self.cluster.adopt(Arc::new(Layout::of(ring.clone())));
-            self.calls.recount(&mut self.cluster);
+            self.calls.recount(&mut self.cluster, &old.ring);
         }
     }
 
@@ -159,6 +160,7 @@ impl<R: Rules> Store<R> {
     fn done(&mut self, step: &mut Step<'_, R>, done: Option<Done>) {
         let askers = self.cluster.queue.finish(done.as_ref().is_some_and(|done| done.has_chores));
         self.cluster.hold(done.as_ref().map(|done| done.holdings));
+        self.cluster.backlog = done.as_ref().map_or(Backlog::Clear, |done| done.backlog);
         if let Some(done) = &done {
             self.trust(&done.layout.ring);
         }
@@ -183,13 +185,16 @@ impl<R: Rules> Store<R> {
             // Until the disk answers, calls go to the other owners.
             self.cluster.hold(None);
         }
-        if self.cluster.holdings.is_none() {
+        if self.cluster.holdings.is_none() || self.cluster.backlog != Backlog::Clear {
+            // Only a batch shows whether the disk has recovered.
             self.cluster.queue.wake();
         } else if self.cluster.layout.ring.epoch > 0 {
             self.handoff.tick(&mut self.cluster);
             self.repair.tick(&mut self.cluster);
         }
-        self.cluster.is_repaired = self.handoff.is_done() && self.repair.is_done(&self.cluster);
+        self.cluster.is_repaired = self.handoff.is_done()
+            && self.repair.is_done(&self.cluster)
+            && self.cluster.backlog != Backlog::Stalled;
         self.cluster.greet_all();
     }
 

@@ -2,10 +2,11 @@
 //!
 //! It is the task of the engine, and as pure: the simulator gives it a map, a server an embedded store.
 //!
-//! Next: `disk`, what is kept; `jobs`; `chores`.
+//! Next: `disk`, what is kept; `jobs`; `hints`; `chores`.
 
 mod chores;
 mod disk;
+mod hints;
 mod jobs;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -20,10 +21,10 @@ use synod_gossip::tree::{Span, Tree};
 
 use crate::layout::Nodes;
 use crate::{
-    Address, Batch, Config, Done, GRACE_ROUNDS, Holdings, Layout, Life, Outcome, Refusal, Ring,
-    Row, Rules,
+    Address, Batch, Config, Done, GRACE_ROUNDS, Holdings, Keyspace, Layout, Life, Outcome, Refusal,
+    Ring, Row, Rules,
 };
-pub use disk::{Disk, Fault, Visitor};
+pub use disk::{Backlog, Disk, Fault, Space, Visitor};
 use disk::{FORMAT, GRAVES, HINTS, META, ROWS, load, save};
 
 /// Once a batch has read so much, its other jobs are refused.
@@ -31,6 +32,9 @@ const MAX_READ_BYTES: usize = 24 << 20;
 
 /// Each partition has two to this power leaves in the tree of its keyspace: 1.5 MiB for 1,024 of them.
 const LEAF_BITS: u8 = 6;
+
+/// Approximate cost of an entry on disk, beside the user's key and the row.
+const ENTRY_BYTES: usize = 24;
 
 /// The rows of one node.
 #[derive(Debug)]
@@ -45,6 +49,10 @@ pub struct Replica<D, R = Sound> {
     trees: BTreeMap<u8, Tree>,
     indexed: Address,
     holdings: Holdings,
+    /// Approximate size of the rows before `indexed`.
+    row_bytes: u64,
+    hint_bytes: u64,
+    space: Space,
     /// Where to look for deletions to forget, unless that was done in this round.
     graves: Option<Vec<u8>>,
     /// How far the first stale partition was removed.
@@ -89,10 +97,10 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         }
         // The first batch syncs this, and with it whatever the last life left unsynced.
         save(&mut disk, META, &meta)?;
-        let (mut hints, mut dropped) = (0, Vec::new());
-        disk.scan(Address::FIRST.within(HINTS)..Address::END.within(HINTS), &mut |key, _| {
+        let (mut hints, mut hint_bytes, mut dropped) = (0, 0, Vec::new());
+        disk.scan(Address::FIRST.within(HINTS)..Address::END.within(HINTS), &mut |key, value| {
             match config.rules.hint_is_durable() {
-                true => hints += 1,
+                true => (hints, hint_bytes) = (hints + 1, hint_bytes + key.len() + value.len()),
                 false => dropped.push(key.to_vec()),
             }
             Ok(true)
@@ -106,11 +114,29 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             trees: BTreeMap::new(),
             indexed: Address::FIRST,
             holdings: Holdings { life: meta.life, keys: 0, tombstones: 0, hints },
+            row_bytes: 0,
+            hint_bytes: hint_bytes as u64,
+            space: Space::UNLIMITED,
             graves: Some(GRAVES.into()),
             removed: Address::FIRST,
             read_bytes: Cell::new(0),
             meta,
         })
+    }
+
+    /// Limits what the following batches write.
+    pub fn set_space(&mut self, space: Space) {
+        self.space = space;
+    }
+
+    /// The approximate size of all rows and hints, once all rows have been read after the start.
+    pub fn live_bytes(&self) -> Option<u64> {
+        (self.indexed == Address::END).then_some(self.row_bytes + self.hint_bytes)
+    }
+
+    /// The disk, for maintenance that leaves its contents as they are.
+    pub fn disk_mut(&mut self) -> &mut D {
+        &mut self.disk
     }
 
     /// Does a batch.
@@ -131,17 +157,20 @@ impl<D: Disk, R: Rules> Replica<D, R> {
                 // Once a new owner has pulled from here, no write may arrive that does not count with it.
                 () if epoch != self.meta.ring.epoch => Some(Refusal::OtherEpoch),
                 () if self.read_bytes.get() > MAX_READ_BYTES => Some(Refusal::Busy),
+                () if job.writes() && self.disk.backlog() != Backlog::Clear => Some(Refusal::Busy),
                 () => self.objection(&job, is_disk_low),
             };
             let outcome =
                 refusal.map_or_else(|| self.work(job), |why| Ok(Outcome::Refused(why)))?;
             outcomes.push(outcome);
         }
-        let has_chores = self.chore()?;
+        let backlog = self.disk.backlog();
+        let has_chores = backlog == Backlog::Clear && self.chore()?;
         if self.config.rules.reply_is_durable() || outcomes.is_empty() {
             self.disk.sync()?;
         }
-        Ok(Done { outcomes, layout: self.layout.clone(), holdings: self.holdings, has_chores })
+        let (layout, holdings) = (self.layout.clone(), self.holdings);
+        Ok(Done { outcomes, layout, holdings, has_chores, backlog })
     }
 
     /// This node; nobody if the ring does not name this life of it.
@@ -172,6 +201,11 @@ impl<D: Disk, R: Rules> Replica<D, R> {
                 self.meta.held.insert(partition);
             }
         }
+        let keyspaces = &self.meta.ring.keyspaces;
+        let dropped = self.meta.held.extract_if(.., |(keyspace, _)| {
+            keyspaces.get(usize::from(*keyspace)).is_some_and(Keyspace::is_dropped)
+        });
+        self.meta.stale.extend(dropped);
         (self.graves, self.removed) = (Some(GRAVES.into()), Address::FIRST);
         save(&mut self.disk, META, &self.meta)
     }
@@ -217,7 +251,11 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             self.index(address, old, new);
         }
         match new {
-            Some(row) => save(&mut self.disk, &address.within(ROWS), row),
+            Some(row) => {
+                let bytes = entry_bytes(address, row);
+                self.space.room_bytes = self.space.room_bytes.saturating_sub(bytes);
+                save(&mut self.disk, &address.within(ROWS), row)
+            }
             None => self.disk.set(&address.within(ROWS), None),
         }
     }
@@ -232,6 +270,8 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             };
             *count = count.checked_add_signed(change).expect("a row that goes was counted");
         }
+        let bytes = |row: Option<&Row>| row.map_or(0, |row| entry_bytes(address, row));
+        self.row_bytes = self.row_bytes + bytes(new) - bytes(old);
         let [old, new] = [old, new].map(|row| row.map(Row::checksum));
         self.tree(address.keyspace).change(address.place(), old, new);
     }
@@ -240,4 +280,8 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         let depth = self.meta.ring.partition_bits + LEAF_BITS;
         self.trees.entry(keyspace).or_insert_with(|| Tree::new(depth))
     }
+}
+
+fn entry_bytes(address: &Address, row: &Row) -> u64 {
+    (ENTRY_BYTES + address.key.len() + row.stored_bytes()) as u64
 }

@@ -17,6 +17,8 @@ use crate::MAX_N;
 pub const DEFAULT_KEYSPACE: &str = "default";
 
 const MAX_KEYSPACES: usize = 64;
+/// Maximum number of places in [`Ring::keyspaces`], including those of dropped keyspaces.
+const MAX_PLACES: usize = 192;
 const MAX_NAME_BYTES: usize = 64;
 
 /// One life of a node's rows, drawn at random when its disk is empty. A node that lost them comes back as another.
@@ -40,7 +42,8 @@ pub struct Ring {
     pub lost: BTreeSet<NodeId>,
     /// Who will hold it when this round has ended.
     pub next: BTreeMap<NodeId, Life>,
-    /// Rows name their keyspace by its place here.
+    /// Rows name their keyspace by its place here. A dropped keyspace keeps its place until that
+    /// is reused; the ring that clients get leaves it out.
     pub keyspaces: Vec<Keyspace>,
 }
 
@@ -86,11 +89,54 @@ pub enum Command {
     Create(Keyspace),
 }
 
+/// An entry of the log. It extends [`Command`], whose variants have the same encoding.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum RingChange {
+    /// See [`Command::Follow`].
+    Follow(Ring),
+    /// See [`Command::Create`].
+    Create(Keyspace),
+    /// Drops the keyspace of this name with all its keys. Needs feature level 1.
+    Drop(String),
+}
+
+impl From<Command> for RingChange {
+    fn from(command: Command) -> Self {
+        match command {
+            Command::Follow(ring) => Self::Follow(ring),
+            Command::Create(keyspace) => Self::Create(keyspace),
+        }
+    }
+}
+
+impl Keyspace {
+    /// Whether this is the place of a dropped keyspace. Such a place has no copies, and its name
+    /// is the round in which it was dropped.
+    #[must_use]
+    pub fn is_dropped(&self) -> bool {
+        self.n == 0
+    }
+
+    /// Whether `new` may take this place in `round`. After two rounds every node has marked the
+    /// old rows for removal, and no hint of them is valid. Replicas count the rows that they have
+    /// yet to remove by the place's `conflicts`, which must therefore stay the same.
+    fn is_free_for(&self, new: &Self, round: u64) -> bool {
+        let has_expired = self.name.parse().is_ok_and(|dropped: u64| dropped + 2 <= round);
+        self.is_dropped() && has_expired && self.conflicts == new.conflicts
+    }
+}
+
 impl Ring {
     /// The keyspace of this name, and its number.
     #[must_use]
     pub fn keyspace(&self, name: &str) -> Option<(u8, &Keyspace)> {
-        (0..).zip(&self.keyspaces).find(|(_, keyspace)| keyspace.name == name)
+        self.live_keyspaces().find(|(_, keyspace)| keyspace.name == name)
+    }
+
+    /// The keyspaces that were not dropped, with their numbers.
+    pub(crate) fn live_keyspaces(&self) -> impl Iterator<Item = (u8, &Keyspace)> {
+        (0..).zip(&self.keyspaces).filter(|(_, keyspace)| !keyspace.is_dropped())
     }
 
     /// Whether data moves in this round.
@@ -117,14 +163,35 @@ impl Ring {
     /// # Errors
     /// Why nothing was changed.
     pub fn obey(&mut self, command: Command) -> Result<(), String> {
-        match command {
-            Command::Follow(ring) if ring.epoch > self.epoch && !self.contradicts(&ring) => {
+        self.change(command.into())
+    }
+
+    /// Applies an entry of the log.
+    ///
+    /// # Errors
+    /// The reason why nothing was changed.
+    pub fn change(&mut self, change: RingChange) -> Result<(), String> {
+        match change {
+            RingChange::Follow(ring) if ring.epoch > self.epoch && !self.contradicts(&ring) => {
                 *self = ring;
                 Ok(())
             }
-            Command::Follow(_) => Err("another ring was sooner".into()),
-            Command::Create(keyspace) => self.create(keyspace),
+            RingChange::Follow(_) => Err("another ring was sooner".into()),
+            RingChange::Create(keyspace) => self.create(keyspace),
+            RingChange::Drop(name) => self.drop_keyspace(&name),
         }
+    }
+
+    fn drop_keyspace(&mut self, name: &str) -> Result<(), String> {
+        if name == DEFAULT_KEYSPACE {
+            return Err(format!("the keyspace {DEFAULT_KEYSPACE} cannot be dropped"));
+        }
+        let (place, _) =
+            self.keyspace(name).ok_or_else(|| format!("there is no keyspace {name:?}"))?;
+        let keyspace = &mut self.keyspaces[usize::from(place)];
+        (keyspace.name, keyspace.n) = (self.round.to_string(), 0);
+        self.epoch += 1;
+        Ok(())
     }
 
     fn create(&mut self, keyspace: Keyspace) -> Result<(), String> {
@@ -140,11 +207,20 @@ impl Ring {
             Some((_, there)) if *there == keyspace => Ok(()),
             Some(_) => Err(format!("the keyspace {name} exists, with other settings")),
             None if self.epoch == 0 => Err("the store has not begun yet".into()),
-            None if self.keyspaces.len() == MAX_KEYSPACES => {
+            None if self.live_keyspaces().count() == MAX_KEYSPACES => {
                 Err(format!("a store has at most {MAX_KEYSPACES} keyspaces"))
             }
             None => {
-                self.keyspaces.push(keyspace);
+                let is_free = |place: &Keyspace| place.is_free_for(&keyspace, self.round);
+                match self.keyspaces.iter().position(is_free) {
+                    Some(place) => self.keyspaces[place] = keyspace,
+                    None if self.keyspaces.len() < MAX_PLACES => self.keyspaces.push(keyspace),
+                    None => {
+                        return Err("too many keyspaces were dropped recently: try again after \
+                                    two rounds of repair"
+                            .into());
+                    }
+                }
                 self.epoch += 1;
                 Ok(())
             }
@@ -159,7 +235,7 @@ impl StateMachine for Ring {
     type Frozen = Self;
 
     fn apply(&mut self, _: Index, command: &[u8]) -> Result<(), String> {
-        self.obey(synod_codec::decode(command).map_err(|error| error.to_string())?)
+        self.change(synod_codec::decode(command).map_err(|error| error.to_string())?)
     }
 
     fn read(&self, (): &()) -> Self {
@@ -179,5 +255,38 @@ impl StateMachine for Ring {
     fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
         let bytes: Vec<u8> = chunks.flatten().collect();
         synod_codec::decode(&bytes).map_err(|error| RestoreError(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn create(name: &str) -> Command {
+        Command::Create(Keyspace { name: name.into(), n: 1, conflicts: Conflicts::Siblings })
+    }
+
+    #[test]
+    fn released_commands_decode_as_changes() {
+        for command in [create("k"), Command::Follow(Ring { epoch: 7, ..Ring::default() })] {
+            let mut bytes = Vec::new();
+            synod_codec::encode(&command, &mut bytes);
+            assert_eq!(synod_codec::decode::<RingChange>(&bytes).unwrap(), command.into());
+        }
+    }
+
+    #[test]
+    fn places_of_dropped_keyspaces_are_bounded_and_reused_after_two_rounds() {
+        let mut ring = Ring { epoch: 1, ..Ring::default() };
+        for _ in 0..MAX_PLACES {
+            ring.obey(create("k")).unwrap();
+            ring.change(RingChange::Drop("k".into())).unwrap();
+        }
+        assert!(ring.change(RingChange::Drop("0".into())).unwrap_err().contains("no keyspace"));
+        ring.round = 1;
+        assert!(ring.obey(create("k")).unwrap_err().contains("dropped recently"));
+        ring.round = 2;
+        ring.obey(create("k")).unwrap();
+        assert_eq!(ring.keyspace("k").unwrap().0, 0);
     }
 }

@@ -3,6 +3,9 @@
 //! A version is named by its *dot*: who made it, and its number among all that this one made. A row's clock covers the
 //! dots that it has seen. So a version that a row has seen and does not have was replaced, and one that it has not seen is
 //! news. Merging by that rule is commutative, associative and idempotent: rows may be sent in any order, any number of times.
+//!
+//! A clock may also hold a *cutoff*, a time of day: versions stamped before it are deleted, seen or
+//! not. Only a weak deletion that cannot read every owner sets one.
 
 use alloc::format;
 use alloc::string::String;
@@ -20,6 +23,10 @@ use crate::{Conflicts, Life, Rules};
 /// has the deletion by the end of g + 2. A call that began until then with the old value may leave it in a hint in g + 3,
 /// which is gone by the end of g + 4.
 pub const GRACE_ROUNDS: u64 = 5;
+
+/// The life under which a clock holds its cutoff, in microseconds. Programs that know no cutoffs
+/// carry it along like any dot, and learn of the deleted versions from rows that no longer have them.
+const CUTOFF: Life = Life(u64::MAX);
 
 /// A version vector: of each life that wrote a key, in order, the highest number that was seen.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
@@ -75,6 +82,11 @@ impl Clock {
         }
     }
 
+    /// Deletes every version that was stamped before `wall_us`.
+    pub(crate) fn cut_off(&mut self, wall_us: u64) {
+        self.see(Dot { life: CUTOFF, number: wall_us });
+    }
+
     pub(crate) fn join(&mut self, other: &Self) {
         other.0.iter().for_each(|dot| self.see(*dot));
     }
@@ -109,6 +121,7 @@ impl Row {
         self.versions.extend(news.cloned());
         self.versions.sort_by_key(|it| (it.stamp_us, it.dot));
         self.seen.join(&other.seen);
+        self.apply_cutoff();
         if !rules.merge_keeps_siblings() {
             self.versions.drain(..self.versions.len().saturating_sub(1));
         }
@@ -123,7 +136,14 @@ impl Row {
         self.seen.see(dot);
         let stamp_us = self.versions.last().map_or(wall_us, |it| wall_us.max(it.stamp_us + 1));
         self.versions.retain(|it| !is_blind && !replaces.covers(it.dot));
+        self.apply_cutoff();
+        let stamp_us = stamp_us.max(self.seen.of(CUTOFF));
         self.versions.push(Version { stamp_us, dot, round, value });
+    }
+
+    fn apply_cutoff(&mut self) {
+        let cutoff_us = self.seen.of(CUTOFF);
+        self.versions.retain(|version| version.stamp_us >= cutoff_us);
     }
 
     /// What a reader is shown, oldest first.
@@ -143,6 +163,15 @@ impl Row {
 
     pub(crate) fn size_bytes(&self) -> usize {
         self.values(Conflicts::Siblings).map(Bytes::len).sum()
+    }
+
+    pub(crate) fn has_values(&self) -> bool {
+        self.values(Conflicts::Siblings).next().is_some()
+    }
+
+    /// Approximate size of the encoded row.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        self.size_bytes() + 12 * self.seen.0.len() + 24 * self.versions.len()
     }
 
     pub(crate) fn is_crowded(&self) -> bool {
@@ -182,7 +211,11 @@ mod tests {
         let (mut random, mut rows) = (Random::new(1), <[Row; 3]>::default());
         for number in 1..2_000 {
             let [one, other] = [0; 2].map(|_| random.below(3) as usize);
-            let read = rows[other].clone();
+            let mut read = rows[other].clone();
+            if random.chance(50_000) {
+                read.seen.cut_off(random.below(number));
+                read.apply_cutoff();
+            }
             match random.chance(500_000) {
                 true => write(&mut rows[one], (one as u64, number), &read.seen, random.below(99)),
                 false => rows[one].merge(&read, Sound),

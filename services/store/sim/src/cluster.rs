@@ -9,10 +9,10 @@ use synod_check::regular::{Recorded, judge};
 use synod_check::{Operation, Return};
 use synod_engine::{Engine, NodeId, Unchecked, Violation, Without};
 use synod_sim::{ClientId, Outside, Plan, Sim, Verdict, Workload};
-use synod_store::{Answer, Call, Config, Error, Members};
+use synod_store::{Answer, Call, Config, Error, Guarantee, Members};
 
 use crate::machine::{Machine, Node, Shared, World};
-use crate::{Client, shown};
+use crate::{Client, deletions, shown};
 
 /// How long it may take to be settled once nothing goes wrong.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
@@ -35,6 +35,8 @@ pub(crate) struct Clients {
     pub(crate) keys: u64,
     pub(crate) have_stopped: bool,
     pub(crate) history: BTreeMap<u64, Recorded>,
+    /// The guarantee of each call in `history` that was acknowledged.
+    guarantees: BTreeMap<u64, Guarantee>,
     narrated: Option<Result<Answer, Error>>,
 }
 
@@ -132,6 +134,7 @@ impl Workload<Node, Machine> for Clients {
             (None, answer) => self.narrated = Some(answer),
             (Some(operation), Ok(answer)) => {
                 let output = shown(&answer);
+                self.guarantees.insert(call, answer.guarantee);
                 if output.0.len() > 1 {
                     outside.reached("siblings were read");
                 }
@@ -147,9 +150,10 @@ impl Workload<Node, Machine> for Clients {
     }
 
     fn finish(&mut self) -> Verdict {
-        match judge(&Vec::from_iter(self.history.values().cloned())) {
-            Ok(()) => Verdict::Sound,
-            Err(detail) => Verdict::Violated(Violation { invariant: "reads are regular", detail }),
-        }
+        let regular = judge(&Vec::from_iter(self.history.values().cloned()))
+            .map_err(|detail| Violation { invariant: "reads are regular", detail });
+        let deleted = deletions::judge(&self.history, &self.guarantees)
+            .map_err(|detail| Violation { invariant: "weak deletions take effect", detail });
+        regular.and(deleted).map_or_else(Verdict::Violated, |()| Verdict::Sound)
     }
 }

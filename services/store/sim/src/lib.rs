@@ -11,6 +11,7 @@
 
 mod client;
 mod cluster;
+mod deletions;
 mod machine;
 pub mod staleness;
 #[cfg(test)]

@@ -9,8 +9,8 @@ use std::time::Duration;
 use synod_engine::{Input, NodeId, TaskId, Token, Without};
 use synod_sim::{App, Caller, ClientId, Desk};
 use synod_store::{
-    Answer, Batch, Call, Command, Config, Disk, Error, Event, Fault, Life, Members, Replica,
-    Request, Ring, Store, Visitor,
+    Answer, Backlog, Batch, Call, Command, Config, Disk, Error, Event, Fault, Life, Members,
+    Replica, Request, Ring, Space, Store, Visitor,
 };
 
 /// The engine, with all rules or without some: one type for both is compiled once.
@@ -43,6 +43,8 @@ struct Platter {
     /// What each change since the last sync has replaced.
     undo: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     fails: bool,
+    backlog: Backlog,
+    room_bytes: Option<u64>,
 }
 
 impl Platter {
@@ -58,6 +60,21 @@ impl Memory {
     #[cfg(test)]
     pub(crate) fn backup(&self) -> Self {
         Self(Rc::new((*self.0).clone()))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.0.borrow().map.iter().map(|(key, value)| key.len() + value.len()).sum()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn set_backlog(&self, backlog: Backlog) {
+        self.0.borrow_mut().backlog = backlog;
+    }
+
+    #[cfg(test)]
+    pub(crate) fn set_room(&self, room_bytes: u64) {
+        self.0.borrow_mut().room_bytes = Some(room_bytes);
     }
 
     /// Loses some of the last changes that were not synced.
@@ -100,6 +117,10 @@ impl Disk for Memory {
         platter.undo.clear();
         Ok(())
     }
+
+    fn backlog(&mut self) -> Backlog {
+        self.0.borrow().backlog
+    }
 }
 
 pub(crate) struct Machine {
@@ -135,12 +156,14 @@ impl Machine {
         let (mut world, node) = (self.world.borrow_mut(), desk.node());
         let disk = world.disks.entry(node).or_default().clone();
         disk.0.borrow_mut().fails = desk.dice().chance(world.failing_ppm);
+        let room_bytes = disk.0.borrow().room_bytes;
         let replica = self.replica.get_or_insert_with(|| {
             disk.crash(desk.dice());
             let fresh = Life((desk.now().as_nanos() as u64) << 8 | node.0);
             Replica::open(Config { node, ..world.config }, disk, fresh)
                 .expect("the disk is its own")
         });
+        replica.set_space(room_bytes.map_or(Space::UNLIMITED, |room| Space::new(room, true)));
         let output = replica.run(batch).ok();
         if output.is_none() {
             desk.reached("a batch was torn");

@@ -1,5 +1,7 @@
 //! Random runs, planted faults, and stories of a cluster.
 
+mod operations;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -33,6 +35,13 @@ fn reads_are_regular_and_nothing_is_lost_whatever_the_faults() {
 #[test]
 fn hints_are_handed_off_though_a_node_whose_data_is_lost_still_runs() {
     let report = run(plan(3_473), Without::default()).report;
+    assert!(report.verdict.is_sound(), "{report}");
+}
+
+/// A deletion with W = R = 1 missed a value on another owner, which then survived as its sibling.
+#[test]
+fn a_weak_deletion_takes_effect() {
+    let report = run(plan(14), Without::default()).report;
     assert!(report.verdict.is_sound(), "{report}");
 }
 

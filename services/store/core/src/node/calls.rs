@@ -17,7 +17,8 @@ use super::read::Reading;
 use super::write::Writing;
 use crate::job::OVERHEAD_BYTES;
 use crate::{
-    Address, Answer, Call, Entry, Error, Layout, Life, Operation, Outcome, Refusal, Rules, Tuning,
+    Address, Answer, Call, Entry, Error, Layout, Life, Operation, Outcome, Refusal, Ring, Rules,
+    Tuning,
 };
 
 /// Beyond it calls that linger are ended, and then new ones refused.
@@ -176,8 +177,17 @@ impl Calls {
         }
     }
 
-    /// The ring has changed: every call asks again.
-    pub(super) fn recount<R: Rules>(&mut self, cluster: &mut Cluster<R>) {
+    /// The ring has changed from `old`: every call asks again, unless its keyspace was dropped.
+    pub(super) fn recount<R: Rules>(&mut self, cluster: &mut Cluster<R>, old: &Ring) {
+        let is_dropped = |call: &Pending| {
+            let place = usize::from(call.caller.keyspace);
+            old.keyspaces.get(place) != cluster.layout.ring.keyspaces.get(place)
+        };
+        for id in self.ids(is_dropped) {
+            let mut call = self.all.remove(&id).expect("the id was just listed");
+            self.size_bytes -= call.size_bytes;
+            call.caller.fail(cluster, Error::Invalid("the keyspace was dropped".into()));
+        }
         for id in self.ids(|_| true) {
             self.update(cluster, id, |call, cluster| match &mut call.work {
                 Work::Read(read) => read.recount(cluster, &mut call.caller),

@@ -16,8 +16,8 @@ use super::Step;
 use super::queue::Queue;
 use crate::layout::Nodes;
 use crate::{
-    Answer, Config, Error, Event, Hello, Holdings, Job, Layout, Message, NodeView, Outcome,
-    Refusal, Rules, View,
+    Answer, Backlog, Config, Error, Event, Hello, Holdings, Job, Layout, Message, NodeView,
+    Outcome, Refusal, Rules, View,
 };
 
 #[derive(Clone, Debug)]
@@ -34,6 +34,7 @@ pub(super) struct Cluster<R> {
     pub(super) queue: Queue,
     pub(super) holdings: Option<Holdings>,
     pub(super) is_disk_low: bool,
+    pub(super) backlog: Backlog,
     pub(super) is_repaired: bool,
     /// Whether the rows on its disk are not of the store in its log.
     pub(super) is_astray: bool,
@@ -70,6 +71,7 @@ impl<R: Rules> Cluster<R> {
             queue: Queue::default(),
             holdings: None,
             is_disk_low: false,
+            backlog: Backlog::Clear,
             is_repaired: false,
             is_astray: false,
             wall: None,
@@ -265,7 +267,12 @@ impl<R: Rules> Cluster<R> {
         let all = BTreeSet::from_iter(ring.nodes.keys().chain(ring.next.keys()).chain([&node]));
         let nodes = all.into_iter().map(|&node| {
             let (holdings, is_repaired) = self.report(node).unzip();
-            let trouble = self.trouble(node).map(|it| it.to_string()).or_else(|| self.skew(node));
+            let is_stalled = node == self.config.node && self.backlog == Backlog::Stalled;
+            let trouble = match self.trouble(node) {
+                Some(refusal) => Some(refusal.to_string()),
+                None if is_stalled => Some("has a stalled flush, and refuses writes".into()),
+                None => self.skew(node),
+            };
             NodeView { node, trouble, holdings, is_repaired: is_repaired == Some(true) }
         });
         View { node, nodes: nodes.collect(), ring }

@@ -9,6 +9,10 @@ use core::time::Duration;
 use super::cluster::Cluster;
 use crate::{Conflicts, DEFAULT_KEYSPACE, Keyspace, Members, Ring, Rules};
 
+/// The step of the epoch when one node is left of the cluster. After `synod recover` the other
+/// nodes may return with rings that the survivor never saw, which must all count as older.
+const RECOVERY_EPOCHS: u64 = 1 << 20;
+
 /// What is to follow the ring of `cluster`, which is of this `age`, if anything is yet.
 pub(super) fn next<R: Rules>(
     cluster: &Cluster<R>,
@@ -34,6 +38,9 @@ pub(super) fn next<R: Rules>(
         if !holders.contains(node) && !others.contains(node) || life(*node) != Some(*was) {
             ring.lost.insert(*node);
         }
+    }
+    if holders.len() + others.len() == 1 && ring.lost != old.lost {
+        ring.epoch += RECOVERY_EPOCHS;
     }
     if (&ring.next, &ring.lost) != (&old.next, &old.lost) {
         return Some(ring);

@@ -4,6 +4,10 @@
 //! 2. One owner, the *author*, makes the version and has it on disk. It is an old owner: a new one may lack earlier
 //!    versions of its own, which the new dot would cover.
 //! 3. The author's row goes to all other owners.
+//!
+//! A *weak deletion* has no context, and quorums that need not overlap with earlier writes. A value
+//! that it missed would outlive it. It therefore reads every owner that is up in phase 1, and if
+//! that may not find everything, also deletes whatever was stamped before it.
 
 use alloc::format;
 use alloc::string::String;
@@ -15,7 +19,9 @@ use super::calls::{Caller, seal};
 use super::cluster::Cluster;
 use super::poll::Poll;
 use crate::layout::{Nodes, Owners};
-use crate::{Address, Clock, Conflicts, Error, Job, Life, Outcome, Refusal, Row, Rules, Write};
+use crate::{
+    Address, Clock, Conflicts, Error, Guarantee, Job, Life, Outcome, Refusal, Row, Rules, Write,
+};
 
 #[derive(Clone, Debug)]
 pub(super) struct Writing {
@@ -39,6 +45,16 @@ enum Phase {
     Over,
 }
 
+/// The reason why this node's clock cannot order writes, if there is one.
+fn clock_trouble<R: Rules>(cluster: &Cluster<R>) -> Option<String> {
+    let me = cluster.config.node;
+    let why = match cluster.wall_us() {
+        Some(_) => cluster.skew(me)?,
+        None => "has not read its clock yet".into(),
+    };
+    Some(format!("node {} {why}", me.0))
+}
+
 impl Writing {
     pub(super) fn new<R: Rules>(
         cluster: &Cluster<R>,
@@ -52,17 +68,14 @@ impl Writing {
             Some(context) => Clock::of_context(context, seal(&cluster.layout, &address))
                 .ok_or_else(|| Error::Invalid("no read of this key gave that context".into()))?,
         };
-        let (me, wall_us) = (cluster.config.node, cluster.wall_us());
         let is_by_clock = cluster.layout.conflicts(address.keyspace) == Conflicts::LastWriterWins;
-        if is_by_clock
-            && let Some(why) =
-                wall_us.map_or(Some("has not read its clock yet".into()), |_| cluster.skew(me))
-        {
-            let why = format!("clocks decide which write wins here, and node {} {why}", me.0);
-            return Err(Error::Unavailable(why));
+        if is_by_clock && let Some(why) = clock_trouble(cluster) {
+            return Err(Error::Unavailable(format!(
+                "clocks decide which write wins here, and {why}"
+            )));
         }
         let is_blind = context.is_none() || is_by_clock;
-        let write = Write { value, replaces, is_blind, wall_us: wall_us.unwrap_or(0) };
+        let write = Write { value, replaces, is_blind, wall_us: cluster.wall_us().unwrap_or(0) };
         Ok(Self { address, write, spare, phase: Phase::Peek, poll: Poll::default() })
     }
 
@@ -155,6 +168,21 @@ impl Writing {
         (owners, Owners { old: owners.old | stand_ins, new: owners.new | stand_ins })
     }
 
+    /// With last-writer-wins, the stamp of any deletion already hides the values that it missed.
+    fn is_weak_deletion<R: Rules>(&self, cluster: &Cluster<R>, caller: &Caller) -> bool {
+        let conflicts = cluster.layout.conflicts(caller.keyspace);
+        let guarantee = caller.tuning.guarantee(cluster.layout.copies(caller.keyspace), conflicts);
+        self.write.value.is_none()
+            && self.write.is_blind
+            && conflicts == Conflicts::Siblings
+            && matches!(guarantee, Guarantee::Eventual | Guarantee::Sloppy)
+    }
+
+    /// The nodes that may accept this write. A nearly full disk still takes deletions.
+    fn acceptors<R: Rules>(&self, cluster: &Cluster<R>) -> Nodes {
+        if self.write.value.is_some() { cluster.writable } else { cluster.up }
+    }
+
     /// This node if it is among them, since that saves a round trip; else the same one for the same key.
     fn choose<R: Rules>(&self, cluster: &Cluster<R>, nodes: Nodes) -> Option<NodeId> {
         match nodes.meets(cluster.me()) {
@@ -174,7 +202,7 @@ impl Writing {
     ) -> Result<(), String> {
         let (owners, voters) = self.electorate(cluster, caller);
         let Caller { keyspace, tuning, .. } = *caller;
-        let able = cluster.writable - self.poll.failed;
+        let able = self.acceptors(cluster) - self.poll.failed;
         if let Some(short) = cluster.layout.shortfall((keyspace, tuning.w), voters, able) {
             return Err(self.poll.explain(cluster, ('W', short), owners.all() - able));
         }
@@ -186,12 +214,14 @@ impl Writing {
             cluster.layout.shortfall((keyspace, tuning.r), owners, nodes | author)
         };
         let peeks = self.write.is_blind && cluster.config.rules.blind_write_reads_first();
-        if peeks && lacks(cluster, self.poll.done).is_some() {
+        let is_weak_deletion = peeks && self.is_weak_deletion(cluster, caller);
+        if is_weak_deletion || peeks && lacks(cluster, self.poll.done).is_some() {
             if !caller.is_overdue {
                 let others = (owners.all() & cluster.up) - author;
                 self.poll.ask(cluster, caller.id, others, |_| Job::Peek(self.address.clone()));
             }
             match lacks(cluster, self.poll.hopeful()) {
+                None if (self.poll.awaited() - author).is_empty() => {}
                 None => return Ok(()),
                 Some(_) if tuning.is_sloppy => {}
                 Some(short) => {
@@ -203,7 +233,18 @@ impl Writing {
         if caller.is_overdue {
             return Err("the owners of the key did not answer in time".into());
         }
-        let (address, write) = (self.address.clone(), self.write.clone());
+        let (address, mut write) = (self.address.clone(), self.write.clone());
+        // Stand-ins, and the hints of a move, may hold values that no owner has.
+        let has_read_all = (owners.all() - self.poll.done - author).is_empty()
+            && !tuning.is_sloppy
+            && !cluster.layout.ring.is_moving();
+        if is_weak_deletion && !has_read_all {
+            let was_unread = || (write.wall_us == 0).then(|| "the clock was not read yet".into());
+            if let Some(why) = clock_trouble(cluster).or_else(was_unread) {
+                return Err(format!("this deletion cannot read every copy, and {why}"));
+            }
+            write.replaces.cut_off(write.wall_us);
+        }
         let job = match owner {
             Some(_) => Job::Write(address, write),
             None => Job::WriteHint(address, write, self.spare),
@@ -218,7 +259,8 @@ impl Writing {
     /// Phase 3.
     fn spread<R: Rules>(&mut self, cluster: &mut Cluster<R>, caller: &mut Caller, up: Nodes) {
         let Phase::Spread(row) = &self.phase else { unreachable!("only a row is spread") };
-        let ((owners, voters), able) = (self.electorate(cluster, caller), up & cluster.writable);
+        let ((owners, voters), able) =
+            (self.electorate(cluster, caller), up & self.acceptors(cluster));
         let level = (caller.keyspace, caller.tuning.w);
         let lacks = |cluster: &Cluster<R>, nodes| cluster.layout.shortfall(level, voters, nodes);
         let merge = |_| Job::Merge([(self.address.clone(), row.clone())].into());

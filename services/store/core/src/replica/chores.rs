@@ -42,6 +42,12 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             return Ok(());
         }
         self.meta.stale.remove(&(keyspace, partition));
+        if self.meta.stale.is_empty() {
+            let keyspaces = &self.meta.ring.keyspaces;
+            self.trees.retain(|number, _| {
+                keyspaces.get(usize::from(*number)).is_some_and(|keyspace| !keyspace.is_dropped())
+            });
+        }
         // To remove it again after a crash does no harm, unless it has taken in new rows.
         match self.meta.held.contains(&(keyspace, partition)) || self.meta.stale.is_empty() {
             true => save(&mut self.disk, META, &self.meta),

@@ -5,7 +5,7 @@
 //! | `f` | the number of this format, 1 |
 //! | `m` | whose rows these are, and by which ring |
 //! | `r`, address | a row |
-//! | `h`, address | a hint |
+//! | `h`, address | a hint; an empty one stands for the row at this address |
 //! | `g`, round, address | nothing: this row was deleted in that round, and may be forgotten in time |
 
 use alloc::format;
@@ -25,7 +25,7 @@ pub(super) const HINTS: &[u8] = b"h";
 pub(super) const GRAVES: &[u8] = b"g";
 
 /// A page ends once it has so many bytes, however few rows those are.
-const PAGE_BYTES: usize = 512 << 10;
+pub(super) const PAGE_BYTES: usize = 512 << 10;
 
 /// Is shown keys with their values, and says whether it wants the next.
 pub type Visitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<bool, Fault> + 'a;
@@ -44,6 +44,45 @@ pub trait Disk {
 
     /// Makes all changes durable. It costs nothing if there are none.
     fn sync(&mut self) -> Result<(), Fault>;
+
+    /// Reports whether background work keeps up with the changes. May wait briefly for it.
+    fn backlog(&mut self) -> Backlog {
+        Backlog::Clear
+    }
+}
+
+/// How far a disk's background work is behind. Writes are refused unless it is clear; reads go on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum Backlog {
+    /// The disk takes more changes.
+    #[default]
+    Clear,
+    /// The write buffers are full.
+    Congested,
+    /// The write buffers have been full for so long that the operator should know.
+    Stalled,
+}
+
+/// What a replica may still write to its disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Space {
+    /// Room for values and hints.
+    pub room_bytes: u64,
+    /// Whether deletions are taken when there is no such room.
+    pub takes_deletions: bool,
+}
+
+impl Space {
+    /// The space of a replica that was told of no limit.
+    pub const UNLIMITED: Self = Self::new(u64::MAX, true);
+
+    /// See the fields.
+    #[must_use]
+    pub const fn new(room_bytes: u64, takes_deletions: bool) -> Self {
+        Self { room_bytes, takes_deletions }
+    }
 }
 
 /// Why a disk cannot be used. Its replica is of no use after that, and must be opened anew.

@@ -2,26 +2,15 @@
 
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
 use synod_gossip::tree::{Comparison, Digest, Place, Span};
 
-use super::disk::{HINTS, META, ROWS, load, page, save};
+use super::disk::{META, ROWS, page, save};
 use super::{Disk, Fault, Replica};
 use crate::row::Dot;
-use crate::{Address, Job, Life, Outcome, Range, Refusal, Row, Rules, Write};
+use crate::{Address, Job, Outcome, Range, Refusal, Row, Rules, Write};
 
 /// So many numbers of dots are reserved by one write.
 const NUMBERS_AT_ONCE: u64 = 1 << 20;
-
-/// A row that waits to be handed off.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Hint {
-    /// When it was written last.
-    round: u64,
-    /// The life in which this node has made versions in it, and nowhere else.
-    life: Option<Life>,
-    row: Row,
-}
 
 impl<D: Disk, R: Rules> Replica<D, R> {
     /// Why a job of the right epoch is not done, if it is not.
@@ -29,14 +18,16 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         let me = self.me();
         // What it owns anew may still hold rows from an earlier time.
         let is_clean = || self.meta.stale.is_disjoint(&self.meta.held);
+        let is_full = is_disk_low || self.space.room_bytes == 0;
+        let lacks_room = is_full && !(self.space.takes_deletions && job.only_deletes());
         let is_ready = match job {
             Job::Hints(_) | Job::Unhint(_) => true,
             _ if me.is_empty() => return Some(Refusal::OtherLife),
-            Job::Write(..) | Job::WriteHint(..) | Job::Merge(_) | Job::Hint(..) if is_disk_low => {
+            Job::Write(..) | Job::WriteHint(..) | Job::Merge(_) | Job::Hint(..) if lacks_room => {
                 return Some(Refusal::DiskLow);
             }
             Job::Hint(..) | Job::WriteHint(..) => {
-                return (self.holdings.hints >= self.config.max_hints).then_some(Refusal::Busy);
+                return (!self.has_room_for_hints()).then_some(Refusal::Busy);
             }
             Job::Read(address) | Job::Peek(address) | Job::Write(address, _) => {
                 self.serves(address)
@@ -48,7 +39,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         (!is_ready).then_some(Refusal::NotReady)
     }
 
-    fn serves(&self, address: &Address) -> bool {
+    pub(super) fn serves(&self, address: &Address) -> bool {
         let partition = self.layout.partition(address);
         self.layout.owners(address.keyspace, partition).all().meets(self.me())
             && !self.meta.stale.contains(&(address.keyspace, partition))
@@ -61,32 +52,17 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             Job::Write(address, write) => self.write(&address, write)?,
             Job::WriteHint(address, write, life) => self.write_hint(&address, write, life)?,
             Job::Merge(rows) => {
-                for (address, mut row) in rows {
-                    let old = self.row(&address)?;
-                    old.iter().for_each(|old| row.merge(old, self.config.rules));
-                    self.replace(&address, old.as_ref(), Some(&row))?;
-                }
+                rows.into_iter().try_for_each(|(address, row)| self.merge(&address, row))?;
                 Outcome::Stored
             }
             Job::Hint(address, row) => {
-                let old = self.hint(&address)?;
-                let (is_new, mut hint) = (old.is_none(), old.unwrap_or_default());
-                hint.row.merge(&row, self.config.rules);
-                self.keep_hint(&address, is_new, hint)?;
+                self.add_hint(&address, row)?;
                 Outcome::Stored
             }
-            Job::Hints(from) => {
-                let range = from..Address::END;
-                let (hints, until) = page(&self.disk, HINTS, &[range], self.config.page_rows)?;
-                let rows = hints.into_iter().map(|(address, hint)| (address, self.fresh(hint).row));
-                Outcome::Rows(rows.collect(), until)
-            }
+            Job::Hints(from) => self.hints(from)?,
             Job::Unhint(hints) => {
                 for (address, checksum) in hints {
-                    if self.hint(&address)?.is_some_and(|hint| hint.row.checksum() == checksum) {
-                        self.disk.set(&address.within(HINTS), None)?;
-                        self.holdings.hints -= 1;
-                    }
+                    self.remove_hint(&address, checksum)?;
                 }
                 Outcome::Stored
             }
@@ -116,6 +92,12 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         })
     }
 
+    pub(super) fn merge(&mut self, address: &Address, mut row: Row) -> Result<(), Fault> {
+        let old = self.row(address)?;
+        old.iter().for_each(|old| row.merge(old, self.config.rules));
+        self.replace(address, old.as_ref(), Some(&row))
+    }
+
     pub(super) fn rows(&self, ranges: &[Range]) -> Result<(Vec<(Address, Row)>, Address), Fault> {
         let (rows, until) = page(&self.disk, ROWS, ranges, self.config.page_rows)?;
         rows.iter().for_each(|(_, row)| self.count_read(row));
@@ -137,39 +119,6 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         }
         self.replace(address, old.as_ref(), Some(&row))?;
         Ok(Outcome::Row(row))
-    }
-
-    /// A stand-in does not know what it once wrote to this key, and a dot of its own life would cover all of that.
-    fn write_hint(
-        &mut self,
-        address: &Address,
-        write: Write,
-        life: Life,
-    ) -> Result<Outcome, Fault> {
-        let old = self.hint(address)?;
-        let (is_new, mut hint) = (old.is_none(), old.unwrap_or_default());
-        let dot = Dot { life: *hint.life.get_or_insert(life), number: 1 };
-        hint.row.write(write, dot, self.meta.ring.round);
-        if hint.row.is_crowded() {
-            return Ok(Outcome::Refused(Refusal::Crowded));
-        }
-        self.keep_hint(address, is_new, hint.clone())?;
-        Ok(Outcome::Row(hint.row))
-    }
-
-    fn hint(&self, address: &Address) -> Result<Option<Hint>, Fault> {
-        Ok(load(&self.disk, &address.within(HINTS))?.map(|hint| self.fresh(hint)))
-    }
-
-    /// A hint outlives the next round only on a node that the ring went on without. What it has may have been deleted and
-    /// forgotten since.
-    fn fresh(&self, hint: Hint) -> Hint {
-        if hint.round + 1 < self.meta.ring.round { Hint::default() } else { hint }
-    }
-
-    fn keep_hint(&mut self, address: &Address, is_new: bool, hint: Hint) -> Result<(), Fault> {
-        self.holdings.hints += u64::from(is_new);
-        save(&mut self.disk, &address.within(HINTS), &Hint { round: self.meta.ring.round, ..hint })
     }
 
     /// Who pulls has nothing to get where this replica has nothing.

@@ -1,0 +1,123 @@
+//! Hints: rows that a replica keeps until all their owners have them.
+//!
+//! A replica that owns the row itself stores only a marker, a hint with an empty row, and hands
+//! off its own copy. A lost marker costs no data, because repair finds that copy too.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::disk::{HINTS, PAGE_BYTES, load, page};
+use super::{Disk, Fault, Replica};
+use crate::config::MAX_HINT_BYTES;
+use crate::row::Dot;
+use crate::{Address, Life, Outcome, Refusal, Row, Rules, Write};
+
+/// A row that waits to be handed off.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Hint {
+    /// The round of its last change.
+    round: u64,
+    /// The life under which this node made versions in this hint, and nowhere else.
+    life: Option<Life>,
+    row: Row,
+}
+
+impl Hint {
+    fn is_marker(&self) -> bool {
+        self.row == Row::default()
+    }
+}
+
+impl<D: Disk, R: Rules> Replica<D, R> {
+    pub(super) fn has_room_for_hints(&self) -> bool {
+        self.holdings.hints < self.config.max_hints
+            && self.hint_bytes < MAX_HINT_BYTES.min(self.space.room_bytes / 4)
+    }
+
+    pub(super) fn add_hint(&mut self, address: &Address, row: Row) -> Result<(), Fault> {
+        let mut hint = self.hint(address)?.unwrap_or_default();
+        if hint.is_marker() && self.serves(address) {
+            self.merge(address, row)?;
+        } else {
+            hint.row.merge(&row, self.config.rules);
+        }
+        self.set_hint(address, Some(hint))
+    }
+
+    /// Makes a version as a stand-in. A stand-in does not know what it once wrote to this key, and
+    /// a dot of its own life would cover all of that, so the version gets the new `life`.
+    pub(super) fn write_hint(
+        &mut self,
+        address: &Address,
+        write: Write,
+        life: Life,
+    ) -> Result<Outcome, Fault> {
+        let mut hint = self.hint(address)?.unwrap_or_default();
+        let dot = Dot { life: *hint.life.get_or_insert(life), number: 1 };
+        hint.row.write(write, dot, self.meta.ring.round);
+        if hint.row.is_crowded() {
+            return Ok(Outcome::Refused(Refusal::Crowded));
+        }
+        self.set_hint(address, Some(hint.clone()))?;
+        Ok(Outcome::Row(hint.row))
+    }
+
+    /// A page of the rows to hand off, beginning at `from`.
+    pub(super) fn hints(&self, from: Address) -> Result<Outcome, Fault> {
+        let (hints, until) = page(&self.disk, HINTS, &[from..Address::END], self.config.page_rows)?;
+        let (mut rows, mut bytes) = (Vec::<(Address, Row)>::new(), 0);
+        for (address, hint) in hints {
+            if bytes >= PAGE_BYTES && rows.last().is_some_and(|(last, _)| last.hash != address.hash)
+            {
+                return Ok(Outcome::Rows(rows, Address { key: Bytes::new(), ..address }));
+            }
+            let hint = self.unless_expired(hint);
+            let row = match hint.is_marker() && self.serves(&address) {
+                true => self.row(&address)?.unwrap_or_default(),
+                false => hint.row,
+            };
+            bytes += address.key.len() + row.stored_bytes();
+            rows.push((address, row));
+        }
+        Ok(Outcome::Rows(rows, until))
+    }
+
+    /// Removes a hint that was handed off with this checksum, unless it has gained data since.
+    pub(super) fn remove_hint(&mut self, address: &Address, checksum: u64) -> Result<(), Fault> {
+        match self.hint(address)? {
+            Some(hint) if hint.is_marker() || hint.row.checksum() == checksum => {
+                self.set_hint(address, None)
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn hint(&self, address: &Address) -> Result<Option<Hint>, Fault> {
+        Ok(load(&self.disk, &address.within(HINTS))?.map(|hint| self.unless_expired(hint)))
+    }
+
+    /// A hint outlives the next round only on a node that has left the ring. Its row may have been
+    /// deleted and forgotten since.
+    fn unless_expired(&self, hint: Hint) -> Hint {
+        if hint.round + 1 < self.meta.ring.round { Hint::default() } else { hint }
+    }
+
+    /// The one place where a hint changes.
+    fn set_hint(&mut self, address: &Address, hint: Option<Hint>) -> Result<(), Fault> {
+        let key = address.within(HINTS);
+        if let Some(old_bytes) = self.disk.get(&key)?.map(|old| old.as_ref().len()) {
+            self.holdings.hints -= 1;
+            self.hint_bytes -= (key.len() + old_bytes) as u64;
+        }
+        let Some(hint) = hint else { return self.disk.set(&key, None) };
+        let mut value = Vec::new();
+        synod_codec::encode(&Hint { round: self.meta.ring.round, ..hint }, &mut value);
+        let bytes = (key.len() + value.len()) as u64;
+        self.holdings.hints += 1;
+        self.hint_bytes += bytes;
+        self.space.room_bytes = self.space.room_bytes.saturating_sub(bytes);
+        self.disk.set(&key, Some(&value))
+    }
+}
