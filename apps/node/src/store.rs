@@ -3,8 +3,9 @@
 use synod_engine::GroupId;
 use synod_runtime::Oneshot;
 use synod_store::Ring;
+use synod_store_server::StoreLifecycle;
 
-use crate::{Backup, Front, Service};
+use crate::{Backup, Front, Offline, Service};
 
 /// It has no name, since it leaves nothing in the node's log.
 const ENGINE: GroupId = GroupId(5);
@@ -13,9 +14,11 @@ pub(crate) const SERVICE: Service = Service {
     seed: |base, service| {
         let rings = base.seed::<Ring, Oneshot<Ring>, ()>(service, Ring::default());
         let (engine, store) = synod_store_server::seed(base.node, service.group, ENGINE);
+        let store = store.awaiting_cluster_state();
         base.front(|node, _| Ok(Front { shown: Some(store.open(node)), stop: None }));
         Ok(vec![rings, engine])
     },
+    offline: Offline::of::<StoreLifecycle>(),
     backup: Backup::LeftOut("`synod backup` copies its rows, unless it is told not to"),
     hints: &[
         "{synod} store put cart milk --w 2{cluster}",

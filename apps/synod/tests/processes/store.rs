@@ -1,5 +1,7 @@
 //! The tunable store in real processes.
 
+mod operations;
+
 use std::cell::Cell;
 use std::io::{Read, Write};
 use std::time::Duration;

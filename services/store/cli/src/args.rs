@@ -64,14 +64,14 @@ pub(crate) enum What {
         #[arg(long)]
         wait: bool,
     },
-    /// Create and list keyspaces
+    /// Create, list and drop keyspaces
     #[command(subcommand)]
     Keyspace(Keyspaces),
 }
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Keyspaces {
-    /// Create a keyspace; it cannot be changed or removed
+    /// Create a keyspace; its settings cannot be changed
     Create {
         /// Letters, digits, `-` and `_`
         name: String,
@@ -81,6 +81,11 @@ pub(crate) enum Keyspaces {
         /// Of writes that did not know of each other, keep the latest by the clock instead of all
         #[arg(long, alias = "lww")]
         last_writer_wins: bool,
+    },
+    /// Delete a keyspace and all its keys; this cannot be undone
+    Drop {
+        /// The keyspace
+        name: String,
     },
     /// Print all keyspaces
     List,

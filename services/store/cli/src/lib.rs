@@ -30,7 +30,8 @@ pub async fn run(StoreArgs { cluster, mut what }: StoreArgs) -> Result<Exit> {
         });
         *value = OsStringExt::from_vec(read?);
     }
-    let store = client(&cluster.target()?);
+    let target = cluster.target()?;
+    let store = client(&target);
     let done = match what {
         What::Put { write, value } => keys::write(&store, write, Some(value), json).await,
         What::Delete(write) => keys::write(&store, write, None, json).await,
@@ -42,7 +43,7 @@ pub async fn run(StoreArgs { cluster, mut what }: StoreArgs) -> Result<Exit> {
         What::Status { wait } => {
             let patience =
                 wait.then(|| cluster.timeout_ms.map_or(Duration::MAX, Duration::from_millis));
-            ring::status(&store, patience, json).await
+            ring::status(&store, addresses(&target), patience, json).await
         }
         What::Keyspace(what) => ring::keyspaces(&store, what, json).await,
     };

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde_json::json;
 use synod_clerk::{Joining, Operator, status_of};
 use synod_cli::exit::{self, Exit, Failure};
@@ -16,8 +17,12 @@ use synod_store_client::Client;
 
 use crate::args::Keyspaces;
 
+/// Time for which `status` waits for each node's report about itself.
+const OWN_REPORT_TIMEOUT: Duration = Duration::from_millis(500);
+
 pub(crate) async fn status(
     store: &Client,
+    addresses: Vec<String>,
     patience: Option<Duration>,
     json: bool,
 ) -> Result<Exit, Error> {
@@ -25,6 +30,7 @@ pub(crate) async fn status(
     if let Some(patience) = patience {
         view = store.within(patience).until(View::is_settled).await?;
     }
+    add_own_reports(&mut view, addresses).await;
     if json {
         tell(&json!(view));
         return Ok(Exit::Done);
@@ -49,6 +55,23 @@ pub(crate) async fn status(
     };
     say!("{table}\n\nround {}, as node {} sees it: {summary}", ring.round, view.node.0);
     Ok(Exit::Done)
+}
+
+/// Adds the trouble that only a node itself can name, such as a stalled flush. Its peers see only
+/// that it has not finished repair.
+async fn add_own_reports(view: &mut View, addresses: Vec<String>) {
+    let is_unexplained = |node: &NodeView| !node.is_repaired && node.trouble.is_none();
+    if !view.nodes.iter().any(is_unexplained) {
+        return;
+    }
+    let ask = async |address| Client::new([address]).within(OWN_REPORT_TIMEOUT).status().await;
+    for own in join_all(addresses.into_iter().map(ask)).await.into_iter().flatten() {
+        let report = own.nodes.into_iter().find(|node| node.node == own.node);
+        let shown = view.nodes.iter_mut().find(|node| node.node == own.node);
+        if let Some(shown) = shown.filter(|shown| is_unexplained(shown)) {
+            shown.trouble = report.and_then(|report| report.trouble);
+        }
+    }
 }
 
 fn part(is_old: bool, is_new: bool) -> &'static str {
@@ -88,10 +111,14 @@ pub(crate) async fn locate(
 }
 
 pub(crate) async fn keyspaces(store: &Client, what: Keyspaces, json: bool) -> Result<Exit, Error> {
-    if let Keyspaces::Create { name, n, last_writer_wins } = what {
-        let conflicts =
-            if last_writer_wins { Conflicts::LastWriterWins } else { Conflicts::Siblings };
-        store.create(&Keyspace { name, n, conflicts }).await?;
+    match what {
+        Keyspaces::Create { name, n, last_writer_wins } => {
+            let conflicts =
+                if last_writer_wins { Conflicts::LastWriterWins } else { Conflicts::Siblings };
+            store.create(&Keyspace { name, n, conflicts }).await?;
+        }
+        Keyspaces::Drop { name } => store.drop_keyspace(&name).await?,
+        Keyspaces::List => {}
     }
     let ring = store.until(|view| view.ring.epoch > 0).await?.ring;
     let mut table = table(&["keyspace", "n", "conflicts"]);
@@ -112,6 +139,8 @@ pub(crate) async fn keyspaces(store: &Client, what: Keyspaces, json: bool) -> Re
     Ok(Exit::Done)
 }
 
+/// The drain of clusters below feature level 1, which cannot mark a node as draining.
+///
 /// Has a node that is about to be removed hand over its rows, if it runs the store and answers: as a learner it is to hold
 /// none, and is still heard. If another node is to replace it, the one at `successor` becomes a voter first.
 pub async fn drain(

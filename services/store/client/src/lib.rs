@@ -31,7 +31,7 @@ pub use synod_store::{
 };
 use tokio::time::{Instant, sleep, timeout_at};
 
-use node::Node;
+use node::{DROP_PATH, Node};
 
 /// After every node was tried in vain.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -144,6 +144,16 @@ impl Client {
         created.await.and_then(|created: Result<(), String>| created.map_err(Error::Invalid))?;
         // It exists even if no node says so in time.
         self.until(|view| view.ring.keyspace(&keyspace.name).is_some()).await.ok();
+        Ok(())
+    }
+
+    /// Drops a keyspace with all its keys. That takes a majority of the nodes, and feature level 1.
+    pub async fn drop_keyspace(&self, name: &str) -> Result<(), Error> {
+        let body = serde_json::json!({ "name": name }).to_string();
+        let dropped = self.insist(false, |node| node.json(DROP_PATH, Some(body.clone().into())));
+        dropped.await.and_then(|dropped: Result<(), String>| dropped.map_err(Error::Invalid))?;
+        // The keyspace is gone even if no node confirms it in time.
+        self.until(|view| view.ring.keyspace(name).is_none()).await.ok();
         Ok(())
     }
 

@@ -18,6 +18,8 @@ use synod_tls::{Connector, refusal_behind};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
+pub(crate) const DROP_PATH: &str = "/store/keyspaces/drop";
+
 const CONNECT: Duration = Duration::from_secs(1);
 /// Longer than a node waits for replicas.
 const ANSWER: Duration = Duration::from_secs(3);
@@ -159,6 +161,9 @@ impl Node {
         };
         match status {
             StatusCode::OK => Ok(body),
+            StatusCode::NOT_FOUND if path == DROP_PATH => Err(Error::Unavailable(format!(
+                "{address} does not run the store, or is not upgraded: this needs feature level 1"
+            ))),
             StatusCode::NOT_FOUND => Err(Error::Unavailable(format!(
                 "{address} does not run the store, as `synod up store` would"
             ))),

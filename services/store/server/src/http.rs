@@ -1,16 +1,19 @@
 //! The store over HTTP, at any node: `docs/reference/store.md`.
 
 use axum::Extension;
-use axum::extract::State;
 use axum::extract::rejection::BytesRejection;
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_auth::{Kind, Names};
+use synod_lifecycle::FeatureLevel;
 use synod_node::{Caller, Calls, Denial, Hosted, Needs, Small, refuse};
-use synod_store::{Answer, Call, Command, Entry, Error, MAX_VALUE_BYTES, Operation};
+use synod_store::{Answer, Call, Command, Entry, Error, MAX_VALUE_BYTES, Operation, RingChange};
 
 use crate::query;
 use crate::server::{Rings, Server};
@@ -22,15 +25,36 @@ pub(crate) fn shown(server: &Server, rings: Rings) -> Hosted {
         ("/v1/calls", post(many)),
         ("/status", get(status)),
     ];
-    let service = Small::new("store", rings.clone(), ())
+    let calls = Calls::new(rings.clone());
+    let drop = calls.write(|Named { name }| RingChange::Drop(name));
+    let service = Small::new("store", rings, ())
         .shows(|ring| json!({ "round": ring.round, "moving": ring.is_moving() }))
-        .route("/keyspaces", Calls::new(rings).write(Command::Create))
+        .route("/keyspaces", calls.write(Command::Create))
+        .route("/keyspaces/drop", drop.route_layer(from_fn_with_state(server.clone(), upgraded)))
         .needs("/store/keyspaces", Needs::Right(Kind::Admin))
         .needs("/store/keys", Needs::User)
         .needs("/store/v1/calls", Needs::User)
         .needs("/store/status", Needs::User);
     let routes = routes.into_iter().map(|(path, route)| (path, route.with_state(server.clone())));
     Hosted::new(routes.fold(service, |service, (path, route)| service.route(path, route)))
+}
+
+/// The body of a request that names a keyspace.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Named {
+    name: String,
+}
+
+/// Refuses the request until every node can read the command that drops a keyspace.
+async fn upgraded(State(server): State<Server>, request: Request, next: Next) -> Response {
+    let cluster = server.mail.lock().cluster.clone();
+    let why = match cluster.map(|cluster| cluster.require(FeatureLevel::LIFECYCLE)) {
+        Some(Ok(())) => return next.run(request).await,
+        Some(Err(not_upgraded)) => not_upgraded.to_string(),
+        None => "this node has not caught up with the cluster yet".into(),
+    };
+    Refused(Error::Unavailable(why)).into_response()
 }
 
 struct Refused(Error);
@@ -127,7 +151,9 @@ async fn many(
 }
 
 async fn status(State(server): State<Server>) -> Result<Response, Refused> {
-    Ok(page(&json!(server.view().await.map_err(Refused)?)))
+    let mut view = server.view().await.map_err(Refused)?;
+    view.ring.keyspaces.retain(|keyspace| !keyspace.is_dropped());
+    Ok(page(&json!(view)))
 }
 
 fn page(value: &Value) -> Response {

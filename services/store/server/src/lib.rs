@@ -11,11 +11,14 @@
 //! which has the same members.
 
 mod http;
+mod lifecycle;
 mod metrics;
 mod query;
 mod server;
+mod space;
 mod steward;
 mod tables;
 mod worker;
 
+pub use lifecycle::StoreLifecycle;
 pub use server::{Dormant, seed};

@@ -1,18 +1,21 @@
 //! The way to the engine and back.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 
 use synod_engine::{GroupId, Sound, TaskId, Token};
+use synod_lifecycle::ClusterState;
 use synod_node::Hosted;
 use synod_runtime::solo::User;
 use synod_runtime::{AnyNode, AnySeed, EngineHandle, Handle, NodeConfig, Oneshot};
 use synod_store::{Answer, Batch, Call, Config, Error, Event, Request, Ring, Store, View};
 use tokio::sync::oneshot;
 
+use crate::lifecycle::{History, StoreLifecycle};
 use crate::metrics::Metrics;
-use crate::{http, steward, worker};
+use crate::space::Volume;
+use crate::worker::{Condition, Worker};
+use crate::{http, steward};
 
 /// The log of rings.
 pub(crate) type Rings = Handle<Ring, Oneshot<Ring>>;
@@ -22,17 +25,18 @@ pub(crate) type Rings = Handle<Ring, Oneshot<Ring>>;
 #[must_use]
 pub fn seed(node: &NodeConfig, rings: GroupId, group: GroupId) -> (AnySeed, Dormant) {
     let (config, mail) = (Config::new(node.node, Sound), Mail::default());
+    mail.lock().cluster = Some(ClusterState::default());
     let (worker, batches) = mpsc::channel();
     let seed = AnySeed::engine::<Store, _>(group, config, Listener { mail: mail.clone(), worker });
     (
         seed.follows(rings),
-        Dormant { dir: node.dir.join("store"), config, groups: (rings, group), mail, batches },
+        Dormant { volume: Volume::of(node), config, groups: (rings, group), mail, batches },
     )
 }
 
 /// A store whose node does not run yet.
 pub struct Dormant {
-    dir: PathBuf,
+    volume: Volume,
     config: Config,
     groups: (GroupId, GroupId),
     mail: Mail,
@@ -40,22 +44,32 @@ pub struct Dormant {
 }
 
 impl Dormant {
+    /// Makes the store move no data until its lifecycle has been told the cluster's state. A node
+    /// that has just started would otherwise give rows back to a draining node.
+    #[must_use]
+    pub fn awaiting_cluster_state(self) -> Self {
+        self.mail.lock().cluster = None;
+        self
+    }
+
     /// Sets it to work, in the current tokio runtime, and gives what the node is to show of it.
     ///
     /// # Panics
     /// If `node` does not host the two groups.
     #[must_use]
     pub fn open(self, node: &mut AnyNode) -> Hosted {
-        let Self { dir, config, groups, mail, batches } = self;
+        let Self { volume, config, groups, mail, batches } = self;
         let rings: Rings = node.group(groups.0).expect("the node hosts the log of rings");
         let engine = node.engine(groups.1).expect("the node was started with the seed");
         mail.lock().metrics.register(&mut node.metrics);
         let server = Server { engine: engine.clone(), mail };
-        let shown = http::shown(&server, rings.clone());
+        let lifecycle = StoreLifecycle { server: server.clone(), rings: rings.clone() };
+        let shown = http::shown(&server, rings.clone()).with_lifecycle(lifecycle);
         tokio::spawn(async move {
             // A node that joins hosts all services, also those that its cluster has not.
             if rings.changes().wait_for(|status| !status.log.members.is_empty()).await.is_ok() {
-                tokio::task::spawn_blocking(move || worker::work(&dir, config, batches, &engine));
+                let worker = Worker::new(config, volume, server.mail.clone());
+                tokio::task::spawn_blocking(move || worker.run(&batches, &engine));
                 steward::attend(&server, &rings).await;
             }
         });
@@ -65,19 +79,23 @@ impl Dormant {
 
 /// What the engine's thread shares with the others.
 #[derive(Clone, Default)]
-struct Mail(Arc<Mutex<Waiting>>);
+pub(crate) struct Mail(Arc<Mutex<Shared>>);
 
 #[derive(Default)]
-struct Waiting {
+pub(crate) struct Shared {
     last_token: u64,
     /// The engine answers every request, so none stays.
     callers: HashMap<Token, oneshot::Sender<Event>>,
     proposal: Option<Ring>,
     metrics: Metrics,
+    /// `None` until the node has caught up with the cluster's state.
+    pub(crate) cluster: Option<ClusterState>,
+    pub(crate) condition: Condition,
+    pub(crate) history: History,
 }
 
 impl Mail {
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Shared> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -118,7 +136,7 @@ impl User<Store> for Listener {
 #[derive(Clone)]
 pub(crate) struct Server {
     engine: EngineHandle<Store>,
-    mail: Mail,
+    pub(crate) mail: Mail,
 }
 
 impl Server {

@@ -2,9 +2,10 @@
 //! and the operator of what has changed.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use synod_consensus::{Role, Seat, Status};
+use synod_lifecycle::ClusterState;
 use synod_runtime::Disk;
 use synod_store::{Command, Members, Request, View};
 use tokio::time::{sleep, timeout};
@@ -19,11 +20,17 @@ pub(crate) async fn attend(server: &Server, rings: &Rings) {
     loop {
         let status = rings.status();
         let wall_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
-        server.notify(Request::Surroundings { wall_us, is_disk_low: status.disk == Disk::Low });
-        if let Some(members) = members(&status.log) {
+        let (is_full, cluster) = {
+            let shared = server.mail.lock();
+            (shared.condition.is_full, shared.cluster.clone())
+        };
+        let is_disk_low = is_full || status.disk == Disk::Low;
+        server.notify(Request::Surroundings { wall_us, is_disk_low });
+        if let Some(members) = cluster.and_then(|cluster| members(&status.log, &cluster)) {
             server.notify(Request::Lead(members));
         }
         if let Ok(view) = server.view().await {
+            server.mail.lock().history.observe(&view, Instant::now());
             let news = news(&view);
             news.difference(&said).for_each(|line| tracing::info!("store: {line}"));
             said = news;
@@ -40,11 +47,21 @@ pub(crate) async fn attend(server: &Server, rings: &Rings) {
     }
 }
 
-/// Who belongs to the cluster, if this node leads and that is not just changing. Voters hold data.
-fn members(log: &Status) -> Option<Members> {
-    let seated = |seat| log.members.iter().filter(|it| it.seat == seat).map(|it| it.node).collect();
-    let knows = log.role == Role::Leader && log.members_settled && !log.members.is_joint();
-    knows.then(|| Members { holders: seated(Seat::Voter), others: seated(Seat::Learner) })
+/// The members of the cluster, if this node leads and they are not changing. Voters hold data
+/// unless they are draining.
+pub(crate) fn members(log: &Status, cluster: &ClusterState) -> Option<Members> {
+    if log.role != Role::Leader || !log.members_settled || log.members.is_joint() {
+        return None;
+    }
+    let seated = |seat| {
+        log.members.iter().filter(move |member| member.seat == seat).map(|member| member.node)
+    };
+    // The survivor of `synod recover` may have been draining.
+    let is_alone = seated(Seat::Voter).count() == 1;
+    let (holders, mut others): (BTreeSet<_>, _) =
+        seated(Seat::Voter).partition(|node| is_alone || !cluster.draining.contains(node));
+    others.extend(seated(Seat::Learner));
+    Some(Members { holders, others })
 }
 
 fn news(View { ring, nodes, .. }: &View) -> BTreeSet<String> {

@@ -1,4 +1,13 @@
-//! The disk of a replica: a log-structured merge tree of fjall's (decision 21).
+//! The disk of a replica: fjall's log-structured merge tree (decision 21).
+//!
+//! This file rotates the memtable itself. Left alone, fjall queues a rotation request for every
+//! insert into a full memtable. While its worker compacts, those requests fill its bounded queue,
+//! and the worker then blocks for ever when it adds the flush to that same queue. Rotating on the
+//! writer's thread leaves at most one request for each memtable.
+
+mod reclaim;
+#[cfg(test)]
+mod tests;
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -7,54 +16,128 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
-use synod_store::{Disk, Fault, Visitor};
+use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+use synod_store::{Backlog, Disk, Fault, Visitor};
+
+pub(crate) use reclaim::Reclaimer;
 
 const CACHE_BYTES: u64 = 64 << 20;
+/// Size beyond which fjall requests a rotation. It is stored in the database.
 const MEMTABLE_BYTES: u64 = 16 << 20;
-/// What a start reads again, at most.
+/// Size at which the writer rotates the memtable.
+const ROTATE_BYTES: u64 = MEMTABLE_BYTES - (1 << 20);
+/// Writes are refused while this many memtables wait for a flush. At four, fjall blocks the
+/// writer's thread, and reads with it.
+const MAX_SEALED: usize = 3;
+/// Maximum size of the journals that a start replays.
 const JOURNAL_BYTES: u64 = 128 << 20;
 
-/// fjall takes a journal that it cannot read to the end for one that a crash has torn, and cuts it. So now and then a
-/// number is written under this key and, once it is durable, into a file of this name: it must be found again.
+/// Time for which writes wait for a flush before they are refused. Well below a call's timeout.
+const FLUSH_WAIT: Duration = Duration::from_millis(500);
+/// Time after which refusing writes counts as a stall.
+const STALL_AFTER: Duration = Duration::from_secs(5);
+
+/// fjall cuts a journal that it cannot read to the end, as if a crash had torn it. To detect other
+/// damage, a counter is written under this key and, once it is durable, to a file of this name.
 const MARK: &str = "synced";
-const MARK_EVERY: Duration = Duration::from_secs(1);
+const MARK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Tables {
-    rows: Keyspace,
-    database: Database,
+    dir: PathBuf,
+    /// `None` only within `empty_journal`, or after that failed.
+    handles: Option<(Keyspace, Database)>,
     is_dirty: bool,
-    mark: (u64, Option<Instant>),
-    mark_file: PathBuf,
+    /// Bytes of keys and values written since the tables were opened.
+    written_bytes: u64,
+    mark: u64,
+    marked_at: Option<Instant>,
+    congested_since: Option<Instant>,
 }
 
 impl Tables {
     pub(crate) fn open(dir: &Path) -> Result<Self, Fault> {
-        // Of two workers, the first passes compactions on to the second without a pause while that one is busy.
-        let builder = Database::builder(dir).cache_size(CACHE_BYTES).worker_threads(1);
-        let database = builder.max_journaling_size(JOURNAL_BYTES).open().map_err(fault)?;
-        let options = KeyspaceCreateOptions::default().manual_journal_persist(true);
-        let rows = database.keyspace("rows", || options.max_memtable_size(MEMTABLE_BYTES));
-        let (rows, mark_file) = (rows.map_err(fault)?, dir.join(MARK));
+        let (rows, database) = open_database(dir)?;
         let number = |bytes: &[u8]| bytes.try_into().map_or(0, u64::from_le_bytes);
-        let mark = rows.get(MARK).map_err(fault)?.map_or(0, |it| number(&it));
-        if std::fs::read(&mark_file).is_ok_and(|it| number(&it) > mark) {
+        let mark = rows.get(MARK).map_err(fault)?.map_or(0, |bytes| number(&bytes));
+        if std::fs::read(dir.join(MARK)).is_ok_and(|bytes| number(&bytes) > mark) {
             return Err(Fault::Broken("it is damaged: writes that were synced are missing".into()));
         }
-        // A new directory is durable only once the one above it is.
-        let above = std::fs::File::open(dir.join("..")).and_then(|above| above.sync_all());
-        above.map_err(|error| fault(error.into()))?;
-        Ok(Self { rows, database, is_dirty: false, mark: (mark, None), mark_file })
+        // A new directory is durable only once its parent is synced.
+        let parent = std::fs::File::open(dir.join("..")).and_then(|parent| parent.sync_all());
+        parent.map_err(|error| fault(error.into()))?;
+        Ok(Self {
+            dir: dir.into(),
+            handles: Some((rows, database)),
+            is_dirty: false,
+            written_bytes: 0,
+            mark,
+            marked_at: None,
+            congested_since: None,
+        })
     }
+
+    fn rows(&self) -> &Keyspace {
+        &self.handles.as_ref().expect("tables are not used after a fault").0
+    }
+
+    fn database(&self) -> &Database {
+        &self.handles.as_ref().expect("tables are not used after a fault").1
+    }
+
+    /// Size of the table files.
+    pub(crate) fn table_bytes(&self) -> u64 {
+        self.rows().disk_space()
+    }
+
+    /// Size of the changes that have yet to be flushed to tables.
+    pub(crate) fn buffered_bytes(&self) -> u64 {
+        self.database().write_buffer_size()
+    }
+
+    fn active_bytes(&self) -> u64 {
+        self.rows().tree.active_memtable().size()
+    }
+
+    fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> fjall::Result<()> {
+        self.written_bytes += (key.len() + value.map_or(0, <[u8]>::len)) as u64;
+        match value {
+            Some(value) => self.rows().insert(key, value)?,
+            None => self.rows().remove(key)?,
+        }
+        if self.active_bytes() >= ROTATE_BYTES {
+            self.rows().rotate_memtable()?;
+        }
+        Ok(())
+    }
+}
+
+fn open_database(dir: &Path) -> Result<(Keyspace, Database), Fault> {
+    // With two workers, the first spins, passing a compaction on, while the second is busy.
+    let builder = Database::builder(dir).cache_size(CACHE_BYTES).worker_threads(1);
+    let database = builder.max_journaling_size(JOURNAL_BYTES).open().map_err(fault)?;
+    let options = KeyspaceCreateOptions::default().manual_journal_persist(true);
+    let rows = database.keyspace("rows", || options.max_memtable_size(MEMTABLE_BYTES));
+    Ok((rows.map_err(fault)?, database))
+}
+
+/// Waits until `is_done`, or until the deadline. Returns whether it is done.
+fn wait_until(deadline: Instant, is_done: impl Fn() -> bool) -> bool {
+    while !is_done() {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    true
 }
 
 impl Disk for Tables {
     fn get(&self, key: &[u8]) -> Result<Option<impl AsRef<[u8]>>, Fault> {
-        self.rows.get(key).map_err(fault)
+        self.rows().get(key).map_err(fault)
     }
 
     fn scan(&self, range: Range<Vec<u8>>, visit: &mut Visitor<'_>) -> Result<(), Fault> {
-        for row in self.rows.range(range) {
+        for row in self.rows().range(range) {
             let (key, value) = row.into_inner().map_err(fault)?;
             if !visit(&key, &value)? {
                 break;
@@ -65,24 +148,40 @@ impl Disk for Tables {
 
     fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), Fault> {
         self.is_dirty = true;
-        value.map_or_else(|| self.rows.remove(key), |it| self.rows.insert(key, it)).map_err(fault)
+        self.write(key, value).map_err(fault)
     }
 
     fn sync(&mut self) -> Result<(), Fault> {
+        if self.congested_since.is_some() {
+            // If fjall's worker has failed, no write gets through to find out. This call does.
+            self.database().persist(PersistMode::Buffer).map_err(fault)?;
+        }
         if !std::mem::take(&mut self.is_dirty) {
             return Ok(());
         }
-        let marks = self.mark.1.is_none_or(|at| at.elapsed() > MARK_EVERY);
+        let marks = self.marked_at.is_none_or(|at| at.elapsed() > MARK_INTERVAL);
         if marks {
-            self.mark = (self.mark.0 + 1, Some(Instant::now()));
-            self.rows.insert(MARK, self.mark.0.to_le_bytes()).map_err(fault)?;
+            (self.mark, self.marked_at) = (self.mark + 1, Some(Instant::now()));
+            self.write(MARK.as_bytes(), Some(&self.mark.to_le_bytes())).map_err(fault)?;
         }
-        self.database.persist(PersistMode::SyncData).map_err(fault)?;
+        self.database().persist(PersistMode::SyncData).map_err(fault)?;
         if marks {
-            // A file that is old or empty accuses nobody wrongly.
-            std::fs::write(&self.mark_file, self.mark.0.to_le_bytes()).ok();
+            // An old or empty file causes no false alarm, so a failure does not matter.
+            std::fs::write(self.dir.join(MARK), self.mark.to_le_bytes()).ok();
         }
         Ok(())
+    }
+
+    fn backlog(&mut self) -> Backlog {
+        let since = self.congested_since.unwrap_or_else(Instant::now);
+        let is_clear =
+            wait_until(since + FLUSH_WAIT, || self.rows().sealed_memtable_count() < MAX_SEALED);
+        self.congested_since = (!is_clear).then_some(since);
+        match () {
+            () if is_clear => Backlog::Clear,
+            () if since.elapsed() < STALL_AFTER => Backlog::Congested,
+            () => Backlog::Stalled,
+        }
     }
 }
 
@@ -98,28 +197,5 @@ fn fault(error: fjall::Error) -> Fault {
             Fault::Broken("a flush or a compaction has failed".into())
         }
         None => Fault::Broken(format!("it is damaged: {error:?}")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_was_synced_is_there_again_or_the_damage_is_named() {
-        let dir = tempfile::tempdir().unwrap();
-        let mut tables = Tables::open(dir.path()).unwrap();
-        tables.set(b"key", Some(b"value")).unwrap();
-        tables.sync().unwrap();
-        drop(tables);
-        assert_eq!(
-            Tables::open(dir.path()).unwrap().get(b"key").unwrap().unwrap().as_ref(),
-            b"value"
-        );
-        let journal = dir.path().join("0.jnl");
-        let mut bytes = std::fs::read(&journal).unwrap();
-        bytes[0] ^= 0x40;
-        std::fs::write(&journal, bytes).unwrap();
-        assert!(Tables::open(dir.path()).err().unwrap().to_string().contains("damaged"));
     }
 }

@@ -1,54 +1,126 @@
-//! The thread that owns the replica, and does one batch after the other.
+//! The thread that owns the replica. It runs one batch after the other, and maintains the tables.
 
 use std::hash::{BuildHasher, RandomState};
-use std::path::Path;
-use std::sync::mpsc::Receiver;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use synod_engine::TaskId;
+use synod_lifecycle::DiskUsage;
 use synod_runtime::EngineHandle;
-use synod_store::{Batch, Config, Fault, Life, Replica, Store};
+use synod_store::{Backlog, Batch, Config, Disk, Done, Fault, Life, Replica, Store};
 
-use crate::tables::Tables;
+use crate::server::Mail;
+use crate::space::{Allowance, Volume};
+use crate::tables::{Reclaimer, Tables};
 
-/// How soon a disk that was full is tried again.
-const AGAIN: Duration = Duration::from_secs(2);
+/// Time after which tables that failed on a full disk are opened again.
+const REOPEN_AFTER: Duration = Duration::from_secs(2);
+/// Interval between steps of maintenance, which also publish the [`Condition`].
+const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Less than a compaction may need.
-const SCARCE_BYTES: u64 = 256 << 20;
+pub(crate) const BROKEN_ADVICE: &str = "fix the cause and restart the node; if that is impossible, \
+    stop the node, move its `store` directory away and start it: it then copies the rows that \
+    other nodes have";
+pub(crate) const FULL_ADVICE: &str = "free space on that disk, delete keys, or add a node; writes \
+    resume by themselves";
 
-const ADVICE: &str = "mend that and start the node again; if it cannot be mended, move this directory away, and the node \
-                      gets its copies from the others";
+/// The state of this node's disk, for the steward and for health reports.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Condition {
+    /// The reason why the replica is out of service, and advice.
+    pub(crate) failure: Option<(String, &'static str)>,
+    pub(crate) is_full: bool,
+    pub(crate) is_stalled: bool,
+    pub(crate) usage: DiskUsage,
+}
 
-/// Works until the engine is gone. A disk that fails takes this node's copies out of service, and nothing else: the node
-/// goes on coordinating, and hosting its other services.
-pub(crate) fn work(
-    dir: &Path,
+pub(crate) struct Worker {
     config: Config,
-    batches: Receiver<(TaskId, Batch)>,
-    engine: &EngineHandle<Store>,
-) {
-    // The standard library seeds it from the system's random source.
-    let fresh = || Life(RandomState::new().hash_one(config.node));
-    let open = || Replica::open(config, Tables::open(dir)?, fresh());
-    let (mut replica, mut open_at) = (None, Some(Instant::now()));
-    for (id, batch) in batches {
-        let opened = replica
-            .take()
-            .map(Ok)
-            .or_else(|| open_at.take_if(|at| *at <= Instant::now()).map(|_| open()));
-        let done = opened.map(|opened| replica.insert(opened?).run(batch));
-        let done = done.transpose().unwrap_or_else(|fault| {
-            replica = None;
-            // What fails in the background does not say that the disk was full.
-            let free_bytes = rustix::fs::statvfs(dir).map(|it| it.f_bavail * it.f_frsize);
-            let is_full = fault == Fault::Full || free_bytes.is_ok_and(|free| free < SCARCE_BYTES);
-            // After any other failure of a sync, the system may show what is not on the disk.
-            open_at = is_full.then(|| Instant::now() + AGAIN);
-            let advice = if is_full { "it goes on once there is room" } else { ADVICE };
-            tracing::error!("the store cannot use {}: {fault}; {advice}", dir.display());
-            None
-        });
-        engine.done(id, done);
+    volume: Volume,
+    mail: Mail,
+    replica: Option<Replica<Tables>>,
+    /// The time from which a missing replica is opened; `None` after a lasting failure.
+    open_at: Option<Instant>,
+    reclaimer: Reclaimer,
+    /// Size of the tables at the last maintenance.
+    table_bytes: u64,
+}
+
+impl Worker {
+    pub(crate) fn new(config: Config, volume: Volume, mail: Mail) -> Self {
+        let (open_at, reclaimer) = (Some(Instant::now()), Reclaimer::default());
+        Self { config, volume, mail, replica: None, open_at, reclaimer, table_bytes: 0 }
+    }
+
+    /// Works until the engine is gone. A failing disk takes only this node's copies out of service:
+    /// the node still coordinates calls and hosts its other services.
+    pub(crate) fn run(mut self, batches: &Receiver<(TaskId, Batch)>, engine: &EngineHandle<Store>) {
+        let mut maintain_at = Instant::now();
+        loop {
+            match batches.recv_timeout(maintain_at.saturating_duration_since(Instant::now())) {
+                Ok((id, batch)) => {
+                    let done = self.run_batch(batch).map_err(|fault| self.fail(&fault));
+                    engine.done(id, done.ok().flatten());
+                }
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+            if Instant::now() >= maintain_at {
+                self.maintain().unwrap_or_else(|fault| self.fail(&fault));
+                maintain_at = Instant::now() + MAINTENANCE_INTERVAL;
+            }
+        }
+    }
+
+    fn run_batch(&mut self, batch: Batch) -> Result<Option<Done>, Fault> {
+        if self.open_at.take_if(|at| *at <= Instant::now()).is_some() {
+            // The standard library seeds `RandomState` from the system's random source.
+            let fresh = Life(RandomState::new().hash_one(self.config.node));
+            let tables = Tables::open(&self.volume.store_dir())?;
+            self.replica = Some(Replica::open(self.config, tables, fresh)?);
+        }
+        let space = self.allowance().space;
+        let Some(replica) = &mut self.replica else { return Ok(None) };
+        replica.set_space(space);
+        replica.run(batch).map(Some)
+    }
+
+    fn allowance(&mut self) -> Allowance {
+        let buffered_bytes =
+            self.replica.as_mut().map_or(0, |replica| replica.disk_mut().buffered_bytes());
+        self.volume.allowance(self.table_bytes, buffered_bytes)
+    }
+
+    fn maintain(&mut self) -> Result<(), Fault> {
+        let allowance = self.allowance();
+        let Some(replica) = &mut self.replica else { return Ok(()) };
+        let (live_bytes, tables) = (replica.live_bytes(), replica.disk_mut());
+        if let Some(live_bytes) = live_bytes {
+            self.reclaimer.step(tables, live_bytes, allowance)?;
+        }
+        self.table_bytes = tables.table_bytes();
+        let garbage_bytes = live_bytes.map_or(0, |live| self.reclaimer.garbage_bytes(tables, live));
+        let condition = Condition {
+            failure: None,
+            is_full: allowance.space.room_bytes == 0,
+            is_stalled: tables.backlog() == Backlog::Stalled,
+            usage: DiskUsage::new(tables.used_bytes(), garbage_bytes),
+        };
+        self.mail.lock().condition = condition;
+        Ok(())
+    }
+
+    fn fail(&mut self, fault: &Fault) {
+        // A failure in the background does not say that the disk was full.
+        let allowance = self.volume.allowance(self.table_bytes, 0);
+        let is_full = *fault == Fault::Full || allowance.space.room_bytes == 0;
+        let advice = if is_full { FULL_ADVICE } else { BROKEN_ADVICE };
+        let what = format!("cannot use {}: {fault}", self.volume.store_dir().display());
+        tracing::error!("the store {what}; {advice}");
+        self.mail.lock().condition.failure = Some((what, advice));
+        std::mem::take(&mut self.reclaimer).finish_rewrite();
+        self.replica = None;
+        // After any other failed sync, reads may show data that is not on the disk.
+        self.open_at = is_full.then(|| Instant::now() + REOPEN_AFTER);
     }
 }

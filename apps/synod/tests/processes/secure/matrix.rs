@@ -57,6 +57,7 @@ const ROWS: &[(&str, &str)] = &[
     ("DELETE /store/keys/default/a/k", "write store default/a/"),
     ("GET /store/status", ""),
     (r#"POST /store/keyspaces {"name":"k","n":1}"#, "admin store"),
+    (r#"POST /store/keyspaces/drop {"name":"none"}"#, "admin store"),
     ("store put", "write store default/a/"),
     ("store get", "read store default/a/"),
     ("store scan", "read store default/a/"),

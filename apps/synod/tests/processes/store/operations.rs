@@ -1,0 +1,95 @@
+//! The store under operator commands: draining, removal, dropped keyspaces and recovery.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use super::*;
+use crate::cluster::{run, synod};
+
+const KEYS: usize = 30;
+
+/// Creates a keyspace with one copy of each key, and fills it.
+async fn fill_single(store: &Client, value_bytes: usize) -> Client {
+    let keyspace = Keyspace { name: "single".into(), n: 1, conflicts: Conflicts::Siblings };
+    surely(async || store.create(&keyspace).await).await;
+    let single = store.keyspace("single");
+    until("every node knows the keyspace", async || single.scan("", 0).await.ok()).await;
+    for key in 0..KEYS {
+        surely(async || single.put(key.to_string(), vec![7; value_bytes]).await).await;
+    }
+    single
+}
+
+/// Waits until a node reports a problem with all these words.
+async fn reported(cluster: &Cluster, nodes: &[usize], words: &[&str]) {
+    until(&format!("a node reports {words:?}"), async || {
+        let report = |node: &usize| request(&cluster.https[node - 1], "GET", "health/services", "");
+        nodes.iter().map(report).find(|report| words.iter().all(|word| report.contains(word)))
+    })
+    .await;
+}
+
+fn disk_bytes(path: &Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| disk_bytes(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |file| 512 * file.blocks()),
+    }
+}
+
+#[tokio::test]
+async fn deleting_keys_and_dropping_a_keyspace_give_disk_space_back() {
+    let cluster = Cluster::start_with(1, "services = [\"kv\", \"store\"]").await;
+    let store = Client::new(&cluster.https).within(Duration::from_secs(60));
+    let dir = cluster.path("node1/store");
+    let shrinks = async || {
+        until("the space is free", async || (disk_bytes(&dir) < 5 << 20).then_some(())).await
+    };
+    let single = fill_single(&store, 300_000).await;
+    assert!(disk_bytes(&dir) > 8 << 20);
+    for key in 0..KEYS {
+        surely(async || single.delete(key.to_string()).await).await;
+    }
+    shrinks().await;
+    fill_single(&store, 300_000).await;
+    surely(async || store.put("other", "stays").await).await;
+    says(&cluster, "store keyspace drop default --timeout-ms 60000", 2, "cannot be dropped").await;
+    surely(async || store.drop_keyspace("single").await).await;
+    says(&cluster, "store keyspace drop single --timeout-ms 60000", 2, "no keyspace").await;
+    assert_eq!(store.status().await.unwrap().ring.keyspaces.len(), 1);
+    shrinks().await;
+    assert_eq!(store.get("other").await.unwrap().values, ["stays"]);
+}
+
+#[tokio::test]
+async fn a_keyspace_is_not_dropped_before_every_node_is_upgraded() {
+    let knobs = "services = [\"kv\", \"store\"]\n[limits]\npeer_version = 5";
+    let cluster = Cluster::start_with(2, knobs).await;
+    let store = Client::new(&cluster.https).within(Duration::from_secs(60));
+    fill_single(&store, 1).await;
+    says(&cluster, "store keyspace drop single --timeout-ms 2000", 3, "feature level 1").await;
+    assert!(store.status().await.unwrap().ring.keyspace("single").is_some());
+}
+
+#[tokio::test]
+async fn a_damaged_store_is_reported_and_the_survivor_of_recover_serves_its_rows() {
+    let (mut cluster, store) = start().await;
+    says(&cluster, "store put k old --w all --timeout-ms 60000", 0, "written").await;
+    cluster.kill(1);
+    std::fs::write(cluster.path("node1/store/version"), "garbage").unwrap();
+    cluster.run(1);
+    until("node 1 answers", async || cluster.status(1).await).await;
+    cluster.ready().await;
+    reported(&cluster, &[1], &["out_of_service", "damaged"]).await;
+    cluster.kill_all();
+    let dir = cluster.path("node3");
+    let flags = ["--accept-data-loss", "--json"];
+    let recovered = run(synod(Path::new(".")).arg("recover").arg(&dir).args(flags));
+    let told: serde_json::Value = serde_json::from_str(&recovered.out).unwrap();
+    let config = std::fs::read_to_string(cluster.config(3)).unwrap();
+    let config = config.replace("00000000000000c1", told["cluster"].as_str().unwrap());
+    std::fs::write(cluster.config(3), config).unwrap();
+    cluster.run(3);
+    store.until(|view| view.is_settled() && view.nodes.len() == 1).await.unwrap();
+    assert_eq!(store.get("k").await.unwrap().values, ["old"]);
+    surely(async || store.put("k", "new").await).await;
+}

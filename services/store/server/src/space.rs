@@ -1,0 +1,72 @@
+//! Divides the free disk space among values, deletions and compactions.
+//!
+//! Values and hints stay above the node's disk reserve. Deletions and compactions, which lead to
+//! free space, may borrow the upper half of the reserve.
+
+use std::path::PathBuf;
+
+use synod_runtime::{DiskReserve, NodeConfig};
+use synod_store::Space;
+
+/// The output of a compaction of fjall's first two levels, at their usual size.
+const COMPACTION_BYTES: u64 = 320 << 20;
+
+/// The file system of a node.
+pub(crate) struct Volume {
+    dir: PathBuf,
+    /// A reserve of zero bytes, which measures all free space.
+    whole: DiskReserve,
+    reserve_bytes: u64,
+}
+
+/// What the store may write.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Allowance {
+    pub(crate) space: Space,
+    /// Room for the output of a compaction, which frees its input afterwards.
+    pub(crate) scratch_bytes: u64,
+}
+
+impl Volume {
+    pub(crate) fn of(node: &NodeConfig) -> Self {
+        let whole = DiskReserve::new(node.free_space.clone(), 0);
+        Self { dir: node.dir.clone(), whole, reserve_bytes: DiskReserve::of(node).kept_bytes() }
+    }
+
+    /// The directory of the rows.
+    pub(crate) fn store_dir(&self) -> PathBuf {
+        self.dir.join("store")
+    }
+
+    /// The allowance of a store with tables and unflushed changes of these sizes.
+    pub(crate) fn allowance(&self, table_bytes: u64, buffered_bytes: u64) -> Allowance {
+        let free_bytes = self.whole.available(&self.dir).unwrap_or(0);
+        let background_bytes = table_bytes.min(COMPACTION_BYTES) + buffered_bytes;
+        Allowance::new(free_bytes, self.reserve_bytes, background_bytes)
+    }
+}
+
+impl Allowance {
+    /// `background_bytes` is what flushes and compactions may write without asking.
+    pub(crate) fn new(free_bytes: u64, reserve_bytes: u64, background_bytes: u64) -> Self {
+        let scratch_bytes = free_bytes - reserve_bytes.min(free_bytes) / 2;
+        let room_bytes = free_bytes
+            .saturating_sub(reserve_bytes)
+            .min(scratch_bytes.saturating_sub(background_bytes));
+        Self { space: Space::new(room_bytes, free_bytes > reserve_bytes / 2), scratch_bytes }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_stay_above_the_reserve_and_deletions_above_half_of_it() {
+        let space = |free, background| Allowance::new(free, 100, background).space;
+        assert_eq!(space(300, 0), Space::new(200, true));
+        assert_eq!(space(300, 150), Space::new(100, true), "room is kept for a compaction");
+        assert_eq!(space(90, 0), Space::new(0, true));
+        assert_eq!(space(50, 0), Space::new(0, false));
+    }
+}

@@ -1,0 +1,82 @@
+//! Tests of the tables on a real file system.
+
+use super::*;
+use crate::space::Allowance;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn value(tables: &Tables, key: &[u8]) -> Option<Vec<u8>> {
+    tables.get(key).unwrap().map(|value| value.as_ref().to_vec())
+}
+
+fn size_of_files(dir: &Path) -> u64 {
+    let size = |entry: io::Result<std::fs::DirEntry>| match entry.unwrap().path() {
+        path if path.is_dir() => size_of_files(&path),
+        path => path.metadata().unwrap().len(),
+    };
+    std::fs::read_dir(dir).unwrap().map(size).sum()
+}
+
+#[test]
+fn synced_changes_survive_a_restart_or_the_damage_is_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut tables = Tables::open(dir.path()).unwrap();
+    tables.set(b"key", Some(b"value")).unwrap();
+    tables.sync().unwrap();
+    drop(tables);
+    assert_eq!(value(&Tables::open(dir.path()).unwrap(), b"key").unwrap(), b"value");
+    let journal = dir.path().join("0.jnl");
+    let mut bytes = std::fs::read(&journal).unwrap();
+    bytes[0] ^= 0x40;
+    std::fs::write(&journal, bytes).unwrap();
+    assert!(Tables::open(dir.path()).err().unwrap().to_string().contains("damaged"));
+}
+
+/// Holding the flush lock keeps fjall's worker busy, as a long compaction does. The small writes
+/// after each large batch used to fill its queue of 1,000 requests.
+#[test]
+fn a_busy_worker_pushes_back_on_writers_and_then_flushes_everything() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut tables = Tables::open(dir.path()).unwrap();
+    let rows = tables.rows().clone();
+    let busy = rows.tree.get_flush_lock();
+    let large = vec![7; 1 << 20];
+    for batch in 0..MAX_SEALED as u8 {
+        assert_eq!(tables.backlog(), Backlog::Clear);
+        (0..17).for_each(|key| tables.set(&[batch, key], Some(&large)).unwrap());
+        (0..1_100_u32).for_each(|key| tables.set(&key.to_be_bytes(), Some(&[batch])).unwrap());
+    }
+    assert_ne!(tables.backlog(), Backlog::Clear);
+    tables.congested_since = Instant::now().checked_sub(STALL_AFTER);
+    assert_eq!(tables.backlog(), Backlog::Stalled);
+    drop(busy);
+    assert!(wait_until(Instant::now() + MINUTE, || rows.sealed_memtable_count() == 0));
+    assert_eq!(tables.backlog(), Backlog::Clear);
+    assert!(tables.active_bytes() < MEMTABLE_BYTES);
+    assert_eq!(value(&tables, &[0, 0]).unwrap(), large);
+}
+
+#[test]
+fn deleted_rows_give_their_space_back_and_the_others_survive_restarts() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut tables = Tables::open(dir.path()).unwrap();
+    (0..20).for_each(|key| tables.set(&[key], Some(&vec![key; 1 << 20])).unwrap());
+    (1..20).for_each(|key| tables.set(&[key], None).unwrap());
+    tables.sync().unwrap();
+    let (mut reclaimer, live_bytes) = (Reclaimer::default(), 1 << 20);
+    assert!(reclaimer.garbage_bytes(&tables, live_bytes) > 18 << 20);
+    let (ample, deadline) = (Allowance::new(1 << 40, 0, 0), Instant::now() + MINUTE);
+    while tables.used_bytes() > 2 << 20 {
+        assert!(Instant::now() < deadline, "{} bytes are still used", tables.used_bytes());
+        reclaimer.step(&mut tables, live_bytes, ample).unwrap();
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    assert!(size_of_files(dir.path()) < 2 << 20);
+    assert_eq!(value(&tables, &[0]).unwrap().len(), 1 << 20);
+    // A change after the journal was emptied must win over the tables.
+    tables.set(&[0], Some(b"new")).unwrap();
+    tables.sync().unwrap();
+    drop(tables);
+    let tables = Tables::open(dir.path()).unwrap();
+    assert_eq!((value(&tables, &[0]), value(&tables, &[1])), (Some(b"new".into()), None));
+}
