@@ -46,7 +46,7 @@ pub enum Vm {
         /// What `run --listen` printed
         #[arg(env = TICKET, hide_env_values = true)]
         ticket: Ticket,
-        /// Keep the stored log in this file; else it is removed at the end
+        /// Keep the stored log in this file; else it is removed once the guest's folders are written back
         #[arg(long, value_name = "FILE")]
         log: Option<PathBuf>,
     },
@@ -95,7 +95,7 @@ pub struct RunArgs {
     /// The size of the guest's disk, which each replica keeps in memory
     #[arg(long, default_value_t = 256, value_parser = value_parser!(u64).range(1..=4096))]
     pub(crate) disk_mib: u64,
-    /// Start new backups from a snapshot, not from the beginning; needs wasm-opt, and slows the guest
+    /// Start new backups from a snapshot, and keep the stored log short; needs wasm-opt, and slows the guest
     #[arg(long)]
     pub(crate) snapshots: bool,
     /// Run the guest once, unprotected

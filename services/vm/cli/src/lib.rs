@@ -1,6 +1,7 @@
 //! `synod vm`: WASI programs that survive their machine. What is typed becomes a `Plan`; the server does the rest.
 
 mod args;
+mod join;
 mod operate;
 mod show;
 mod start;
@@ -35,7 +36,7 @@ pub fn run(what: Vm, prefix: &[&str]) -> Result<Exit> {
         }
         Vm::Kill { name, .. } => block_on(operate::kill(&name)),
         Vm::Replay(args) => show::replay(&args).map_err(|failure| failure.in_json(args.json)),
-        Vm::Join { ticket, log } => block_on(operate::join(&ticket, log, &replica)),
+        Vm::Join { ticket, log } => block_on(join::run(&ticket, log, &replica)),
         Vm::Replica { ticket, log, id } => {
             // A guest whose thread has died would leave a replica that sends heartbeats and nothing else.
             let tell = std::panic::take_hook();
@@ -43,8 +44,10 @@ pub fn run(what: Vm, prefix: &[&str]) -> Result<Exit> {
                 tell(panic);
                 std::process::exit(Exit::Fatal as i32);
             }));
-            block_on(async { replica::run(&ticket, id, log).await.map_err(failure) })?;
-            Ok(Exit::Done)
+            match block_on(async { replica::run(&ticket, id, log).await.map_err(failure) })? {
+                replica::End::Saved => Ok(Exit::Done),
+                replica::End::Disconnected => Ok(Exit::Unknown),
+            }
         }
     }
 }

@@ -1,15 +1,12 @@
 //! The commands that act on a machine that runs.
 
-use std::ffi::OsString;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::{note, say};
+use synod_vm_server::Home;
 use synod_vm_server::control::{self, Command, Report};
-use synod_vm_server::relay::{backoff, launch};
-use synod_vm_server::{Home, Ticket};
 use tokio::time::{Instant, sleep};
 
 use crate::failure;
@@ -93,37 +90,4 @@ pub(crate) async fn kill(name: &str) -> Result<Exit> {
     }
     say!("{name} {}", ending(&home));
     Ok(Exit::Done)
-}
-
-/// Runs one replica after another, until the relay is gone.
-pub(crate) async fn join(
-    ticket: &Ticket,
-    kept: Option<PathBuf>,
-    replica: &[OsString],
-) -> Result<Exit> {
-    let own = Home::base().map_err(failure)?.join(format!(".joined-{}.log", std::process::id()));
-    let (log, mut stop) = (kept.unwrap_or_else(|| own.clone()), Stop::listen()?);
-    let lives = async {
-        let (mut failures, mut has_served) = (0, false);
-        loop {
-            let (began, mut launched) = (Instant::now(), launch(replica, ticket, &log));
-            let ended = launched.stderr(std::process::Stdio::piped()).output().await;
-            let ended = ended
-                .map_err(|it| Failure::new(Exit::Fatal, format!("cannot start a replica: {it}")))?;
-            let said = String::from_utf8_lossy(&ended.stderr);
-            let said = said.trim().trim_start_matches("error: ");
-            match ended.status.code() == Some(Exit::Unreachable as i32) {
-                true if has_served => return Ok(Exit::Done),
-                true => return Err(Failure::new(Exit::Unreachable, said)),
-                false if said.is_empty() => {}
-                false => note!("synod vm: {said}"),
-            }
-            has_served = true;
-            failures = if began.elapsed() > PATIENCE || said.is_empty() { 1 } else { failures + 1 };
-            sleep(backoff(failures)).await;
-        }
-    };
-    let ended = tokio::select! { ended = lives => ended, () = stop.asked() => Ok(Exit::Done) };
-    std::fs::remove_file(own).ok();
-    ended
 }

@@ -122,11 +122,26 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<Exit> {
     let moment =
         replay::run(&log, options, &|what| note!("synod vm: the module is new here; {what}"))
             .map_err(failure)?;
-    let replay::Moment { calls, hash, position, time, memory_bytes, memory_hash, outcome } = moment;
+    let replay::Moment {
+        calls,
+        hash,
+        position,
+        time,
+        memory_bytes,
+        memory_hash,
+        outcome,
+        is_log_stopped,
+    } = moment;
+    if is_log_stopped {
+        note!(
+            "synod vm: warning: the log stopped after call {calls} because it could not be written; what the guest did later is missing"
+        );
+    }
     let ending = outcome.map(|outcome| outcome.ending.to_string());
     if args.json {
         tell(&json!({
             "calls": calls, "hash": format!("{hash:016x}"), "ending": ending, "position": position, "time": time,
+            "log_stopped": is_log_stopped,
             "memory_bytes": memory_bytes, "memory_hash": format!("{memory_hash:016x}"),
         }));
     } else {

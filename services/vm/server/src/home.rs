@@ -10,7 +10,7 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -40,8 +40,18 @@ pub(crate) fn xdg(variable: &str, below_home: &str) -> Result<PathBuf> {
     let base = base.ok_or_else(|| Error::Usage(format!("neither {variable} nor HOME is set")))?;
     let dir = std::path::absolute(base.join("synod/vm")).map_err(cannot("use", &base))?;
     // Logs hold all that clients sent, and the cache holds code that is run.
-    DirBuilder::new().recursive(true).mode(0o700).create(&dir).map_err(cannot("create", &dir))?;
+    create_private_dir(&dir).map_err(cannot("create", &dir))?;
     Ok(dir)
+}
+
+/// Creates a directory that only its owner can use, or takes the rights of others from an existing one.
+pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    let mode = fs::metadata(dir)?.permissions().mode();
+    if mode & 0o077 != 0 {
+        fs::set_permissions(dir, fs::Permissions::from_mode(mode & !0o077))?;
+    }
+    Ok(())
 }
 
 /// Random bytes of the operating system's.
@@ -56,6 +66,13 @@ impl Home {
     /// The directory that holds them all.
     pub fn base() -> Result<PathBuf> {
         xdg("XDG_STATE_HOME", ".local/state")
+    }
+
+    /// A new path for the stored log of a replica whose relay is elsewhere.
+    pub fn joined_log() -> Result<PathBuf> {
+        let mut random = [0; 4];
+        fill_randomly(&mut random);
+        Ok(Self::base()?.join(format!("joined-{:08x}.log", u32::from_le_bytes(random))))
     }
 
     /// The one of this name, whether it exists or not.
@@ -96,7 +113,7 @@ impl Home {
     /// Takes it for a new run, and removes what the last one left. `None` if it is running.
     pub fn take(&self) -> Result<Option<File>> {
         let failed = cannot("use", &self.dir);
-        fs::create_dir_all(&self.dir).map_err(&failed)?;
+        create_private_dir(&self.dir).map_err(&failed)?;
         let lock = File::create(self.dir.join("lock")).map_err(&failed)?;
         // Whoever asks whether it runs holds the lock for a moment.
         let is_taken = (0..5).any(|_| {
@@ -176,4 +193,20 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let written = old.map_or(Ok(()), |old| file.set_permissions(old.permissions()));
     let written = written.and_then(|()| file.write_all(bytes)).and_then(|()| file.sync_all());
     written.and_then(|()| fs::rename(&draft, path)).inspect_err(|_| drop(fs::remove_file(&draft)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_home_is_private_whether_it_is_new_or_was_open_to_others() {
+        let base = tempfile::tempdir().unwrap();
+        let home = Home { name: "guest".into(), dir: base.path().join("guest") };
+        for _ in 0..2 {
+            home.take().unwrap().unwrap();
+            assert_eq!(fs::metadata(&home.dir).unwrap().permissions().mode() & 0o777, 0o700);
+            fs::set_permissions(&home.dir, fs::Permissions::from_mode(0o755)).unwrap();
+        }
+    }
 }

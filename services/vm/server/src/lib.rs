@@ -38,6 +38,7 @@ pub use arbiter::Arbiter;
 pub use error::{Error, Result};
 pub use home::Home;
 pub use image::Image;
+pub use log::remove_log;
 pub use wire::Ticket;
 
 /// Whether this build can run guests.

@@ -1,14 +1,17 @@
 //! The stored log of a replica: the image, the snapshot that its guest began with if there was one, then entries.
 //!
-//! New backups are brought up from it, and it is all that a replay needs. It is synced only at the end: a replica that
-//! crashes never comes back, so nothing rests on this file outliving it.
+//! New backups are brought up from the log, and a replay needs nothing else. Entries are written before the outputs
+//! that depend on them are sent, so the log survives its process. The file is synced only at a cut and at the end.
+//!
+//! A log that cannot be written *stops*: an empty batch marks its end, and it takes no more entries.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, BufWriter, Read, Write};
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use rustix::fs::fstatvfs;
 use serde::de::DeserializeOwned;
 use synod_vm::Entry;
 
@@ -16,17 +19,34 @@ use crate::error::cannot;
 use crate::wire::{Decoder, VALUE_BYTES, put};
 use crate::{Error, Image, Result};
 
-/// How far apart the marks are, and so how much is read at a time.
+/// Distance between marks, and so the size of one read. Free space is checked at each mark.
 const STRETCH_BYTES: u64 = 256 << 10;
+/// Disk space that logs leave free for the arbiter's claims and the guest's folders; at most a tenth of the disk.
+const RESERVE_BYTES: u64 = 32 << 20;
 
 pub(crate) struct Log {
     path: PathBuf,
-    file: BufWriter<File>,
+    file: File,
+    /// The size of the image and the snapshot.
+    header_bytes: u64,
     size_bytes: u64,
+    reserve_bytes: u64,
     /// The number of the next entry.
     end: u64,
     /// The number of an entry, and where its batch begins.
     marks: Vec<(u64, u64)>,
+    is_stopped: bool,
+}
+
+/// The file that is written during a cut, and then replaces the log at `path`.
+pub(crate) fn draft_path(path: &Path) -> PathBuf {
+    path.with_added_extension("cut")
+}
+
+/// Removes a stored log, and the draft that a replica leaves if it is killed during a cut.
+pub fn remove_log(path: &Path) {
+    fs::remove_file(path).ok();
+    fs::remove_file(draft_path(path)).ok();
 }
 
 impl Log {
@@ -38,58 +58,127 @@ impl Log {
         first: u64,
     ) -> Result<Self> {
         let mut options = OpenOptions::new();
-        let file =
-            options.read(true).write(true).create(true).truncate(true).mode(0o600).open(path);
-        let file = BufWriter::with_capacity(64 << 10, file.map_err(cannot("create", path))?);
-        let mut log =
-            Self { path: path.to_owned(), file, size_bytes: 0, end: first, marks: Vec::new() };
-        log.write(&(image, snapshot))?;
-        log.flush().map(|()| log)
+        options.read(true).write(true).create(true).truncate(true).mode(0o600);
+        let file = options.open(path).map_err(cannot("create", path))?;
+        let disk_bytes = fstatvfs(&file).map_or(0, |disk| disk.f_blocks * disk.f_frsize);
+        let mut log = Self {
+            path: path.to_owned(),
+            file,
+            header_bytes: 0,
+            size_bytes: 0,
+            reserve_bytes: RESERVE_BYTES.min(disk_bytes / 10),
+            end: first,
+            marks: Vec::new(),
+            is_stopped: false,
+        };
+        log.write(&(image, snapshot)).map_err(cannot("write", path))?;
+        log.header_bytes = log.size_bytes;
+        Ok(log)
     }
 
-    fn write(&mut self, value: &impl serde::Serialize) -> Result<()> {
+    /// The number of the next entry.
+    pub(crate) fn end(&self) -> u64 {
+        self.end
+    }
+
+    pub(crate) fn header_bytes(&self) -> u64 {
+        self.header_bytes
+    }
+
+    pub(crate) fn entry_bytes(&self) -> u64 {
+        self.size_bytes - self.header_bytes
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.is_stopped
+    }
+
+    /// `None` if the file system reports no size.
+    fn free_bytes(&self) -> Option<u64> {
+        let disk = fstatvfs(&self.file).ok().filter(|disk| disk.f_blocks > 0)?;
+        Some(disk.f_bavail * disk.f_frsize)
+    }
+
+    /// Whether the disk keeps its reserve if a file of this size replaces the log.
+    pub(crate) fn can_be_replaced_by(&self, size_bytes: u64) -> bool {
+        let free_bytes = self.free_bytes().map(|free| free + self.size_bytes);
+        free_bytes.is_none_or(|free| free.saturating_sub(size_bytes) >= self.reserve_bytes)
+    }
+
+    fn check_reserve(&self) -> io::Result<()> {
+        match self.free_bytes().filter(|free| *free < self.reserve_bytes) {
+            Some(free) => {
+                Err(io::Error::other(format!("its disk has only {} MiB free", free >> 20)))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn write(&mut self, value: &impl serde::Serialize) -> io::Result<()> {
         let mut bytes = Vec::new();
         put(value, &mut bytes);
+        self.file.write_all(&bytes)?;
         self.size_bytes += bytes.len() as u64;
-        self.file.write_all(&bytes).map_err(cannot("write", &self.path))
+        Ok(())
     }
 
+    /// An error stops the log. The earlier entries stay readable.
     pub(crate) fn append(&mut self, entries: &[Entry]) -> Result<()> {
+        assert!(!self.is_stopped, "a log has no gaps");
         if entries.is_empty() {
             return Ok(());
         }
-        if self.marks.last().is_none_or(|(_, at)| self.size_bytes - at >= STRETCH_BYTES) {
-            self.marks.push((self.end, self.size_bytes));
+        let at = self.size_bytes;
+        let needs_mark = self.marks.last().is_none_or(|(_, mark)| at - mark >= STRETCH_BYTES);
+        let has_space = if needs_mark { self.check_reserve() } else { Ok(()) };
+        if let Err(error) = has_space.and_then(|()| self.write(&entries)) {
+            self.stop();
+            return Err(cannot("write", &self.path)(error));
         }
+        self.marks.extend(needs_mark.then_some((self.end, at)));
         self.end += entries.len() as u64;
-        self.write(&entries)
+        Ok(())
     }
 
-    pub(crate) fn flush(&mut self) -> Result<()> {
-        self.file.flush().map_err(cannot("write", &self.path))
+    /// Replaces a partly written batch by the end marker, if the disk has room for that.
+    fn stop(&mut self) {
+        self.is_stopped = true;
+        let mut marker = Vec::new();
+        put(&Vec::<Entry>::new(), &mut marker);
+        let truncated = self.file.set_len(self.size_bytes);
+        truncated.and_then(|()| self.file.write_all_at(&marker, self.size_bytes)).ok();
     }
 
-    pub(crate) fn close(mut self) -> Result<()> {
-        self.flush()?;
-        self.file.get_ref().sync_data().map_err(cannot("write", &self.path))
+    pub(crate) fn sync(&self) -> Result<()> {
+        self.file.sync_data().map_err(cannot("write", &self.path))
+    }
+
+    pub(crate) fn rename(&mut self, path: &Path) -> io::Result<()> {
+        fs::rename(&self.path, path)?;
+        path.clone_into(&mut self.path);
+        Ok(())
     }
 
     /// The entries from this one to the next mark.
-    pub(crate) fn read(&mut self, first: u64) -> Result<Vec<Entry>> {
-        self.flush()?;
+    pub(crate) fn read(&self, first: u64) -> Result<Vec<Entry>> {
         let next = self.marks.partition_point(|(number, _)| *number <= first);
-        let Some(&(number, at)) = self.marks[..next].last() else {
-            return Err(Error::File(format!("{} begins after entry {first}", self.path.display())));
+        let Some(&(number, at)) = self.marks[..next].last().filter(|_| first < self.end) else {
+            return Err(Error::File(format!("{} lacks entry {first}", self.path.display())));
         };
         let end = self.marks.get(next).map_or(self.size_bytes, |(_, at)| *at);
         let (mut decoder, mut entries) = (Decoder::default(), Vec::new());
         decoder.buffer.resize((end - at) as usize, 0);
         let failed = cannot("read", &self.path);
-        self.file.get_ref().read_exact_at(&mut decoder.buffer, at).map_err(&failed)?;
+        self.file.read_exact_at(&mut decoder.buffer, at).map_err(&failed)?;
         while let Some(batch) = decoder.take::<Vec<Entry>>(VALUE_BYTES).map_err(&failed)? {
             entries.extend(batch);
         }
         Ok(entries.split_off((first - number) as usize))
+    }
+
+    /// Sets the disk space that the log leaves free, and returns the previous value.
+    pub(crate) fn replace_reserve(&mut self, reserve_bytes: u64) -> u64 {
+        std::mem::replace(&mut self.reserve_bytes, reserve_bytes)
     }
 }
 
@@ -112,6 +201,7 @@ impl Reader {
         Err(Error::File(format!("{} is no log of a virtual machine: {why}", path.display())))
     }
 
+    /// The next batch. An empty one marks the end of a log that has stopped.
     pub(crate) fn batch(&mut self) -> Result<Option<Vec<Entry>>> {
         self.value().map_err(cannot("read on in", &self.path))
     }
@@ -131,30 +221,47 @@ impl Reader {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
+    use std::ops::Range;
+
     use synod_vm::{Setup, Time};
 
     use super::*;
 
-    #[test]
-    fn entries_come_back_from_anywhere_and_a_torn_end_is_left_out() {
-        let entry = |number| Entry {
-            checks: vec![0; 4_000].into(),
-            time: Time { wall_ns: number, monotonic_ns: 0 },
-            inputs: Vec::new(),
-            random: Bytes::new(),
-        };
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("log");
-        let image = Image {
+    pub(crate) fn image() -> Image {
+        Image {
             module: "m".into(),
             setup: Setup::default(),
             memory_bytes: 1,
             takes_snapshots: false,
+        }
+    }
+
+    pub(crate) fn entries(numbers: Range<u64>, size_bytes: usize) -> Vec<Entry> {
+        let entry = |number| Entry {
+            checks: vec![0; size_bytes].into(),
+            time: Time { wall_ns: number, monotonic_ns: 0 },
+            inputs: Vec::new(),
+            random: Bytes::new(),
         };
-        let mut log = Log::create(&path, &image, None, 100).unwrap();
-        let entries: Vec<_> = (100..400).map(entry).collect();
+        numbers.map(entry).collect()
+    }
+
+    /// The entries in a file, and whether the end marker follows them.
+    pub(crate) fn read_all(path: &Path) -> (Vec<Entry>, bool) {
+        let (mut reader, ..) = Reader::open(path).unwrap();
+        let batches: Vec<_> = std::iter::from_fn(|| reader.batch().unwrap()).collect();
+        (batches.concat(), batches.last().is_some_and(Vec::is_empty))
+    }
+
+    #[test]
+    fn entries_come_back_from_anywhere_and_a_torn_end_is_left_out() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
+        let mut log = Log::create(&path, &image(), None, 100).unwrap();
+        let entries = entries(100..400, 4_000);
         entries.chunks(3).for_each(|batch| log.append(batch).unwrap());
+        assert!(read_all(&path).0 == entries, "nothing waits in a buffer");
         for first in [100, 101, 165, 166, 167, 399] {
             let read = log.read(first).unwrap();
             assert!(
@@ -162,10 +269,8 @@ mod tests {
                     && entries[first as usize - 100..].starts_with(&read)
             );
         }
-        assert!(log.read(99).is_err());
-        log.file.get_ref().set_len(log.size_bytes - 1).unwrap();
-        let (mut reader, ..) = Reader::open(&path).unwrap();
-        let read: Vec<_> = std::iter::from_fn(|| reader.batch().unwrap()).flatten().collect();
-        assert!(read == entries[..297]);
+        assert!(log.read(99).is_err() && log.read(400).is_err());
+        log.file.set_len(log.size_bytes - 1).unwrap();
+        assert!(read_all(&path).0 == entries[..297]);
     }
 }

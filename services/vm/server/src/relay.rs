@@ -15,6 +15,7 @@ use synod_engine::{Input, LinkState, NodeId};
 use synod_vm::{Config, Event, Inbound, Message, Notice, Outbound, Outcome, Request, StreamId, Vm};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::control::{Command, Replica, Reply, Report};
@@ -255,7 +256,7 @@ impl Relay {
 
     async fn close(self, mut stop: impl AsyncFnMut()) -> Result<Outcome> {
         let Self { home, welcome, members, crew, clients, console, queues, changes, .. } = self;
-        drop((members, queues));
+        drop(queues);
         let unstopped =
             "the guest did not notice that it was switched off; its folders were not written";
         let outcome =
@@ -272,6 +273,14 @@ impl Relay {
         let has_lost_nothing = saved.is_ok() || !self.has_started;
         let saved = if has_lost_nothing { home.set_unsaved(false).and(saved) } else { saved };
         let cleared = async {
+            let mut closing = JoinSet::new();
+            for Member { mut link, .. } in members.into_values() {
+                if has_lost_nothing {
+                    link.push(&Word::Saved);
+                }
+                closing.spawn(link.close());
+            }
+            closing.join_all().await;
             crew.close().await;
             timeout(PATIENCE, welcome.arbiter.forget(welcome.machine)).await.ok();
         };
@@ -399,6 +408,7 @@ impl Relay {
                 let reply = self.obey(command);
                 tokio::spawn(async move { connection.writer.send(&reply).await });
             }
+            Hello::Warning(line) => self.console.say(&line),
             Hello::Backup { .. } => {}
         }
     }

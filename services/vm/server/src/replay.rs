@@ -3,12 +3,15 @@
 use std::collections::VecDeque;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use synod_vm::{Entry, Need, Outbound, Outcome, Position, StreamId, Time, World};
 
 use crate::engine::Program;
 use crate::error::cannot;
 use crate::guest::{Guest, Interrupt, Remains, Source};
+use crate::home::create_private_dir;
 use crate::log::Reader;
 use crate::{Error, Image, Result, folders};
 
@@ -41,12 +44,15 @@ pub struct Moment {
     pub memory_hash: u64,
     /// How it ended, if it has.
     pub outcome: Option<Outcome>,
+    /// Whether the replay reached the point at which the log stopped, although the guest ran on.
+    pub is_log_stopped: bool,
 }
 
 struct Stored {
     reader: Reader,
     batch: VecDeque<Entry>,
     until: u64,
+    is_log_stopped: Arc<AtomicBool>,
     written: fn(StreamId, &[u8]),
 }
 
@@ -54,7 +60,9 @@ impl Source for Stored {
     fn serve(&mut self, world: &mut World, _: Need) -> std::result::Result<(), Interrupt> {
         self.returned(world)?;
         if self.batch.is_empty() {
-            self.batch = self.reader.batch().map_err(Interrupt::Failed)?.unwrap_or_default().into();
+            self.batch =
+                self.reader.batch().map_err(Interrupt::Failed)?.ok_or(Interrupt::Break)?.into();
+            self.is_log_stopped.store(self.batch.is_empty(), Ordering::Relaxed);
         }
         let entry = self.batch.pop_front().ok_or(Interrupt::Break)?;
         world.take_in(&entry).map_err(|divergence| Interrupt::Failed(divergence.into()))
@@ -90,7 +98,14 @@ pub fn run(log: &Path, options: Options, busy: &dyn Fn(&str)) -> Result<Moment> 
     if until < first {
         return Err(Error::Usage(format!("this log begins with a snapshot after call {first}")));
     }
-    let source = Stored { reader, batch: VecDeque::new(), until, written };
+    let is_log_stopped = Arc::new(AtomicBool::new(false));
+    let source = Stored {
+        reader,
+        batch: VecDeque::new(),
+        until,
+        is_log_stopped: is_log_stopped.clone(),
+        written,
+    };
     let thread = guest.spawn(Program::load(&image, busy)?, source, move |remains| {
         let Remains { world, memory, outcome } = remains?;
         if let Some(dir) = save {
@@ -104,6 +119,7 @@ pub fn run(log: &Path, options: Options, busy: &dyn Fn(&str)) -> Result<Moment> 
             memory_bytes: memory.len(),
             memory_hash: synod_codec::hash(memory),
             outcome,
+            is_log_stopped: is_log_stopped.load(Ordering::Relaxed),
         })
     });
     thread?.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -111,7 +127,7 @@ pub fn run(log: &Path, options: Options, busy: &dyn Fn(&str)) -> Result<Moment> 
 
 fn write(dir: &Path, image: &Image, world: &World, memory: &[u8]) -> Result<()> {
     let failed = cannot("write into", dir);
-    fs::create_dir_all(dir)
+    create_private_dir(dir)
         .and_then(|()| fs::write(dir.join("memory"), memory))
         .map_err(&failed)?;
     let (mut roots, mut changes) = (Vec::new(), Vec::new());

@@ -2,6 +2,7 @@
 
 mod boot;
 mod channel;
+mod storage;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,25 +24,46 @@ use crate::wire::{Connection, Heard, Hello, Link, Welcome, Word, admit};
 use crate::{Error, Result, Ticket};
 use boot::Peer;
 use channel::Channel;
+use storage::Storage;
 
 /// How long the progress of a guest that does not wait may lie: a primary's, which clients wait for, and a backup's.
 const LINGER: Duration = Duration::from_millis(1);
 const BACKUP_LINGER: Duration = Duration::from_millis(10);
 
+/// How a replica's link to its relay ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum End {
+    /// The guest has ended and its folders are written. The stored log is no longer needed.
+    Saved,
+    /// The relay has died or has dismissed this replica. The stored log may be the last copy of the guest's state.
+    Disconnected,
+}
+
 /// What the tasks of a replica share.
 struct Context {
     key: u128,
+    relay: SocketAddr,
     welcome: Welcome,
     program: Program,
     log: PathBuf,
+    /// Cloned for each new backup until it has caught up. The log is not cut while a clone exists.
+    log_readers: Arc<()>,
     channel: Arc<Channel>,
     heartbeat_port: u16,
     happenings: mpsc::Sender<Happening>,
 }
 
 enum Happening {
-    Booted { log: Log, position: Position, peer: Option<Peer> },
+    Booted {
+        log: Log,
+        position: Position,
+        peer: Option<Peer>,
+    },
     Greeted(Peer),
+    /// The new file of a cut was created.
+    Drafted(Result<Log>),
+    /// The stored log lacks entries that this new backup needs.
+    Unreadable(NodeId),
     Done(Done),
     Failed(Error),
 }
@@ -56,16 +78,18 @@ struct Replica {
     /// Where the primary listens that it is to follow.
     primary: Option<SocketAddr>,
     /// Once the guest has started.
-    log: Option<Log>,
+    storage: Option<Storage>,
+    /// The clones of [`Context::log_readers`], by backup.
+    log_readers: BTreeMap<NodeId, Arc<()>>,
     /// Once it is over: well, if the relay has closed the link.
-    end: Option<Result<()>>,
+    end: Option<Result<End>>,
 }
 
 /// Serves the relay of this ticket until that closes the link, with its stored log in this file. One that the relay
 /// has started knows its `id`.
 ///
 /// The guest cannot be interrupted: the process must end when this returns.
-pub async fn run(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<()> {
+pub async fn run(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<End> {
     let unreachable =
         |error| Error::Unreachable(format!("no relay answers at {}: {error}", ticket.address));
     let mut connection = Connection::open(&*ticket.address).await.map_err(unreachable)?;
@@ -93,8 +117,18 @@ pub async fn run(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<()> {
 
     let ((heard, words), (happenings, happened)) = (mpsc::channel(64), mpsc::channel(16));
     let (key, channel) = (ticket.key, Channel::new());
-    let context =
-        Arc::new(Context { key, welcome, program, log, channel, heartbeat_port, happenings });
+    let (relay, log_readers) = (connection.peer, Arc::new(()));
+    let context = Arc::new(Context {
+        key,
+        relay,
+        welcome,
+        program,
+        log,
+        log_readers,
+        channel,
+        heartbeat_port,
+        happenings,
+    });
     let (admitted, mut backups) = mpsc::channel(1);
     tokio::spawn(admit(listener, key, admitted));
     let greeter = context.clone();
@@ -113,7 +147,8 @@ pub async fn run(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<()> {
         socket,
         heartbeats: BTreeMap::new(),
         primary: None,
-        log: None,
+        storage: None,
+        log_readers: BTreeMap::new(),
         end: None,
     };
     replica.serve(words, happened).await
@@ -140,7 +175,7 @@ impl Replica {
         mut self,
         mut words: mpsc::Receiver<Heard>,
         mut happened: mpsc::Receiver<Happening>,
-    ) -> Result<()> {
+    ) -> Result<End> {
         let channel = self.context.channel.clone();
         let (mut linger, mut is_lingering) = (Box::pin(sleep(Duration::ZERO)), false);
         let end = loop {
@@ -160,13 +195,14 @@ impl Replica {
                 Some(happening) = happened.recv() => self.happen(happening),
                 () = &mut self.stepper.timer => {
                     self.stepper.tick();
-                    self.with_log(Log::flush);
+                    self.begin_cut();
                 }
-                () = channel.progressed.notified(), if self.log.is_some() => looks = true,
+                () = channel.progressed.notified(), if self.storage.is_some() => looks = true,
                 () = &mut linger, if is_lingering => looks = true,
             }
             if looks {
-                is_lingering = self.look();
+                is_lingering = self.storage.as_ref().is_some_and(Storage::is_full) || self.look();
+                self.begin_cut();
                 let is_live = matches!(self.stepper.vm.view().standing, Standing::Primary { .. });
                 linger
                     .as_mut()
@@ -179,45 +215,105 @@ impl Replica {
         // The peer need not wait for the disk.
         drop(self.links);
         tokio::task::yield_now().await;
-        end.and_then(|()| self.log.map_or(Ok(()), Log::close))
+        let closed = self.storage.map_or(Ok(()), Storage::close);
+        end.and_then(|end| if end == End::Saved { Ok(end) } else { closed.map(|()| end) })
     }
 
     /// Whether the guest had done something.
     fn look(&mut self) -> bool {
         let Some(progress) = self.context.channel.take() else { return false };
-        self.with_log(|log| log.append(&progress.entries));
+        let storage = self.storage.as_mut().expect("the guest has started");
+        if let Err(error) = storage.append(&progress.entries) {
+            self.warn(&format!(
+                "stops its stored log: {error}. The guest runs on, but this replica cannot bring up a new backup, \
+                 and a replay ends here"
+            ));
+        }
         self.stepper.request(Request::Ran(progress));
         true
     }
 
-    fn with_log<T>(&mut self, what: impl FnOnce(&mut Log) -> Result<T>) -> Option<T> {
-        what(self.log.as_mut()?).map_err(|error| self.happen(Happening::Failed(error))).ok()
+    /// Begins to cut the stored log, if the guest takes snapshots and a cut is due.
+    fn begin_cut(&mut self) {
+        let Some(storage) = &mut self.storage else { return };
+        let is_read = Arc::strong_count(&self.context.log_readers) > 1 && !storage.is_stopped();
+        if self.context.welcome.image.takes_snapshots
+            && !is_read
+            && let Some(path) = storage.begin_cut()
+        {
+            let context = self.context.clone();
+            tokio::spawn(async move {
+                let draft = boot::snapshot_log(context.clone(), path).await;
+                context.happenings.send(Happening::Drafted(draft)).await.ok()
+            });
+        }
+    }
+
+    fn finish_cut(&mut self, draft: Result<Log>) {
+        // Entries from before the snapshot may still be in the buffer. The main loop must look again after this.
+        self.look();
+        self.context.channel.progressed.notify_one();
+        let storage = self.storage.as_mut().expect("the guest has started");
+        let was_stopped = storage.is_stopped();
+        storage.finish_cut(draft);
+        if was_stopped && !storage.is_stopped() {
+            self.warn("stores its log again, from a new snapshot");
+        }
+    }
+
+    /// Has the relay print a sentence about this replica.
+    fn warn(&self, sentence: &str) {
+        let (relay, key) = (self.context.relay, self.context.key);
+        let line = format!("replica {} {sentence}", self.context.welcome.id.0);
+        tokio::spawn(async move {
+            Connection::open(relay).await?.greet(key, Hello::Warning(line)).await
+        });
     }
 
     fn hear(&mut self, (from, word): Heard) {
         match word {
-            Some(Word::Engine(message)) => self.stepper.step(Input::Message { from, message }),
-            Some(Word::Primary(address)) => self.primary = Some(address),
-            None if from == Vm::RELAY => self.end = Some(Ok(())),
-            None => {
-                self.links.remove(&from);
-                self.heartbeats.remove(&from);
-                self.stepper.step(Input::Link { peer: from, state: LinkState::Closed });
+            Some(Word::Engine(message)) => {
+                if matches!(message, Message::Ack { protects: true, .. }) {
+                    self.log_readers.remove(&from);
+                }
+                self.stepper.step(Input::Message { from, message });
             }
+            Some(Word::Primary(address)) => self.primary = Some(address),
+            Some(Word::Saved) => self.end = Some(Ok(End::Saved)),
+            None if from == Vm::RELAY => {
+                self.end.get_or_insert(Ok(End::Disconnected));
+            }
+            None => self.disconnect(from),
         }
+    }
+
+    fn remove_link(&mut self, peer: NodeId) -> Option<Link> {
+        self.heartbeats.remove(&peer);
+        self.log_readers.remove(&peer);
+        self.links.remove(&peer)
+    }
+
+    fn disconnect(&mut self, peer: NodeId) {
+        self.remove_link(peer);
+        self.stepper.step(Input::Link { peer, state: LinkState::Closed });
     }
 
     fn happen(&mut self, happening: Happening) {
         match happening {
             Happening::Booted { log, position, peer } => {
-                self.log = Some(log);
+                self.storage = Some(Storage::new(&self.context.log, log));
                 peer.into_iter().for_each(|peer| self.happen(Happening::Greeted(peer)));
                 self.stepper.done(Done::Booted(position));
             }
-            Happening::Greeted(Peer { id, connection, heartbeats }) => {
+            // A new backup cannot catch up from a stopped log. It halts when its connection is dropped.
+            Happening::Greeted(_) if self.storage.as_ref().is_some_and(Storage::is_stopped) => {}
+            Happening::Greeted(Peer { id, connection, heartbeats, log_reader }) => {
+                self.log_readers.extend(log_reader.map(|reader| (id, reader)));
                 self.links.insert(id, Link::new(id, connection, self.heard.clone()));
                 self.heartbeats.insert(id, heartbeats);
             }
+            Happening::Drafted(draft) => self.finish_cut(draft),
+            Happening::Unreadable(backup) => self.disconnect(backup),
             Happening::Done(done) => self.stepper.done(done),
             Happening::Failed(error) => self.stepper.request(Request::Halt(error.to_string())),
         }
@@ -236,8 +332,7 @@ impl Replica {
                 if let Some(link) = self.links.get_mut(&to) {
                     link.push(&Word::Engine(message));
                 }
-                if is_last && let Some(link) = self.links.remove(&to) {
-                    self.heartbeats.remove(&to);
+                if is_last && let Some(link) = self.remove_link(to) {
                     tokio::spawn(link.close());
                 }
             }
@@ -261,9 +356,15 @@ impl Replica {
                 });
             }
             Task::Read(first) => {
-                let read = self.log.as_mut().expect("a primary has started its guest").read(first);
-                let read = read
-                    .map_or_else(Happening::Failed, |it| Happening::Done(Done::Read(first, it)));
+                let Standing::Primary { follower: Some(backup), .. } =
+                    self.stepper.vm.view().standing
+                else {
+                    return;
+                };
+                let read = match self.storage.as_ref().expect("the guest has started").read(first) {
+                    Ok(entries) => Happening::Done(Done::Read(first, entries)),
+                    Err(_) => Happening::Unreadable(backup),
+                };
                 tokio::spawn(async move { happenings.send(read).await.ok() });
             }
             Task::Claim(epoch) => {

@@ -65,7 +65,7 @@ impl FromStr for Ticket {
 }
 
 /// The first value on a connection, after the key.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Hello {
     /// To the relay; answered by a [`Welcome`]. One that the relay started knows its name.
     Replica { id: Option<NodeId>, pid: u32, port: u16 },
@@ -73,6 +73,8 @@ pub(crate) enum Hello {
     Command(Command),
     /// To the primary; answered by a [`Start`].
     Backup { id: NodeId, heartbeat_port: u16 },
+    /// To the relay: a line for the user. It has its own connection, which an older relay closes without harm.
+    Warning(String),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -97,6 +99,9 @@ pub(crate) enum Word {
     Engine(Message),
     /// Before [`Message::Follow`]: where that primary listens.
     Primary(SocketAddr),
+    /// The relay's last word: the guest has ended and its folders are written. An older replica reads it as the end
+    /// of the link.
+    Saved,
 }
 
 /// Appends a value, in as many frames as it takes.

@@ -5,3 +5,4 @@
 mod desk;
 mod failover;
 mod guests;
+mod logs;

@@ -32,6 +32,7 @@ impl Console {
         let ((printer, queue), (done, printed)) = (mpsc::unbounded_channel(), oneshot::channel());
         let ((typing, attached), window) = (mpsc::channel(1), Arc::new(Semaphore::new(0)));
         tokio::spawn(read(detached.is_none(), attached, window.clone(), inputs.clone()));
+        let is_detached = detached.is_some();
         let files = match detached {
             Some(file) => [file.try_clone()?, file],
             None => [
@@ -41,7 +42,7 @@ impl Console {
             .map(File::from),
         };
         thread::spawn(move || {
-            print(files, queue, &inputs);
+            print(files, is_detached, queue, &inputs);
             done.send(()).ok();
         });
         let (copies, attached) = (broadcast::Sender::new(1024), JoinSet::new());
@@ -101,8 +102,12 @@ impl Console {
 }
 
 /// One thread for both streams, so that they keep their order on a terminal.
+///
+/// A failed write breaks the guest's stream, unless the guest is detached: a full disk must not end it, so that output
+/// is dropped.
 fn print(
     mut files: [File; 2],
+    is_detached: bool,
     mut queue: mpsc::UnboundedReceiver<(Option<StreamId>, Bytes)>,
     inputs: &mpsc::Sender<Inbound>,
 ) {
@@ -112,9 +117,10 @@ fn print(
             let (stream, data) =
                 (run[0].0, run.iter().map(|(_, data)| &data[..]).collect::<Vec<_>>().concat());
             let index = usize::from(stream != Some(StreamId::STDOUT));
-            let input = match (files[index].write_all(&data), stream) {
-                (Ok(()), Some(stream)) => owed[index].add(stream, data.len()),
-                (Err(_), Some(stream)) => Some(Inbound::Broken(stream)),
+            let is_broken = files[index].write_all(&data).is_err() && !is_detached;
+            let input = match (is_broken, stream) {
+                (false, Some(stream)) => owed[index].add(stream, data.len()),
+                (true, Some(stream)) => Some(Inbound::Broken(stream)),
                 (_, None) => None,
             };
             input.and_then(|input| inputs.blocking_send(input).ok());
@@ -145,6 +151,26 @@ async fn read(
             drop(window.acquire().await);
             let fitting = data.split_to(window.forget_permits(data.len()));
             inputs.send(Inbound::Data(StreamId::STDIN, fitting)).await.ok()?;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_output_file_that_cannot_be_written_breaks_no_stream_of_a_detached_guest() {
+        for is_detached in [false, true] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            let read_only = [(); 2].map(|()| File::open(&file).unwrap());
+            let ((printer, queue), (inputs, mut received)) =
+                (mpsc::unbounded_channel(), mpsc::channel(1));
+            let window = vec![0; synod_vm::WINDOW_BYTES as usize];
+            printer.send((Some(StreamId::STDOUT), window.into())).unwrap();
+            drop(printer);
+            print(read_only, is_detached, queue, &inputs);
+            assert_eq!(matches!(received.try_recv().unwrap(), Inbound::Credit(..)), is_detached);
         }
     }
 }

@@ -12,7 +12,7 @@ use tokio::process::{Child, Command};
 use tokio::time::{Instant, timeout};
 
 use crate::wire::PATIENCE;
-use crate::{Error, Home, Result, Ticket};
+use crate::{Error, Home, Result, Ticket, remove_log};
 
 /// The variable of the environment in which a replica finds its ticket; arguments are there for all to see.
 pub const TICKET: &str = "SYNOD_VM_TICKET";
@@ -90,7 +90,7 @@ impl Crew {
         if self.children.remove(&id).is_some() {
             self.failed();
             if self.primary != Some(id) {
-                fs::remove_file(self.log(id)).ok();
+                remove_log(&self.log(id));
             }
         }
     }
@@ -101,7 +101,9 @@ impl Crew {
             let draft = self.home.dir.join("log.new");
             let name = self.log(id).file_name().map(PathBuf::from).expect("it is a file");
             symlink(name, &draft).and_then(|()| fs::rename(draft, self.home.log())).ok();
-            self.primary.replace(id).and_then(|old| fs::remove_file(self.log(old)).ok());
+            if let Some(old) = self.primary.replace(id) {
+                remove_log(&self.log(old));
+            }
         }
     }
 

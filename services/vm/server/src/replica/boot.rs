@@ -1,6 +1,7 @@
-//! The two ends of a new logging channel, and the start of a guest.
+//! The two ends of a new logging channel, and the start of a guest or of a log.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,6 +19,8 @@ pub(super) struct Peer {
     pub(super) id: NodeId,
     pub(super) connection: Connection,
     pub(super) heartbeats: SocketAddr,
+    /// For a new backup: a clone of [`Context::log_readers`].
+    pub(super) log_reader: Option<Arc<()>>,
 }
 
 /// Starts the guest: as the backup of this primary, or as the first primary.
@@ -38,7 +41,8 @@ pub(super) async fn boot(
             |error| Error::Halted(format!("cannot reach the primary at {address}: {error}"));
         let (start, connection) = greeted.await.map_err(failed)?;
         let heartbeats = SocketAddr::new(address.ip(), start.heartbeat_port);
-        (peer, snapshot) = (Some(Peer { id, connection, heartbeats }), start.snapshot);
+        (peer, snapshot) =
+            (Some(Peer { id, connection, heartbeats, log_reader: None }), start.snapshot);
     }
     let started = tokio::task::spawn_blocking(move || start(&context, snapshot.as_ref()));
     let (log, position) = started.await.expect("a panic ends the process")?;
@@ -59,6 +63,18 @@ fn start(context: &Context, snapshot: Option<&Bytes>) -> Result<(Log, Position)>
     Ok((log, position))
 }
 
+/// Creates a log at `path` that begins with a new snapshot of the guest.
+pub(super) async fn snapshot_log(context: Arc<Context>, path: PathBuf) -> Result<Log> {
+    let snapshot = context.channel.snapshot().await;
+    let (snapshot, position) =
+        snapshot.map_err(|_| Error::Refused("the guest has ended".into()))?;
+    let created = tokio::task::spawn_blocking(move || {
+        let log = Log::create(&path, &context.welcome.image, Some(&snapshot), position.entries)?;
+        log.sync().map(|()| log)
+    });
+    created.await.expect("a panic ends the process")
+}
+
 /// Answers a new backup.
 pub(super) async fn welcome(
     context: Arc<Context>,
@@ -66,11 +82,16 @@ pub(super) async fn welcome(
     mut connection: Connection,
 ) -> Option<()> {
     let Hello::Backup { id, heartbeat_port } = hello else { return None };
+    let log_reader = Some(context.log_readers.clone());
     let mut start = Start { heartbeat_port: context.heartbeat_port, snapshot: None };
     if context.welcome.image.takes_snapshots {
         start.snapshot = Some(context.channel.snapshot().await.ok()?.0);
     }
     connection.writer.send(&start).await.ok()?;
     let heartbeats = SocketAddr::new(connection.peer.ip(), heartbeat_port);
-    context.happenings.send(Happening::Greeted(Peer { id, connection, heartbeats })).await.ok()
+    context
+        .happenings
+        .send(Happening::Greeted(Peer { id, connection, heartbeats, log_reader }))
+        .await
+        .ok()
 }
