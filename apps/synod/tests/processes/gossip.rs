@@ -154,6 +154,18 @@ fn an_oversized_datagram_or_fact_is_reported_and_nothing_is_lost() {
     a.invite("b").sees("a", "alive k=v");
 }
 
+/// A name with an empty label fails without a query to a name server.
+#[test]
+fn a_seed_that_does_not_resolve_stops_a_member_only_if_there_is_no_other() {
+    let a = Running::first();
+    let unresolvable = format!("no..host:{}", a.address().port());
+    let b = a.invite(&format!("b {unresolvable}"));
+    b.warns("does not resolve");
+    a.sees("b", "alive");
+    let alone = a.ask(&format!("join --port 0 {unresolvable}"));
+    assert!(alone.code == Some(2) && alone.err.contains("does not resolve"), "{}", alone.err);
+}
+
 #[test]
 fn mistakes_in_joining_are_named() {
     let a = Running::first();

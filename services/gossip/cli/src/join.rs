@@ -1,20 +1,21 @@
 //! `synod gossip join`: a member in the foreground.
 
-use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use synod_cli::LogFormat;
-use synod_cli::exit::{Failure, Result};
+use synod_cli::exit::Result;
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{never_wait, start_logging};
 use synod_mesh::{Config, Error, Mesh};
 use tokio::net::TcpListener;
 
 use crate::args::JoinArgs;
+use crate::seeds::{Seeds, add_when_resolved, resolve};
 use crate::{control, failure, show};
 
 pub(crate) async fn run(args: JoinArgs, json: bool, log_format: LogFormat) -> Result<()> {
-    let seeds = resolve(&args)?;
+    let Seeds { addresses: seeds, unresolved } = resolve(&args.seeds, args.bind).await?;
     start_logging(log_format, "info")?;
     // A member that waited for a slow reader of its output would be declared dead.
     never_wait()?;
@@ -29,6 +30,10 @@ pub(crate) async fn run(args: JoinArgs, json: bool, log_format: LogFormat) -> Re
     let (mesh, listener) = started.map_err(failure)?;
     let mut watch = mesh.watch().await.map_err(failure)?;
     tokio::spawn(control::serve(listener, mesh.clone()));
+    for (seed, why) in unresolved {
+        tracing::warn!("the seed {seed:?} {why}; using the other seeds, and trying it again later");
+        tokio::spawn(add_when_resolved(mesh.clone(), seed, args.bind));
+    }
     if seeds.iter().any(|seed| *seed != mesh.address()) {
         tokio::spawn(warn_if_alone(mesh.clone(), Duration::from_millis(10 * args.period_ms)));
     }
@@ -63,23 +68,6 @@ async fn start(
         ..Config::new(name)
     };
     Ok((Mesh::join(config).await?, listener))
-}
-
-/// Every address of every seed, in the family of `--bind`.
-fn resolve(args: &JoinArgs) -> Result<Vec<SocketAddr>> {
-    let mut seeds = Vec::new();
-    for seed in &args.seeds {
-        let refuse = |why| Failure::usage(format!("the seed {seed:?} {why}; nothing was started"));
-        let found = seed
-            .to_socket_addrs()
-            .map_err(|error| refuse(format!("is no known HOST:PORT ({error})")))?;
-        let before = seeds.len();
-        seeds.extend(found.filter(|address| address.is_ipv4() == args.bind.is_ipv4()));
-        if seeds.len() == before {
-            return Err(refuse(format!("has no address in the family of --bind {}", args.bind)));
-        }
-    }
-    Ok(seeds)
 }
 
 async fn warn_if_alone(mesh: Mesh, patience: Duration) {

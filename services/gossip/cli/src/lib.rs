@@ -7,6 +7,7 @@ mod args;
 mod client;
 mod control;
 mod join;
+mod seeds;
 mod show;
 
 use synod_cli::exit::{Exit, Failure, Result};

@@ -10,7 +10,8 @@ use crate::member::check_name;
 /// Who a member is, where it listens, and whom it asks first.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Unique in the group. A process that restarts under its name is the same member, at any address.
+    /// Unique in the group. A process that restarts under its name is the same member, at any address. A member that
+    /// is named after its address meets a group only through a seed, because the address may have been reused.
     pub name: String,
     /// Members of different groups ignore each other. This prevents accidents; it is no password.
     pub group: String,
@@ -47,12 +48,6 @@ impl Config {
         check_name("name", &self.name)?;
         check_name("group", &self.group)?;
         let listen = self.listen;
-        let is_vague = |address: SocketAddr| address.ip().is_unspecified() || address.port() == 0;
-        let is_out_of_reach = |seed: &&SocketAddr| {
-            is_vague(**seed)
-                || seed.is_ipv4() != listen.is_ipv4()
-                || (listen.ip().is_loopback() && !seed.ip().is_loopback())
-        };
         let fault = if !(20..=60_000).contains(&self.period_ms) {
             format!("the period must be from 20 to 60000 ms, not {}", self.period_ms)
         } else if self.retention < Duration::from_millis(self.period_ms) {
@@ -62,13 +57,26 @@ impl Config {
                 "others cannot send to {}: advertise an address that they can reach",
                 self.advertise.unwrap_or(listen)
             )
-        } else if let Some(seed) = self.seeds.iter().find(is_out_of_reach) {
-            format!(
-                "the seed {seed} cannot be reached from {listen}: correct it, or listen on its network"
-            )
         } else {
-            return Ok(());
+            return self.seeds.iter().try_for_each(|seed| self.check_seed(*seed));
         };
         Err(Error::Invalid(fault))
     }
+
+    pub(crate) fn check_seed(&self, seed: SocketAddr) -> Result<(), Error> {
+        let listen = self.listen;
+        if is_vague(seed)
+            || seed.is_ipv4() != listen.is_ipv4()
+            || (listen.ip().is_loopback() && !seed.ip().is_loopback())
+        {
+            return Err(Error::Invalid(format!(
+                "the seed {seed} cannot be reached from {listen}: correct it, or listen on its network"
+            )));
+        }
+        Ok(())
+    }
+}
+
+fn is_vague(address: SocketAddr) -> bool {
+    address.ip().is_unspecified() || address.port() == 0
 }

@@ -53,6 +53,14 @@ impl Mesh {
         self.address
     }
 
+    /// Adds a seed, for example one whose host name did not resolve at the start. Adding one twice does nothing.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if this member's socket cannot reach the address.
+    pub async fn add_seed(&self, seed: SocketAddr) -> Result<(), Error> {
+        self.call(move |node| node.add_seed(seed)).await?
+    }
+
     /// All members by name: this one, and those that died or left, too.
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
         self.call(|node| node.members()).await

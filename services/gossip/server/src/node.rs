@@ -2,6 +2,7 @@
 
 mod facts;
 mod outlets;
+mod published;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
@@ -9,7 +10,7 @@ use std::mem;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
-use synod_detector::{Event, Request, Swim};
+use synod_detector::{Event, Kind, Request, Swim};
 use synod_engine::{Engine, Input, Instant, NodeId, Random, Token};
 use synod_gossip::anti_entropy::{self, Replica};
 use synod_runtime::host::Host;
@@ -18,6 +19,7 @@ use tokio::sync::broadcast;
 use crate::wire::{Body, Datagram, node_id, qualify, split};
 use crate::{Config, Error, Member};
 use outlets::Gathered;
+use published::{Published, Run};
 
 /// A watcher that is this many changes behind starts again from the present state.
 const WATCH_BACKLOG: usize = 256;
@@ -27,13 +29,13 @@ pub(crate) struct Node {
     config: Config,
     id: NodeId,
     started: std::time::Instant,
-    started_us: u64,
+    run: Run,
     swim: Host<Swim>,
     replica: Host<Replica>,
     /// The name of a seed is unknown, so the detector knows it by an id made from its address.
     seeds: BTreeMap<NodeId, SocketAddr>,
-    /// The replica's values, by member and key.
-    facts: BTreeMap<String, BTreeMap<String, String>>,
+    /// The replica's values, by member.
+    published: BTreeMap<String, Published>,
     /// Members that had facts but were not alive at the last sweep, nor since.
     absent: BTreeSet<String>,
     next_sweep: Instant,
@@ -48,7 +50,7 @@ impl Node {
     pub(crate) fn start(mut config: Config, address: SocketAddr) -> Result<Self, Error> {
         let (id, period_ms) = (node_id(&config.name), config.period_ms);
         let seeds: BTreeMap<_, _> =
-            config.seeds.iter().map(|seed| (node_id(&format!("seed {seed}")), *seed)).collect();
+            config.seeds.iter().map(|seed| (seed_id(*seed), *seed)).collect();
         let swim = synod_detector::Config {
             address: qualify(&config.name, address),
             period_ms,
@@ -68,11 +70,11 @@ impl Node {
         let mut node = Self {
             id,
             started: std::time::Instant::now(),
-            started_us: wall_clock_us(),
+            run: Run { address, started_us: wall_clock_us() },
             swim: Host::new(id, Vec::new(), Swim::new(swim), random.fork()),
             replica: Host::new(id, Vec::new(), Replica::new(replica), random),
             seeds,
-            facts: BTreeMap::new(),
+            published: BTreeMap::new(),
             absent: BTreeSet::new(),
             next_sweep: Instant::START + config.retention,
             caller: None,
@@ -83,21 +85,22 @@ impl Node {
         };
         node.step_swim(Some(Input::Start));
         node.step_replica(Some(Input::Start));
+        node.publish_run();
         facts.iter().try_for_each(|(key, value)| node.publish(key, Some(value)))?;
         Ok(node)
     }
 
     pub(crate) fn receive(&mut self, source: SocketAddr, Datagram { from, to, body }: Datagram) {
-        if to.is_some_and(|to| to != self.id) {
+        if to.is_some_and(|to| to != self.id || self.may_be_for_predecessor(from, &body)) {
             return;
         }
         self.caller = Some((from, source));
         match body {
-            Body::Claim { started_us } if started_us < self.started_us => {
+            Body::Claim { started_us } if started_us < self.run.started_us => {
                 self.ended = Some(Error::NameTaken(source));
             }
             // A seed may be this very process under another address.
-            Body::Claim { started_us } if started_us == self.started_us => {}
+            Body::Claim { started_us } if started_us == self.run.started_us => {}
             Body::Membership(message) if from != self.id => {
                 self.step_swim(Some(Input::Message { from, message }));
             }
@@ -107,6 +110,25 @@ impl Node {
             Body::Claim { .. } | Body::Membership(_) | Body::Facts(_) => self.claim_name(source),
         }
         self.caller = None;
+    }
+
+    /// Whether a datagram with this member's id may be meant for an earlier process at its address.
+    ///
+    /// A member that is named after its address shares its id with every such process, and their groups keep contacting
+    /// it. To stay out of those groups it accepts only known members, and replies to its own requests. A new member
+    /// becomes known through its seed.
+    fn may_be_for_predecessor(&self, from: NodeId, body: &Body) -> bool {
+        let is_reply = matches!(body, Body::Membership(message) if matches!(message.kind, Kind::SyncReply { .. }));
+        !is_reply
+            && self.swim.engine().member(from).is_none()
+            && self.config.name == self.run.address.to_string()
+    }
+
+    pub(crate) fn add_seed(&mut self, seed: SocketAddr) -> Result<(), Error> {
+        self.config.check_seed(seed)?;
+        self.seeds.insert(seed_id(seed), seed);
+        self.step_swim(request(Request::Meet(seed_id(seed))));
+        Ok(())
     }
 
     /// Does what is due, and returns how long until more is.
@@ -138,7 +160,8 @@ impl Node {
 
     fn describe(&self, member: &synod_detector::Member) -> Option<Member> {
         let (name, address) = split(&member.address)?;
-        let facts = self.facts.get(name).cloned().unwrap_or_default();
+        let facts = self.published.get(name).into_iter().flat_map(|all| all.facts_at(address));
+        let facts = facts.map(|(key, value)| (key.clone(), value.clone())).collect();
         Some(Member {
             name: name.into(),
             address,
@@ -205,13 +228,17 @@ impl Node {
 
     /// Two processes of one name would refute each other for ever. If one runs at `address`, the later of the two stops.
     fn claim_name(&mut self, address: SocketAddr) {
-        let body = Body::Claim { started_us: self.started_us };
+        let body = Body::Claim { started_us: self.run.started_us };
         self.outbox.push((address, Datagram { from: self.id, to: Some(self.id), body }));
     }
 
     fn now(&self) -> Instant {
         Instant::START + self.started.elapsed()
     }
+}
+
+fn seed_id(seed: SocketAddr) -> NodeId {
+    node_id(&format!("seed {seed}"))
 }
 
 /// Both engines answer within the step, so tokens need not differ.

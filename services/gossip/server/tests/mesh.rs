@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a member that does not start fails the test")]
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use synod_mesh::{
@@ -53,9 +54,53 @@ async fn a_member_that_restarts_elsewhere_withdraws_the_facts_of_its_earlier_lif
     b.set("old", "1").await.unwrap();
     sees(&a, "b", |b| b.facts.contains_key("old")).await;
     drop(b);
+    let watch = a.watch().await.unwrap();
     let b = join("b", &[&a]).await;
     b.set("new", "2").await.unwrap();
-    sees(&a, "b", |seen| seen.address == b.address() && seen.facts.keys().eq(["new"])).await;
+    yields(watch, |seen| {
+        let is_restarted = seen.address == b.address();
+        assert!(!(is_restarted && seen.facts.contains_key("old")), "{seen:?}");
+        is_restarted && seen.facts.keys().eq(["new"])
+    })
+    .await;
+}
+
+/// Starts a member that is named after its address, as `synod gossip join` does by default.
+async fn join_unnamed(listen: SocketAddr, seeds: &[&Mesh]) -> Mesh {
+    soon(async {
+        loop {
+            match Mesh::join(Config { listen, ..config(&listen.to_string(), seeds) }).await {
+                // The previous member's task has not closed the socket yet.
+                Err(Error::Listen(..)) => tokio::time::sleep(Duration::from_millis(5)).await,
+                mesh => return mesh.unwrap(),
+            }
+        }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_reused_address_does_not_merge_two_groups_but_a_seed_does() {
+    let address = join("port", &[]).await.address();
+    let name = address.to_string();
+    let (a, x) = (join("a", &[]).await, join("x", &[]).await);
+    let first = join_unnamed(address, &[&a]).await;
+    sees(&a, &name, |member| member.health == Health::Alive).await;
+    drop(first);
+    let second = join_unnamed(address, &[&x]).await;
+    sees(&x, &name, |member| member.health == Health::Alive).await;
+    sees(&a, &name, |member| member.health == Health::Dead).await;
+    // `a` contacts the dead member once in each period.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    for mesh in [&a, &x, &second] {
+        assert_eq!(mesh.members().await.unwrap().len(), 2);
+    }
+
+    let _y = join("y", &[&x]).await;
+    sees(&second, "y", |y| y.health == Health::Alive).await;
+    a.add_seed(address).await.unwrap();
+    sees(&x, "a", |a| a.health == Health::Alive).await;
+    assert!(matches!(a.add_seed(SocketAddr::new(address.ip(), 0)).await, Err(Error::Invalid(_))));
 }
 
 #[tokio::test]

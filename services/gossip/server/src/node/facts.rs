@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use synod_engine::Input;
 use synod_gossip::anti_entropy::{Entry, Event, Refusal, Replica, Request};
 
+use super::published::RUN_KEY;
 use super::{Gathered, Node, request, wall_clock_us};
 use crate::wire::{Body, node_id, qualify, split};
 use crate::{Error, Health, MAX_FACTS, check_fact};
@@ -23,7 +24,7 @@ impl Node {
         if before.is_none() && self.config.facts.len() >= MAX_FACTS {
             return Err(Error::Full(format!("a member has at most {MAX_FACTS} facts")));
         }
-        if let Some(refusal) = self.step_replica(write(&self.config.name, key, value)) {
+        if let Some(refusal) = self.step_replica(self.write(&self.config.name, key, value)) {
             return Err(Error::Full(refusal.to_string()));
         }
         match value {
@@ -33,14 +34,18 @@ impl Node {
         Ok(())
     }
 
+    pub(super) fn publish_run(&mut self) {
+        self.step_replica(self.write(&self.config.name, RUN_KEY, Some(&self.run.to_string())));
+    }
+
     /// Deletes the facts of members that have been gone since the last sweep.
     pub(super) fn sweep(&mut self) {
         let is_gone =
             |name: &&String| !self.swim.engine().health(node_id(name)).is_some_and(Health::is_live);
-        let gone: BTreeSet<_> = self.facts.keys().filter(is_gone).cloned().collect();
+        let gone: BTreeSet<_> = self.published.keys().filter(is_gone).cloned().collect();
         let deletions = gone
             .intersection(&self.absent)
-            .flat_map(|name| self.facts[name].keys().map(|key| write(name, key, None)));
+            .flat_map(|name| self.published[name].0.keys().map(|key| self.write(name, key, None)));
         for deletion in deletions.collect::<Vec<_>>() {
             self.step_replica(deletion);
         }
@@ -67,10 +72,13 @@ impl Node {
 
     fn learned(&mut self, entry: &Entry) {
         match fact(entry) {
+            Some((name, key, _)) if name == self.config.name && key == RUN_KEY => {
+                self.publish_run();
+            }
             Some((name, key, heard)) if name == self.config.name => {
                 let truth = self.config.facts.get(&key).map(String::as_str);
                 if truth != heard {
-                    self.step_replica(write(name, &key, truth));
+                    self.step_replica(self.write(name, &key, truth));
                 }
             }
             Some(_) | None => self.index(entry),
@@ -79,31 +87,35 @@ impl Node {
 
     fn index(&mut self, entry: &Entry) {
         let Some((name, key, value)) = fact(entry) else { return };
-        let facts = self.facts.entry(name.into()).or_default();
-        let before = match value {
-            Some(value) => facts.insert(key, value.into()),
-            None => facts.remove(&key),
+        let describe = |node: &Self| node.describe(node.swim.engine().member(node_id(name))?);
+        let before = (self.changes.receiver_count() > 0).then(|| describe(self));
+        let published = &mut self.published.entry(name.into()).or_default().0;
+        match value {
+            Some(value) => published.insert(key, (value.into(), entry.stamp.time)),
+            None => published.remove(&key),
         };
-        if facts.is_empty() {
-            self.facts.remove(name);
+        if published.is_empty() {
+            self.published.remove(name);
         }
-        if before.as_deref() != value
-            && let Some(member) = self.swim.engine().member(node_id(name))
+        if let Some(before) = before
+            && let Some(member) = describe(self).filter(|member| Some(member) != before.as_ref())
         {
-            self.notify(member);
+            // The last watcher may just have gone.
+            self.changes.send(member).ok();
         }
+    }
+
+    fn write(&self, name: &str, key: &str, value: Option<&str>) -> Option<Input<Replica>> {
+        let value = value.map(|value| value.to_owned().into());
+        let time = wall_clock_us().max(self.run.started_us);
+        request(Request::Write { key: qualify(name, key), value, time })
     }
 }
 
-fn write(name: &str, key: &str, value: Option<&str>) -> Option<Input<Replica>> {
-    let value = value.map(|value| value.to_owned().into());
-    request(Request::Write { key: qualify(name, key), value, time: wall_clock_us() })
-}
-
-/// The member, key and value of an entry, if it is a valid fact.
+/// The member, key and value of an entry, if it is a valid fact or a run.
 fn fact(entry: &Entry) -> Option<(&str, String, Option<&str>)> {
     let (name, key) = split::<String>(&entry.key)?;
     let value = entry.value().map(|value| str::from_utf8(value)).transpose().ok()?;
-    check_fact(&key, value.unwrap_or_default()).ok()?;
-    Some((name, key, value))
+    let is_valid = key == RUN_KEY || check_fact(&key, value.unwrap_or_default()).is_ok();
+    is_valid.then_some((name, key, value))
 }
