@@ -19,7 +19,7 @@ pub(crate) struct Backlog {
     /// How many messages were sent in this life.
     sent: u64,
     /// What is to be told of the past, before anything else.
-    past: Option<Bytes>,
+    past: VecDeque<Bytes>,
 }
 
 #[derive(Clone, Hash)]
@@ -56,13 +56,13 @@ impl Backlog {
     }
 
     /// The next view begins. What was sent of a message in pieces is of no use in it. This is to be told of the past.
-    pub(crate) fn begin_again(&mut self, past: Option<Bytes>) {
-        (self.sent_bytes, self.past) = (0, past);
+    pub(crate) fn begin_again(&mut self, past: Vec<Bytes>) {
+        (self.sent_bytes, self.past) = (0, past.into());
     }
 
     /// The kind of the next packet: its order, and whether it is uniform.
     pub(crate) fn kind(&self) -> Option<(Order, bool)> {
-        if self.past.is_some() {
+        if !self.past.is_empty() {
             return Some((Order::Fifo, false));
         }
         self.waiting.front().map(|first| (first.order, first.uniform))
@@ -70,10 +70,10 @@ impl Backlog {
 
     /// Takes as much as fits into these bytes, all of one kind; says which messages are on their way with it.
     pub(crate) fn take(&mut self, room_bytes: usize, out: &mut Vec<Event>) -> Option<Content> {
-        if let Some(past) = self.past.clone() {
+        if let Some(past) = self.past.front().cloned() {
             let (part, bytes) = self.cut(&past, room_bytes);
             if matches!(part, Part::One | Part::Last) {
-                self.past = None;
+                self.past.pop_front();
             }
             return Some(Content { first: PAST, part, bytes });
         }
@@ -168,7 +168,7 @@ mod tests {
     fn a_message_that_a_view_cut_off_begins_again() {
         let mut some = backlog(&[150]);
         assert_eq!(some.take(100, &mut Vec::new()).map(|it| it.part), Some(Part::Piece));
-        some.begin_again(None);
+        some.begin_again(Vec::new());
         assert_eq!(taken(&mut some, 100), [(1, Part::Piece, 100), (1, Part::Last, 50)]);
     }
 }

@@ -4,6 +4,7 @@
 //! has everybody's, it knows what anybody has of its present view, and asks for what it lacks. Who lacks nothing is
 //! ready; when all are, the next view begins. One who hears somebody speak in it knows that all were.
 
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -84,6 +85,23 @@ impl Change {
         let flushes = self.members.iter().zip(&self.flushes);
         let flushes = flushes.filter_map(|(member, flush)| Some((member.node, flush.as_deref()?)));
         flushes.filter(move |(_, flush)| flush.view == view)
+    }
+
+    /// The members of the next view that come from `view`.
+    pub(crate) fn arriving_from(&self, view: ViewId) -> Arc<[Member]> {
+        let places = self.fellows(view).filter_map(|(node, _)| self.place(node));
+        places.map(|place| self.members[place]).collect()
+    }
+
+    /// The first member from each of the views that merge. Empty if all members come from the same view.
+    pub(crate) fn reporters(&self) -> BTreeSet<NodeId> {
+        let mut firsts = BTreeMap::new();
+        for (member, flush) in self.members.iter().zip(&self.flushes) {
+            if let Some(flush) = flush {
+                firsts.entry(flush.view).or_insert(member.node);
+            }
+        }
+        if firsts.len() > 1 { firsts.into_values().collect() } else { BTreeSet::new() }
     }
 
     /// What any of them has of the packets of this member of the last view.

@@ -31,6 +31,8 @@ struct Peer {
     /// Heartbeats since that was looked at.
     age: u32,
     has_left: bool,
+    /// Whether it is known to be in a later view without this node.
+    has_moved_on: bool,
 }
 
 impl Detector {
@@ -45,6 +47,11 @@ impl Detector {
         self.peers.entry(member).or_default().has_left = true;
     }
 
+    /// Records that a member is in a later view without this node. Waiting for its timeout would be useless.
+    pub(crate) fn moved_on(&mut self, member: Member) {
+        self.peers.entry(member).or_default().has_moved_on = true;
+    }
+
     pub(crate) fn has_left(&self, member: Member) -> bool {
         self.peers.get(&member).is_some_and(|peer| peer.has_left)
     }
@@ -54,6 +61,7 @@ impl Detector {
         for member in members {
             let peer = self.peers.entry(*member).or_default();
             (peer.missed, peer.silent) = (peer.missed.max(peer.silent), 0);
+            peer.has_moved_on = false;
         }
     }
 
@@ -72,7 +80,9 @@ impl Detector {
     /// Whether it is to be left behind.
     pub(crate) fn is_missed(&self, member: Member, silent_heartbeats: u32) -> bool {
         self.peers.get(&member).is_some_and(|peer| {
-            peer.has_left || peer.silent >= silent_heartbeats.max(2 * peer.longest)
+            peer.has_left
+                || peer.has_moved_on
+                || peer.silent >= silent_heartbeats.max(2 * peer.longest)
         })
     }
 

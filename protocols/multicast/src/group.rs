@@ -44,6 +44,10 @@ pub(crate) struct Group {
     read: u64,
     /// What comes next in total order.
     agreed: VecDeque<Range>,
+    /// The number of total-order packets that were delivered.
+    total_count: u64,
+    /// By place, the last total-order packet that was delivered.
+    last_total: Vec<u64>,
 }
 
 /// The next packets in total order are those of one member, up to a number.
@@ -82,6 +86,8 @@ impl Group {
             causes: alloc::vec![(0, false); count],
             read: 0,
             agreed: VecDeque::new(),
+            total_count: 0,
+            last_total: alloc::vec![0; count],
         }
     }
 
@@ -177,8 +183,13 @@ impl Group {
         self.others().all(|place| self.causes[place].0 <= self.streams[place].stable)
     }
 
-    /// What this node has delivered since its last causal packet.
-    pub(crate) fn take_causes(&mut self) -> Vec<(u8, u64)> {
+    /// The causes of this node's next packet; see [`Packet::causes`].
+    pub(crate) fn take_causes(&mut self, order: Order) -> Vec<(u8, u64)> {
+        match order {
+            Order::Unordered | Order::Fifo => return Vec::new(),
+            Order::Total => return alloc::vec![(SEQUENCER as u8, self.total_count)],
+            Order::Causal => {}
+        }
         let causes = self.causes.iter_mut().enumerate().filter(|(_, (_, is_new))| *is_new);
         let causes = causes.map(|(place, (number, is_new))| {
             *is_new = false;
@@ -201,7 +212,7 @@ impl Group {
         }
         while self.deliver_causal(rules, waits, out) {}
         self.read_ranges(is_last);
-        self.deliver_total(waits, is_last, out);
+        self.deliver_total(rules, waits, is_last, out);
         self.streams.iter_mut().for_each(Stream::forget);
     }
 
@@ -247,29 +258,53 @@ impl Group {
         }
     }
 
-    fn deliver_total(&mut self, waits: bool, is_last: bool, out: &mut Vec<Event>) {
+    /// Delivers in the agreed order. When the view ends, that order may have holes: packets or ranges that only members
+    /// which are gone had. Behind the first hole, a packet is delivered only if all its causes lie before the hole.
+    fn deliver_total<R: Rules>(
+        &mut self,
+        rules: R,
+        waits: bool,
+        is_last: bool,
+        out: &mut Vec<Event>,
+    ) {
+        let mut count_at_hole = None;
         while let Some(Range { of, through, said_in }) = self.agreed.front().copied() {
-            let is_said_to_all = !waits || said_in <= self.streams[SEQUENCER].stable;
-            let stream = &mut self.streams[of];
-            let stable = if !waits {
-                u64::MAX
-            } else if is_said_to_all {
-                stream.stable
-            } else {
-                0
-            };
-            while let Some(packet) = stream.next(Order::Total)
+            if said_in == 0 {
+                count_at_hole.get_or_insert(self.total_count);
+            }
+            while let Some(packet) = self.streams[of].next(Order::Total)
                 && packet.number <= through
             {
-                if packet.uniform && packet.number > stable {
+                let (number, uniform) = (packet.number, packet.uniform);
+                let causes = packet.causes.first().map_or(0, |(_, count)| *count);
+                if count_at_hole.is_some_and(|count| causes > count) && rules.total_keeps_causes() {
+                    break;
+                }
+                if uniform && waits && !self.is_stable_through(of, number, said_in) {
                     return;
                 }
-                stream.deliver(Order::Total, self.members[of].node, out);
+                self.streams[of].deliver(Order::Total, self.members[of].node, out);
+                self.total_count += 1;
+                self.last_total[of] = number;
             }
-            if stream.have() < through && !is_last {
-                return; // The order came before its messages.
+            if self.streams[of].have() < through {
+                if !is_last {
+                    return; // The order came before its messages.
+                }
+                count_at_hole.get_or_insert(self.total_count);
             }
             self.agreed.pop_front();
         }
+    }
+
+    /// Whether all members have a total-order packet, its range, and every packet before it in the total order.
+    fn is_stable_through(&self, of: usize, number: u64, said_in: u64) -> bool {
+        number <= self.streams[of].stable
+            && said_in <= self.streams[SEQUENCER].stable
+            && self
+                .last_total
+                .iter()
+                .zip(&self.streams)
+                .all(|(last, stream)| *last <= stream.stable)
     }
 }

@@ -7,7 +7,7 @@ use synod_engine::{Effect, Invariants, Sometimes, Stepped, Violation};
 
 use crate::{Config, Multicast, Rules};
 
-/// The fifth invariant: what a member remembers and says has its bounds.
+/// The last invariant: what a member remembers and says has its bounds.
 #[derive(Clone, Debug, Default)]
 pub struct Bounded {
     max_message_bytes: usize,

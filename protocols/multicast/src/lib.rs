@@ -39,6 +39,9 @@
 //! or, with [`Config::min_members`] of a majority, only one side goes on. Who comes late hears what is said from then on,
 //! and the recent past if [`Config::past_messages`] says so.
 //!
+//! A member can be in two consecutive views of another member and still have been elsewhere in between. The user then
+//! gets a *transitional* view first, which lists only the members that made the same step ([`Event::View`]).
+//!
 //! # Invariants
 //!
 //! 1. **Integrity**: a message is delivered once to each, and only if it was sent.
@@ -47,10 +50,13 @@
 //!    who go on together; and total order is causal.
 //! 4. **Uniform**: what anybody delivers of uniform messages before its view ends, all deliver who were in that view and do
 //!    not crash.
-//! 5. **Bounded**: a member remembers no more than three windows of each, and no message is longer than its bound.
+//! 5. **Continuity**: a member that is listed in two consecutive views, and reaches the second, came from the first.
+//! 6. **Catch-up**: with [`Config::past_messages`], a message that a member lacks after a split is delivered as
+//!    [`Event::Earlier`] or counted in [`Multicast::missed`].
+//! 7. **Bounded**: a member remembers no more than three windows of each, and no message is longer than its bound.
 //!
-//! The first four are judged at the end of a run, on what all members delivered, by the model of multicast in
-//! `testkit/check`; the last is [`Bounded`].
+//! The first six are checked at the end of a simulated run, on the events of all members, in
+//! `testkit/trials`; the last is [`Bounded`].
 //!
 //! # Example
 //!
@@ -104,6 +110,7 @@ mod node;
 mod packet;
 mod parity;
 mod past;
+mod received;
 mod repair;
 mod rules;
 mod runs;

@@ -5,13 +5,12 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use bytes::Bytes;
 use synod_engine::{Context, NodeId};
 
 use crate::change::Change;
 use crate::group::Group;
 use crate::stream::Stream;
-use crate::{Event, Flush, Hello, Member, Message, Multicast, Rules, Timer, ViewId};
+use crate::{Config, Event, Flush, Hello, Member, Message, Multicast, Rules, Timer, ViewId};
 
 /// A view that is not agreed upon after so many times the silence that is borne is tried with fewer.
 const TRIES: u32 = 3;
@@ -22,12 +21,17 @@ const MOST_DOUBLINGS: u32 = 5;
 /// So many lives that ended are remembered.
 const MOST_REPLACED: usize = 64;
 
+/// Heartbeats for which a member postpones leaving after it lost contact with others. If they are only a pause away,
+/// catch-up still brings them its last messages.
+const LINGER_HEARTBEATS: u32 = 25;
+
 impl<R: Rules> Multicast<R> {
     /// A heartbeat: shows that this node is there, and looks who else is.
     pub(crate) fn beat(&mut self, context: &mut Context<'_, Self>) {
         let members = self.change.as_ref().map_or(&self.group.members, |change| &change.members);
         let members = members.clone();
         self.detector.beat(&members);
+        self.linger = self.linger.saturating_sub(1);
         self.review(context);
         if let Some(change) = &mut self.change {
             change.age += 1;
@@ -44,7 +48,7 @@ impl<R: Rules> Multicast<R> {
     /// Leaves behind who is missed, if it is on this node to say so.
     pub(crate) fn review(&mut self, context: &mut Context<'_, Self>) {
         let members = self.change.as_ref().map_or(&self.group.members, |change| &change.members);
-        let most = self.config.silent_heartbeats;
+        let most = self.config.silent_heartbeats.max(self.min_silent_heartbeats);
         let is_there =
             |member: &&Member| **member == self.me || !self.detector.is_missed(**member, most);
         let there: Vec<_> = members.iter().filter(is_there).copied().collect();
@@ -54,7 +58,7 @@ impl<R: Rules> Multicast<R> {
         if there.len() < members.len() {
             self.propose(context, there);
         } else if let Some(change) = &self.change
-            && change.age > (TRIES * most) << self.attempts.min(MOST_DOUBLINGS)
+            && change.age > most.saturating_mul(TRIES << self.attempts.min(MOST_DOUBLINGS))
         {
             // All are heard here, and yet some are not ready: they do not hear each other. Or all takes long here.
             self.attempts += 1;
@@ -97,6 +101,8 @@ impl<R: Rules> Multicast<R> {
             return;
         }
         self.highest = self.highest.max(next.number);
+        // The sender may be leaving the view that this node is about to begin. Beginning it keeps the two together.
+        self.install_if_begun(context, from, flush.view);
         if *next == self.group.id {
             // It has not heard that all were ready.
             return self.say_status(context, Some(from), false);
@@ -145,9 +151,26 @@ impl<R: Rules> Multicast<R> {
         }
     }
 
+    /// Begins the next view if `from` has sent a message in it, which proves that all members were ready.
+    pub(crate) fn install_if_begun(
+        &mut self,
+        context: &mut Context<'_, Self>,
+        from: NodeId,
+        view: ViewId,
+    ) {
+        if let Some(change) = &self.change
+            && change.next == view
+            && change.is_ready()
+            && change.place(from).is_some()
+        {
+            self.install(context);
+        }
+    }
+
     /// The next view begins. What is left of the last is delivered, as by all others who come from it.
     pub(crate) fn install(&mut self, context: &mut Context<'_, Self>) {
-        let Some(Change { next, members, own, .. }) = self.change.take() else { return };
+        let Some(change) = self.change.take() else { return };
+        let (next, members, own) = (change.next, change.members.clone(), change.own);
         let mut events = Vec::new();
         self.group.deliver(self.config.rules, true, &mut events);
         for (stream, member) in self.group.streams.iter_mut().zip(&*self.group.members) {
@@ -156,14 +179,24 @@ impl<R: Rules> Multicast<R> {
             }
         }
         self.tell(context, &mut events);
+        if let Some(view) = self.transitional_view(&change) {
+            context.emit_now(view);
+        }
         let group = Group::new(next, members.clone(), own, Some(&self.group));
         let last = core::mem::replace(&mut self.group, group);
         context.emit_now(Event::View { id: next, members: members.clone() });
-        let past = self.past_for_others(&last);
-        self.backlog.begin_again(past);
+        let Config { rules, past_messages, max_payload_bytes, .. } = *self.config;
+        let catch_up = match past_messages {
+            0 => Vec::new(),
+            _ => self.past.begin(rules, self.me, &members, change.reporters(), max_payload_bytes),
+        };
+        self.backlog.begin_again(catch_up);
         let gone = last.members.iter().filter(|member| self.group.place(member.node).is_none());
         for member in gone.filter(|member| !self.detector.has_left(**member)) {
             self.absent.add(member.node);
+            if past_messages > 0 {
+                self.linger = LINGER_HEARTBEATS;
+            }
         }
         members.iter().for_each(|member| self.absent.remove(member.node));
         self.detector.expect(&members);
@@ -175,17 +208,16 @@ impl<R: Rules> Multicast<R> {
         self.say_status(context, None, false);
     }
 
-    /// What this node tells those who were not in the last view, if it is the first of those who were.
-    fn past_for_others(&mut self, last: &Group) -> Option<Bytes> {
-        if self.config.past_messages == 0 {
-            return None;
-        }
-        self.past.begin();
-        let was_there = |member: &&Member| last.members.binary_search(member).is_ok();
-        let first = self.group.members.iter().find(was_there)?;
-        let has_others = !self.group.members.iter().all(|member| was_there(&member));
-        let max_bytes = self.config.max_payload_bytes;
-        (has_others && *first == self.me).then(|| self.past.tell(max_bytes))?
+    /// The view of the members that make this step together, if the next view would hide that others did not.
+    fn transitional_view(&self, change: &Change) -> Option<Event> {
+        let members = change.arriving_from(self.group.id);
+        let in_both = self.group.members.iter().filter(|member| change.members.contains(member));
+        // Members that make the same step derive the same id.
+        let mut step = Vec::new();
+        synod_codec::encode(&(self.group.id, change.next), &mut step);
+        let id = ViewId { number: self.group.id.number, nonce: synod_codec::hash(&step) as u32 };
+        let is_needed = in_both.count() > members.len() && self.config.rules.transitional_views();
+        is_needed.then_some(Event::View { id, members })
     }
 
     /// Calls those who might be members, if this node speaks for the group.
@@ -207,7 +239,15 @@ impl<R: Rules> Multicast<R> {
         let Some(stranger) = hello.members.iter().find(|member| member.node == from) else {
             return;
         };
-        if self.change.is_some() || self.group.members.binary_search(stranger).is_ok() {
+        if self.change.is_some() {
+            return;
+        }
+        if self.group.members.binary_search(stranger).is_ok() {
+            if hello.view > self.group.id && !hello.members.contains(&self.me) {
+                let moved = self.group.members.iter().filter(|known| hello.members.contains(known));
+                moved.for_each(|member| self.detector.moved_on(*member));
+                self.review(context);
+            }
             return;
         }
         if hello.answers != Some(self.group.id) {

@@ -1,6 +1,6 @@
 //! The member: the dispatch table, and what it does when no more input is at hand.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::convert::Infallible;
@@ -21,6 +21,9 @@ use crate::repair::{RoundTrip, Source};
 use crate::stream::Stream;
 use crate::{Config, Counts, Event, Member, Message, Refusal, Request, Rules, Timer, View, ViewId};
 
+/// Copies of the last status. If all are lost, the others wait for the member's timeout.
+const FAREWELL_COPIES: usize = 3;
+
 /// A member of a group, or one that looks for it.
 #[derive(Clone)]
 pub struct Multicast<R = Sound> {
@@ -39,6 +42,10 @@ pub struct Multicast<R = Sound> {
     /// Members that started again under the same id, and are not taken in again.
     pub(crate) replaced: VecDeque<Member>,
     pub(crate) detector: Detector,
+    /// See [`tolerate_silence`](Self::tolerate_silence).
+    pub(crate) min_silent_heartbeats: u32,
+    /// Heartbeats that must pass before this member may leave.
+    pub(crate) linger: u32,
     pub(crate) absent: Absent,
     pub(crate) backlog: Backlog,
     pub(crate) past: Past,
@@ -84,6 +91,8 @@ impl<R: Rules> Engine for Multicast<R> {
             strangers: Vec::new(),
             replaced: VecDeque::new(),
             detector: Detector::default(),
+            min_silent_heartbeats: 0,
+            linger: 0,
             backlog: Backlog::default(),
             past: Past::default(),
             round_trip: RoundTrip::default(),
@@ -126,6 +135,7 @@ impl<R: Rules> Engine for Multicast<R> {
         self.backlog.hash(hasher);
         self.past.hash(hasher);
         (self.me, self.highest, self.round_trip, self.loss, self.stage).hash(hasher);
+        (self.min_silent_heartbeats, self.linger).hash(hasher);
     }
 
     fn view(&self) -> View {
@@ -150,6 +160,18 @@ impl<R: Rules> Multicast<R> {
     #[must_use]
     pub fn counts(&self) -> Counts {
         self.counts
+    }
+
+    /// By sender, the number of messages that were sent since this member joined and that catch-up could not bring.
+    /// Always empty if [`Config::past_messages`] is 0. An [`Event::Lost`] follows each increase.
+    #[must_use]
+    pub fn missed(&self) -> &BTreeMap<NodeId, u64> {
+        self.past.missed()
+    }
+
+    /// Raises the timeout above [`Config::silent_heartbeats`], for a driver that knows of a slow link. 0 undoes it.
+    pub fn tolerate_silence(&mut self, heartbeats: u32) {
+        self.min_silent_heartbeats = heartbeats;
     }
 
     /// The members of the present view, this node among them, in the order of their ids.
@@ -239,13 +261,7 @@ impl<R: Rules> Multicast<R> {
         from: NodeId,
         view: ViewId,
     ) -> Option<usize> {
-        if let Some(change) = &self.change
-            && change.next == view
-            && change.is_ready()
-            && change.place(from).is_some()
-        {
-            self.install(context);
-        }
+        self.install_if_begun(context, from, view);
         let place = (view == self.group.id).then(|| self.group.place(from))??;
         if self.change.is_none() {
             self.detector.heard(self.group.members[place]);
@@ -274,10 +290,11 @@ impl<R: Rules> Multicast<R> {
         let most = self.config.past_messages;
         for event in events.drain(..) {
             match &event {
-                Event::Delivered { number: PAST, payload, .. } => {
-                    let mut earlier = Vec::new();
-                    self.past.hear(most, payload, &mut earlier);
-                    context.emit_all_now(earlier);
+                Event::Delivered { sender, number: PAST, payload, .. } => {
+                    if let Some(place) = self.group.place(*sender).filter(|_| most > 0) {
+                        let (rules, reporter) = (self.config.rules, self.group.members[place]);
+                        context.emit_all_now(self.past.receive(rules, most, reporter, payload));
+                    }
                     continue;
                 }
                 Event::Delivered { sender, number, payload, .. } => {
@@ -304,9 +321,10 @@ impl<R: Rules> Multicast<R> {
                 context.emit_now(Event::Refused { token, refusal: Refusal::Leaving });
             }
         }
-        let is_done = self.backlog.is_empty() && self.group.mine().len() == 0;
+        let lingers = self.linger > 0 && self.counts.sent > 0;
+        let is_done = self.backlog.is_empty() && self.group.mine().len() == 0 && !lingers;
         if self.stage == Stage::Leaving && is_done {
-            self.say_status(context, None, true);
+            (0..FAREWELL_COPIES).for_each(|_| self.say_status(context, None, true));
             self.stage = Stage::Left;
             for timer in [Timer::Heartbeat, Timer::Repair, Timer::Quiet] {
                 context.cancel_timer(timer);

@@ -27,7 +27,8 @@ pub struct Packet {
     /// What is in `content`.
     pub part: Part,
     /// Of causal messages: by place, the last causal packet of that member which the sender had delivered, if it
-    /// has delivered one since its last causal packet.
+    /// has delivered one since its last causal packet. Of total-order messages: one entry, with the number of
+    /// total-order packets that the sender had delivered in this view.
     pub causes: Vec<(u8, u64)>,
     /// Of the sequencer: the packets of these members up to these numbers are next in total order, as far as they
     /// ask for it; then its own, if they do.

@@ -1,19 +1,51 @@
 //! The rules that ordered multicast rests on, by name.
 
-synod_engine::rules! {
-    /// What would break without them. Each is cited where it is applied.
-    pub trait Rules {
-        /// Before a view begins, all who come from the same one have what any of them has of it.
-        fn flush_before_view;
-        /// Who asks again for a packet is answered again: the answer may have been lost.
-        fn asked_again_answered_again;
-        /// The last ranges of a sequencer that is gone are kept by whoever hears of them late.
-        fn last_ranges_count;
-        /// Who has told what it has of a view takes no more of it but what others told.
-        fn told_is_final;
-        /// A message is delivered after those that its sender had delivered.
-        fn causes_come_first;
-        /// A uniform message is delivered when everybody has it.
-        fn uniform_waits_for_all;
-    }
+use synod_engine::{Sound, Without};
+
+/// Like [`synod_engine::rules`], but every rule is kept by default, so that a new rule breaks no implementation.
+macro_rules! rules {
+    ($(#[doc = $meaning:literal] fn $rule:ident;)+) => {
+        /// Safety rules that tests can take out. Each is cited where it is applied.
+        pub trait Rules: Copy + core::fmt::Debug + core::hash::Hash + Send + Sync + 'static {
+            $(#[doc = $meaning] #[inline] fn $rule(self) -> bool { true })+
+        }
+
+        /// The names of the rules, in the order of their numbers.
+        pub const RULES: &[&str] = &[$(stringify!($rule)),+];
+
+        /// What each rule says, in the same order.
+        pub const MEANINGS: &[&str] = &[$($meaning),+];
+
+        #[allow(non_camel_case_types)]
+        enum Number { $($rule),+ }
+
+        impl Rules for Sound {}
+
+        impl Rules for Without {
+            $(#[inline] fn $rule(self) -> bool { !self.lacks(Number::$rule as usize) })+
+        }
+    };
+}
+
+rules! {
+    /// Before a view begins, all who come from the same one have what any of them has of it.
+    fn flush_before_view;
+    /// Who asks again for a packet is answered again: the answer may have been lost.
+    fn asked_again_answered_again;
+    /// The last ranges of a sequencer that is gone are kept by whoever hears of them late.
+    fn last_ranges_count;
+    /// Who has told what it has of a view takes no more of it but what others told.
+    fn told_is_final;
+    /// A message is delivered after those that its sender had delivered.
+    fn causes_come_first;
+    /// A uniform message is delivered when everybody has it.
+    fn uniform_waits_for_all;
+    /// A member that arrives from another view is reported as having left, and then as having joined.
+    fn transitional_views;
+    /// When a view ends, a total-order message is dropped if its causes cannot be delivered first.
+    fn total_keeps_causes;
+    /// Catch-up brings a missing message even if a later one of its sender has arrived.
+    fn catch_up_fills_gaps;
+    /// A catch-up that a view change interrupted is repeated in the next view.
+    fn catch_up_is_repeated;
 }

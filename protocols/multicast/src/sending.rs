@@ -67,7 +67,7 @@ impl<R: Rules> Multicast<R> {
             return None;
         }
         let (order, uniform) = kind.unwrap_or((Order::Unordered, is_urgent));
-        let causes = if order == Order::Causal { self.group.take_causes() } else { Vec::new() };
+        let causes = self.group.take_causes(order);
         let taken = HEADER_BYTES + ENTRY_BYTES * (causes.len() + ranges.len());
         let room_bytes = self.config.max_message_bytes - taken;
         let content = kind.and_then(|_| self.backlog.take(room_bytes, out));

@@ -49,6 +49,9 @@ pub enum Request {
 pub enum Event {
     /// A view begins: from here on these are the members, until the next one. The first comes when the node starts,
     /// and has no other member. All that go from one view to the next together have delivered the same in it.
+    ///
+    /// A member of this view may reach the next one by way of another view, with other messages. A transitional view
+    /// without that member then comes first. It has the number of the view that ends, and carries no messages.
     View {
         /// Its name.
         id: ViewId,
@@ -98,7 +101,8 @@ pub enum Event {
         behind_packets: u64,
     },
     /// A member is gone, and of what it said from this message on something is lost with it: nobody who is left has
-    /// all of it.
+    /// all of it. Also follows a catch-up that could not bring all messages of a sender; see
+    /// [`Multicast::missed`](crate::Multicast::missed).
     Lost {
         /// Who said it.
         sender: NodeId,

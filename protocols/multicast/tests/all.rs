@@ -4,4 +4,5 @@ mod parity;
 mod policies;
 mod regressions;
 mod simulation;
+mod splits;
 mod table;

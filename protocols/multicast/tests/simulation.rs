@@ -20,13 +20,17 @@ fn all_orders_are_kept_whatever_the_faults() {
 }
 
 /// Each rule, and a number of seeds that is enough to miss it.
-const MISSED: [(&str, u64); 6] = [
+const MISSED: [(&str, u64); 10] = [
     ("flush_before_view", 100),
     ("asked_again_answered_again", 100),
     ("last_ranges_count", 1000),
     ("told_is_final", 1000),
     ("causes_come_first", 100),
     ("uniform_waits_for_all", 200),
+    ("transitional_views", 200),
+    ("total_keeps_causes", 2000),
+    ("catch_up_fills_gaps", 500),
+    ("catch_up_is_repeated", 2000),
 ];
 
 #[test]

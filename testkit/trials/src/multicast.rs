@@ -1,8 +1,10 @@
 //! Ordered multicast under every fault: members of some group say things at any time, alone or many at once, with windows and
 //! packets that are small in some runs; what they deliver is judged view by view, and in the end all are one group again.
 //!
-//! Seeds take turns: one of the orders, or all of them at once.
+//! Seeds take turns: one of the orders, or all of them at once. One run in seven is a steady conversation in which
+//! members often pause for about as long as the timeout, so that view changes overlap.
 
+mod catch_up;
 mod judge;
 
 use std::time::Duration;
@@ -12,6 +14,7 @@ use synod_multicast::{Bounded, Config, MEANINGS, Multicast, Order, RULES, Reques
 use synod_sim::{Mix, Plan, Run, Sim, Transport};
 
 use crate::Trial;
+use catch_up::Promise;
 use judge::{Judge, Message};
 
 pub(crate) const TRIAL: Trial = Trial {
@@ -34,6 +37,7 @@ pub(crate) const TRIAL: Trial = Trial {
         "a member was told of the past",
         "duplicate delivered",
         "partition",
+        "a member paused in a conversation",
     ],
     sound: run,
     without: run,
@@ -44,6 +48,9 @@ pub const KINDS: u64 = Order::ALL.len() as u64 + 1;
 
 /// How long all may take to be one group again once nothing goes wrong.
 const RECOVERS_WITHIN: Duration = Duration::from_secs(60);
+
+/// One seed in so many is a conversation with pauses. Coprime to the numbers of kinds and of mixes.
+const PAUSING_EVERY: u64 = 7;
 
 type Cluster<R> = Sim<Multicast<R>, (), Judge, ()>;
 
@@ -70,6 +77,7 @@ struct Talk {
     orders: Vec<Order>,
     uniform_ppm: u32,
     most_at_once: u64,
+    long_ppm: u32,
     said: u64,
 }
 
@@ -79,7 +87,7 @@ impl Talk {
         let orders = Order::ALL.get(kind).map_or(Order::ALL.to_vec(), |order| vec![*order]);
         let uniform_ppm = [0, 300_000, 1_000_000][random.below(3) as usize];
         let most_at_once = [1, 5, 40][random.below(3) as usize];
-        Self { orders, uniform_ppm, most_at_once, said: 0 }
+        Self { orders, uniform_ppm, most_at_once, long_ppm: 50_000, said: 0 }
     }
 
     /// Some member says something, or much.
@@ -95,7 +103,7 @@ impl Talk {
         self.said += 1;
         let order = self.orders[random.below(self.orders.len() as u64) as usize];
         let uniform = random.chance(self.uniform_ppm);
-        let longest = if random.chance(50_000) { 3000 } else { 40 };
+        let longest = if random.chance(self.long_ppm) { 3000 } else { 40 };
         let length = random.between(judge::HEAD_BYTES as u64, longest) as usize;
         let message = Message { number: self.said, order, uniform };
         let payload = message.payload(length);
@@ -113,18 +121,39 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
         // One side of a partition goes on at most.
         config.min_members = config.members.len() / 2 + 1;
     }
+    let is_pausing = plan.seed % PAUSING_EVERY == PAUSING_EVERY - 1;
+    let promise = if is_pausing {
+        (talk.most_at_once, talk.long_ppm) = (1, 0);
+        (config.past_messages, config.max_payload_bytes) = (1000, 100_000);
+        config.max_backlog_bytes = config.max_payload_bytes;
+        Promise::NoGaps
+    } else if config.past_messages > 0 {
+        Promise::GapsAreCounted
+    } else {
+        Promise::Nothing
+    };
     let engines =
         config.members.iter().map(|node| (*node, Config { node: *node, ..config.clone() }));
     let engines: Vec<_> = engines.collect();
     // Everything is judged once, at the end.
     let plan = Plan { checkpoint_every: u64::MAX, ..plan };
-    let judge = Judge::of(Bounded::of(&config));
+    let judge = Judge::of(Bounded::of(&config), promise);
     let mut sim = Cluster::<R>::new(plan, engines, (), judge, ());
-    let pause = Duration::from_millis([2, 50, 500][random.below(3) as usize]);
-    let turns = random.between(5, 60);
+    let heartbeat = Duration::from_millis(config.heartbeat_ms);
+    let (interval, turns) = if is_pausing {
+        (heartbeat, 150)
+    } else {
+        (Duration::from_millis([2, 50, 500][random.below(3) as usize]), random.between(5, 60))
+    };
     for turn in 0..turns {
+        if is_pausing && random.chance(80_000) {
+            let node = NodeId(random.between(1, config.members.len() as u64));
+            let timeout = heartbeat * config.silent_heartbeats;
+            sim.pause(node, random.duration(timeout, timeout * 3));
+            sim.reached("a member paused in a conversation");
+        }
         talk.go_on(&mut sim, &mut random);
-        sim.run_for(random.duration(Duration::ZERO, pause));
+        sim.run_for(random.duration(Duration::ZERO, interval));
         if let Some(node) = leaver.filter(|_| turn == turns / 2) {
             sim.request(NodeId(node), Token(0), Request::Leave);
         }

@@ -2,13 +2,19 @@
 //!
 //! Those who go from one view to the next together must agree on all that was said in it. Who crashed, or went another
 //! way, is one that crashed for them: what it delivered before the view ended counts where messages are uniform.
+//!
+//! The checker knows who went which way, but a member knows only its own events. A second check therefore compares the
+//! two: a member that is listed in two consecutive views must really have made the same step.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_check::multicast::{self, Broken, Event as Judged, Rule, Step};
 use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, Token, Violation};
-use synod_multicast::{Bounded, Event, Multicast, Order, Rules, ViewId};
+use synod_multicast::{Bounded, Event, Member, Multicast, Order, Rules, ViewId};
+
+use super::catch_up::{Arrival, Ledger, Promise, Survivor};
 
 /// Bytes of a payload that say what it is.
 pub(super) const HEAD_BYTES: usize = 8;
@@ -54,8 +60,8 @@ impl Message {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Judge {
     bounded: Bounded,
-    /// What each life was told, as it was said or later.
-    told: BTreeSet<(u64, u64)>,
+    promise: Promise,
+    ledger: Ledger,
     /// The present life of each node: its place in `stays`' processes.
     lives: BTreeMap<NodeId, u64>,
     count: u64,
@@ -69,7 +75,11 @@ pub(super) struct Judge {
 #[derive(Clone, Debug)]
 struct Stay {
     process: u64,
+    node: NodeId,
     view: ViewId,
+    members: Arc<[Member]>,
+    /// Index of the stay that came before this one in the same process.
+    previous: Option<usize>,
     did: Vec<Did>,
     end: End,
 }
@@ -90,31 +100,36 @@ enum Did {
 }
 
 impl Judge {
-    pub(super) fn of(bounded: Bounded) -> Self {
-        Self { bounded, ..Self::default() }
+    pub(super) fn of(bounded: Bounded, promise: Promise) -> Self {
+        Self { bounded, promise, ..Self::default() }
     }
 
     fn heard(
         &mut self,
         process: u64,
+        node: NodeId,
         event: &Event,
         is_last: bool,
     ) -> Result<&'static str, String> {
         let did = match event {
-            Event::View { id, .. } => {
-                let next = self.stays.len();
-                if let Some(last) = self.open.insert(process, next) {
+            Event::View { id, members } => {
+                let previous = self.open.insert(process, self.stays.len());
+                if let Some(last) = previous {
                     self.stays[last].end = End::Next(*id);
                 }
-                let (view, did) = (*id, Vec::new());
-                self.stays.push(Stay { process, view, did, end: End::Stays });
+                let (view, members, did, end) = (*id, members.clone(), Vec::new(), End::Stays);
+                self.stays.push(Stay { process, node, view, members, previous, did, end });
                 return Ok("a view began");
             }
-            Event::Sent { token, .. } => Did::Sent(Message::of(*token)),
+            Event::Sent { token, .. } => {
+                let message = Message::of(*token);
+                self.ledger.send(process, message.number);
+                Did::Sent(message)
+            }
             Event::Delivered { payload, order, .. } => {
                 let message = Message::read(payload).filter(|message| message.order == *order);
                 let message = message.ok_or_else(|| format!("{event} is not what was sent"))?;
-                self.tell(process, message)?;
+                self.ledger.receive(process, message.number, Arrival::Delivered)?;
                 Did::Delivered { message, is_last }
             }
             Event::Lost { .. } => return Ok("a message was lost with its sender"),
@@ -127,7 +142,7 @@ impl Judge {
             Event::Refused { .. } => return Ok("a message was refused"),
             Event::Earlier { payload, .. } => {
                 let message = Message::read(payload).ok_or("the past is not what was sent")?;
-                self.tell(process, message)?;
+                self.ledger.receive(process, message.number, Arrival::Earlier)?;
                 return Ok("a member was told of the past");
             }
         };
@@ -148,14 +163,6 @@ impl Judge {
         })
     }
 
-    /// A life is told of a message for the first time.
-    fn tell(&mut self, process: u64, message: Message) -> Result<(), String> {
-        match self.told.insert((process, message.number)) {
-            true => Ok(()),
-            false => Err(format!("message {} was told twice", message.number)),
-        }
-    }
-
     /// It does nothing any more, and is one that crashed for all others.
     fn gone(&mut self, process: u64) {
         if let Some(stay) = self.open.remove(&process) {
@@ -172,6 +179,34 @@ impl Judge {
             })
         });
         multicast::check(&all.collect::<Vec<_>>(), &[])
+    }
+
+    /// Checks that a member listed in two consecutive views of a process made the same step as that process.
+    fn continuity(&self) -> Result<(), String> {
+        let mut arrivals = BTreeMap::<ViewId, Vec<(&Stay, &Stay)>>::new();
+        for stay in &self.stays {
+            if let Some(previous) = stay.previous {
+                arrivals.entry(stay.view).or_default().push((stay, &self.stays[previous]));
+            }
+        }
+        for (view, steps) in arrivals {
+            for (stay, from) in &steps {
+                let seems_to_stay = |node: NodeId| {
+                    let mut members = stay.members.iter();
+                    members.any(|member| member.node == node && from.members.contains(member))
+                };
+                let mut origins = steps.iter().map(|(_, origin)| origin);
+                if let Some(other) =
+                    origins.find(|other| other.view != from.view && seems_to_stay(other.node))
+                {
+                    return Err(format!(
+                        "{} was told that {} went with it from view {} to {view}, but {} came from {}",
+                        stay.node, other.node, from.view, other.node, other.view
+                    ));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// What was promised to those who were in a view, by how they left it.
@@ -237,8 +272,10 @@ fn judge(stays: &[&Stay], end: End, order: Order) -> Result<(), Broken> {
     };
     let together = history(&|stay, _| stay.end == end, false);
     multicast::check(&together, &[&[Rule::Validity, Rule::Agreement], rules].concat())?;
-    if let Order::Fifo | Order::Causal = order {
-        multicast::check(&history(&|_, _| true, false), rules)?;
+    // Members that part may end a view in different total orders, but each of them must respect senders and causes.
+    let of_each: Vec<_> = rules.iter().copied().filter(|rule| *rule != Rule::Total).collect();
+    if !of_each.is_empty() {
+        multicast::check(&history(&|_, _| true, false), &of_each)?;
     }
     let by_then = history(&|stay, is_last| stay.end == end || !is_last, true);
     let one_order: &[Rule] = if order == Order::Total { &[Rule::Total] } else { &[] };
@@ -260,9 +297,8 @@ impl<R: Rules> Invariants<Multicast<R>> for Judge {
         let last = begins.map(|(place, _)| place).max().unwrap_or(0);
         let process = self.lives.get(&step.node).copied().unwrap_or(0);
         for (place, event) in events {
-            let point = self.heard(process, event, place < last).map_err(|detail| Violation {
-                invariant: "Integrity",
-                detail: format!("{}: {detail}", step.node),
+            let point = self.heard(process, step.node, event, place < last).map_err(|detail| {
+                Violation { invariant: "Integrity", detail: format!("{}: {detail}", step.node) }
             })?;
             sometimes.reached(point);
         }
@@ -279,7 +315,7 @@ impl<R: Rules> Invariants<Multicast<R>> for Judge {
 
     fn checkpoint<'a>(
         &mut self,
-        _nodes: &mut dyn Iterator<Item = (NodeId, &'a Multicast<R>)>,
+        nodes: &mut dyn Iterator<Item = (NodeId, &'a Multicast<R>)>,
     ) -> Result<(), Violation>
     where
         Multicast<R>: 'a,
@@ -299,6 +335,15 @@ impl<R: Rules> Invariants<Multicast<R>> for Judge {
         self.integrity().map_err(|broken| violation(&broken, broken.detail.clone()))?;
         self.views().map_err(|(view, broken)| {
             violation(&broken, format!("in view {view}, {}", broken.detail))
-        })
+        })?;
+        self.continuity().map_err(|detail| Violation { invariant: "Continuity", detail })?;
+        let survivors = nodes.filter(|(_, engine)| !engine.has_left()).map(|(node, engine)| {
+            let process = self.lives.get(&node).copied().unwrap_or(0);
+            let has_restarted =
+                self.stays.iter().any(|stay| stay.node == node && stay.process != process);
+            Survivor { node, process, has_restarted, missed: engine.missed() }
+        });
+        let result = self.ledger.check(self.promise, &survivors.collect::<Vec<_>>());
+        result.map_err(|detail| Violation { invariant: "Catch-up", detail })
     }
 }
