@@ -106,12 +106,21 @@ impl Talk {
         child.wait().unwrap();
     }
 
+    fn signal(&self, process: usize, signal: Signal) {
+        let (child, _) = self.running[process].as_ref().unwrap();
+        kill_process(Pid::from_child(child), signal).unwrap();
+    }
+
     /// Ends the input of a process; what it reports.
     async fn ends(&mut self, process: usize) -> serde_json::Value {
+        self.ends_with(process, 0).await
+    }
+
+    async fn ends_with(&mut self, process: usize, code: i32) -> serde_json::Value {
         let (mut child, input) = self.running[process].take().unwrap();
         drop(input);
         let status = until("it ends", async || child.try_wait().unwrap()).await;
-        assert_eq!(status.code(), Some(0), "{}", self.told(process));
+        assert_eq!(status.code(), Some(code), "{}", self.told(process));
         serde_json::from_str(self.told(process).lines().next_back().unwrap()).unwrap()
     }
 }
@@ -186,6 +195,38 @@ async fn who_comes_late_is_shown_what_was_said_before_and_nobody_else_is() {
         assert_eq!(talk.told(process).matches("\"early\"").count(), 1);
     }
     assert_eq!(talk.ends(2).await["held"], true);
+}
+
+#[tokio::test]
+async fn a_paused_process_is_told_how_many_lines_it_missed() {
+    let mut talk = Talk::start("total", GOOD, "").await;
+    talk.signal(2, Signal::STOP);
+    until("it is dropped", async || talk.told(0).contains("\"went\":[2]").then_some(())).await;
+    (0..130).for_each(|line| talk.says(0, &format!("line {line}")));
+    talk.shows(1, "0 line 129").await;
+    talk.signal(2, Signal::CONT);
+    let gap = serde_json::json!({ "event": "missed", "by": 0, "lines": 30 });
+    let is_gap =
+        |line: &str| serde_json::from_str(line).is_ok_and(|event: serde_json::Value| event == gap);
+    until("it is told of the gap", async || talk.told(2).lines().any(is_gap).then_some(())).await;
+    let report = talk.ends_with(2, 9).await;
+    assert!(
+        report["held"] == false && report["missed"] == 30 && report["earlier"] == 100,
+        "{report}"
+    );
+    assert_eq!(talk.ends(0).await["held"], true);
+}
+
+#[tokio::test]
+async fn piped_lines_reach_the_running_processes() {
+    let mut talk = Talk::start("total", GOOD, "").await;
+    talk.ends(2).await;
+    talk.write("lines", "notice\n");
+    let lines = File::open(talk.dir.path().join("lines")).unwrap();
+    let ran = run(talk.command(2, GOOD, "config.toml").stdin(lines));
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    talk.shows(0, "2 notice").await;
+    talk.shows(1, "2 notice").await;
 }
 
 #[tokio::test]

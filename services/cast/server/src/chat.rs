@@ -2,18 +2,21 @@
 
 mod config;
 mod python;
+mod search;
 #[cfg(test)]
 mod trial;
 mod witness;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use synod_multicast::{Event, Order, Refusal, Request};
+use tokio::time::{Instant, sleep_until};
 
 pub use config::Plan;
 
+use self::search::Search;
 use self::witness::{Evidence, Witness};
 use crate::group::{Config, Counts, Error, Events, Group};
 
@@ -31,6 +34,11 @@ pub struct Chat {
     /// Said, and not on their way yet.
     lines: VecDeque<String>,
     stage: Stage,
+    search: Search,
+    /// The number of processes in the configuration.
+    listed: usize,
+    /// By process, the number of missed lines that the user has been told of.
+    missed: BTreeMap<usize, u64>,
 }
 
 /// How far a process is.
@@ -71,6 +79,21 @@ pub enum Shown {
     Refused(Refusal),
 }
 
+/// An event for the user. Extends [`Shown`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Update {
+    /// A line, or a change of the group.
+    Shown(Shown),
+    /// Lines were said while this process was cut off, too long ago to be shown as [`Shown::Earlier`].
+    Missed {
+        /// The number of the process that said them.
+        by: usize,
+        /// The number of lines.
+        lines: u64,
+    },
+}
+
 /// How it went.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Report {
@@ -82,7 +105,7 @@ pub struct Report {
     pub counts: Counts,
     /// The order that was promised.
     pub order: String,
-    /// How it was broken, if it was.
+    /// The reason why the order was broken, if it was. Lines that this process missed for good break it too.
     pub broken: Option<String>,
 }
 
@@ -105,7 +128,21 @@ impl Chat {
         let report = Report { order: order.to_string(), ..Report::default() };
         let witness = Witness::new(order);
         let (lines, stage) = (VecDeque::new(), Stage::Talks);
-        Ok(Self { group, events, order, witness, here, report, lines, stage })
+        let (mut search, listed, missed) = (Search::start(), config.hosts.len(), BTreeMap::new());
+        search.view(1, listed);
+        Ok(Self {
+            group,
+            events,
+            order,
+            witness,
+            here,
+            report,
+            lines,
+            stage,
+            search,
+            listed,
+            missed,
+        })
     }
 
     /// Whether everything that was said is on its way: else wait with more.
@@ -115,11 +152,11 @@ impl Chat {
     }
 
     /// Says something to all, oneself too. It leaves at once; or, if too much is under way, while [`next`](Self::next) is
-    /// waited for.
+    /// waited for. In the first two seconds it also waits for the other processes, unless all are there sooner.
     pub fn say(&mut self, text: impl Into<String>) {
         self.lines.push_back(text.into());
         // `next` returns only with something to show: until then its caller would not learn that there is room again.
-        if self.group.has_room() {
+        if self.group.has_room() && self.search.deadline().is_none() {
             self.send();
         }
     }
@@ -135,19 +172,64 @@ impl Chat {
     /// [`Error`]: it takes part no more.
     pub async fn next(&mut self) -> Result<Option<Shown>, Error> {
         loop {
-            let has_more = !self.lines.is_empty() || self.stage == Stage::Leaves;
+            match self.next_update().await? {
+                Some(Update::Shown(shown)) => return Ok(Some(shown)),
+                Some(Update::Missed { .. }) => {}
+                None => return Ok(None),
+            }
+        }
+    }
+
+    /// Like [`next`](Self::next), but also tells of missed lines.
+    ///
+    /// # Errors
+    /// [`Error`]: this process is no longer a member.
+    pub async fn next_update(&mut self) -> Result<Option<Update>, Error> {
+        loop {
+            let deadline = self.search.deadline();
+            let may_send = match self.lines.is_empty() {
+                true => self.stage == Stage::Leaves,
+                false => deadline.is_none(),
+            };
             let event = tokio::select! {
                 event = self.events.next() => event.transpose()?,
-                () = self.group.ready(), if has_more => {
+                () = self.group.ready(), if may_send => {
                     self.send();
                     continue;
                 }
+                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
+                    self.search.end_round(self.here.len() == 1, self.group.counts().received);
+                    continue;
+                }
             };
-            let Some(event) = event else { return Ok(None) };
-            if let Some(shown) = self.told(event) {
-                return Ok(Some(shown));
+            let update = match event {
+                None => return Ok(None),
+                Some(Event::Lost { sender, .. }) => self.newly_missed(sender.0 as usize),
+                Some(event) => self.told(event).map(Update::Shown),
+            };
+            if update.is_some() {
+                return Ok(update);
             }
         }
+    }
+
+    /// The missed lines of a process that the user has not been told of yet.
+    fn newly_missed(&mut self, by: usize) -> Option<Update> {
+        let total = self.group.missed().get(&by).copied().unwrap_or(0);
+        let lines = total.saturating_sub(self.missed.insert(by, total).unwrap_or(0));
+        (lines > 0).then_some(Update::Missed { by, lines })
+    }
+
+    /// The number of lines that were said since this process joined and that it will never be shown.
+    #[must_use]
+    pub fn missed_lines(&self) -> u64 {
+        self.group.missed().values().sum()
+    }
+
+    /// Whether other processes answered but could never be joined, so that the lines of this one reached nobody.
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
+        matches!(self.search, Search::Failed)
     }
 
     /// Gives the next line away, or says goodbye after the last.
@@ -174,6 +256,7 @@ impl Chat {
         match event {
             Event::View { id, members } => {
                 self.witness.view(id, &members);
+                self.search.view(members.len(), self.listed);
                 let here = members.iter().map(|member| member.node.0 as usize).collect();
                 let before = std::mem::replace(&mut self.here, here);
                 let came: Vec<_> = self.here.difference(&before).copied().collect();
@@ -209,7 +292,10 @@ impl Chat {
     /// How it went until now.
     #[must_use]
     pub fn report(&self) -> Report {
-        let broken = self.witness.broken.clone();
+        let broken = self.witness.broken.clone().or_else(|| {
+            let lines = self.missed_lines();
+            (lines > 0).then(|| format!("{lines} lines were missed while this process was cut off"))
+        });
         Report { counts: self.group.counts(), broken, ..self.report.clone() }
     }
 }
@@ -226,6 +312,7 @@ impl fmt::Display for Report {
         write!(f, ", {} messages repaired; ", counts.messages.repaired)?;
         match broken {
             None if order == "unordered" => write!(f, "no order was promised"),
+            Some(how) if order == "unordered" => write!(f, "{how}"),
             None => write!(f, "{order} order held"),
             Some(how) => write!(f, "{order} order BROKEN: {how}"),
         }

@@ -18,12 +18,11 @@ mod faults;
 mod outbox;
 mod peers;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use bytes::Bytes;
 use synod_engine::{NodeId, Random, Token};
@@ -34,7 +33,7 @@ use tokio::sync::mpsc;
 
 pub use config::{Config, Error, Faults};
 
-use self::core::{Clock, Core, Out};
+use self::core::{Clock, Core, HEARTBEAT_MS, Out, Published, heartbeats};
 pub use self::events::Events;
 use crate::random_u64;
 use crate::socket::Socket;
@@ -50,7 +49,7 @@ const GROUP_WINDOW_PACKETS: u64 = 2_048;
 pub struct Group {
     requests: Option<mpsc::Sender<(Token, Request)>>,
     tokens: AtomicU64,
-    counts: Arc<Mutex<Counts>>,
+    published: Arc<Mutex<Published>>,
     address: SocketAddr,
     thread: Option<JoinHandle<()>>,
 }
@@ -98,7 +97,7 @@ impl Group {
         let address = socket.address()?;
         let (requests, asked) = mpsc::channel(config.max_queued.max(1));
         let (teller, events) = events::channel(config.max_queued.max(1));
-        let counts = Arc::new(Mutex::default());
+        let published = Arc::new(Mutex::default());
         let node = NodeId(member as u64);
         let all = (0..count as u64).map(NodeId);
         let mut engine = synod_multicast::Config::new(node, all.clone());
@@ -106,9 +105,8 @@ impl Group {
         engine.window_packets = engine.window_packets.min(GROUP_WINDOW_PACKETS / count as u64);
         engine.is_shared = config.multicast.is_some();
         engine.past_messages = config.past_messages;
-        let heartbeat = Duration::from_millis(engine.heartbeat_ms);
-        let silence = config.silence.max(config.faults.silence(heartbeat));
-        engine.silent_heartbeats = silence.div_duration_f64(heartbeat).ceil().max(2.0) as u32;
+        engine.heartbeat_ms = HEARTBEAT_MS;
+        engine.silent_heartbeats = heartbeats(config.silence).max(2);
         let me = datagram::From {
             group: synod_codec::hash(format!("group {}", config.name).as_bytes()),
             member: member as u32,
@@ -124,12 +122,12 @@ impl Group {
             crowd,
             asked,
             clock: Clock::start(),
-            counts: Arc::clone(&counts),
+            published: Arc::clone(&published),
         };
         let thread = std::thread::Builder::new().name("synod-group".into());
         let thread = thread.spawn(move || runtime.run(core))?;
         let (requests, tokens) = (Some(requests), AtomicU64::new(1));
-        Ok((Self { requests, tokens, counts, address, thread: Some(thread) }, events))
+        Ok((Self { requests, tokens, published, address, thread: Some(thread) }, events))
     }
 
     /// Says something to all members, this one among them. Waits while too much is under way.
@@ -198,7 +196,16 @@ impl Group {
     /// What became of messages and datagrams so far.
     #[must_use]
     pub fn counts(&self) -> Counts {
-        *self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.published.lock().unwrap_or_else(PoisonError::into_inner).counts
+    }
+
+    /// By sender, the number of messages that were sent since this member joined and that it will not get, because it was
+    /// away for more than [`Config::past_messages`]. Always empty if that is 0. An [`Event::Lost`](crate::Event::Lost)
+    /// follows each increase.
+    #[must_use]
+    pub fn missed(&self) -> BTreeMap<usize, u64> {
+        let published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+        published.missed.iter().map(|(sender, count)| (sender.0 as usize, *count)).collect()
     }
 }
 

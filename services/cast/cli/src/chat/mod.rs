@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use synod_cast::chat::{Chat, Plan, Report, Shown};
+use synod_cast::chat::{Chat, Plan, Report, Shown, Update};
 use synod_cast::{Config, Error, Faults};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::input::read_bytes;
@@ -39,7 +39,7 @@ read as well, and not run:
   ordering = \"total\"        # causal, total, fifo, none
   hosts = [\"127.0.0.1:16400\", \"127.0.0.1:16401\"]
   multicast = \"239.255.77.72:7472\"    # if it is to be used
-  silence_ms = 160          # who is silent for so long is gone";
+  silence_ms = 2000         # who is silent for so long is gone";
 
 /// The words are read here, not by clap, so that whatever is wrong with them is answered with the usage.
 #[derive(Args, Debug)]
@@ -97,44 +97,69 @@ async fn talk(args: &ChatArgs) -> Result<Exit> {
     let mut config = Config::new(member, plan.hosts);
     (config.multicast, config.faults) = (plan.multicast, faults);
     config.silence = plan.silence.unwrap_or(config.silence);
-    let chat = Chat::join(plan.ordering, config).map_err(failure)?;
+    let mut chat = Chat::join(plan.ordering, config).map_err(failure)?;
     note!("process {member} of {count}, {} order; /who, /quit", plan.ordering);
-    let report = converse(chat, args.json).await?;
+    let earlier = converse(&mut chat, args.json).await?;
+    let report = chat.report();
     if args.json {
-        tell(&as_json(&report));
+        tell(&as_json(&report, earlier, chat.missed_lines()));
+    } else if earlier > 0 {
+        say!("{report}; {earlier} earlier lines were shown outside any order");
     } else {
         say!("{report}");
+    }
+    if chat.is_cut_off() && report.sent > 0 {
+        let what = "other processes answered but could not be joined: the lines reached nobody";
+        return Err(Failure::new(Exit::Unreachable, what));
     }
     Ok(if report.broken.is_some() { Exit::Violation } else { Exit::Done })
 }
 
-/// Says what is typed and shows what is said, until there is nothing more to say.
-async fn converse(mut chat: Chat, json: bool) -> Result<Report> {
+/// Says what is typed and shows what is said, until there is nothing more to say. Returns the number of earlier lines.
+async fn converse(chat: &mut Chat, json: bool) -> Result<u64> {
     let (mut lines, mut stop) = (Lines::read()?, Stop::listen()?);
-    let mut has_more = true;
+    let (mut has_more, mut earlier, mut has_met) = (true, 0, false);
     loop {
         tokio::select! {
             line = lines.next(), if has_more && chat.has_room() => match line.as_deref() {
-                Some("/who") => show_who(&chat, json),
+                Some("/who") => show_who(chat, json),
                 Some("/quit") | None => {
                     has_more = false;
                     chat.leave();
                 }
                 Some(line) => chat.say(line.strip_prefix('/').filter(|it| it.starts_with('/')).unwrap_or(line)),
             },
-            told = chat.next() => match told.map_err(failure)? {
-                Some(told) => show(&told, json),
-                None => return Ok(chat.report()),
+            update = chat.next_update() => match update.map_err(failure)? {
+                Some(Update::Shown(told)) => {
+                    earlier += u64::from(matches!(told, Shown::Earlier { .. }));
+                    has_met |= matches!(told, Shown::Changed { .. });
+                    show(&told, json);
+                }
+                Some(Update::Missed { by, lines }) => show_missed(by, lines, json),
+                Some(_) => {}
+                None => break,
             },
             () = stop.asked() => {
                 if !has_more {
                     // It was asked before, and somebody does not answer.
-                    return Ok(chat.report());
+                    break;
                 }
                 has_more = false;
                 chat.leave();
             }
         }
+    }
+    if !has_met && chat.report().sent > 0 {
+        note!("no other process was here: nobody else saw these lines");
+    }
+    Ok(earlier)
+}
+
+fn show_missed(by: usize, lines: u64, json: bool) {
+    if json {
+        tell(&json!({ "event": "missed", "by": by, "lines": lines }));
+    } else {
+        note!("missed {lines} lines of {by} while cut off");
     }
 }
 
@@ -185,12 +210,14 @@ fn list(all: &[usize]) -> String {
     all.iter().map(usize::to_string).collect::<Vec<_>>().join(", ")
 }
 
-fn as_json(report: &Report) -> serde_json::Value {
+fn as_json(report: &Report, earlier: u64, missed: u64) -> serde_json::Value {
     let counts = &report.counts;
     json!({
         "event": "report",
         "sent": report.sent,
         "delivered": report.delivered,
+        "earlier": earlier,
+        "missed": missed,
         "repaired": counts.messages.repaired,
         "datagrams": counts.sent + counts.lost,
         "dropped": counts.lost + counts.overrun,

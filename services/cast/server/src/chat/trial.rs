@@ -147,3 +147,18 @@ async fn who_says_much_at_once_waits_and_loses_nothing() {
     assert_eq!([second.shows(20_000).await.len(), third.shows(20_000).await.len()], [20_000; 2]);
     assert_eq!(first.leave().await.broken, None);
 }
+
+#[tokio::test]
+async fn a_process_without_faults_tolerates_the_faults_of_another() {
+    let sockets = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
+    let hosts = sockets.map(|socket| socket.local_addr().unwrap().to_string());
+    let lossy = Faults { delay: Duration::ZERO, drop_per_million: 700_000 };
+    let [mut clean, _lossy] = [(0, Faults::default()), (1, lossy)].map(|(member, faults)| {
+        let silence = Duration::from_millis(80);
+        let config = Config { faults, silence, ..Config::new(member, hosts.clone()) };
+        Chat::join(Order::Total, config).unwrap()
+    });
+    assert_eq!(clean.next().await.unwrap(), Some(Shown::Changed { came: vec![1], went: vec![] }));
+    let change = tokio::time::timeout(Duration::from_millis(1_500), clean.next()).await;
+    assert!(change.is_err(), "{change:?}");
+}

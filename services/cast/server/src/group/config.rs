@@ -16,7 +16,8 @@ pub struct Config {
     pub multicast: Option<SocketAddr>,
     /// Tells this group from others, so that their members do not mix; the same everywhere.
     pub name: String,
-    /// Who is silent for so long is left behind by the others, until it is heard again. With [`Faults`] it may take longer.
+    /// A member that is silent for this long is dropped until it is heard again. [`Faults`] at any member may extend the
+    /// timeout. The default of 2 s outlasts the pauses of a busy machine; a shorter one replaces a dead sequencer sooner.
     pub silence: Duration,
     /// So many of the last messages are told to who comes late or comes back; the same everywhere.
     pub past_messages: usize,
@@ -44,7 +45,7 @@ impl Config {
             hosts: hosts.into_iter().map(Into::into).collect(),
             multicast: None,
             name: String::new(),
-            silence: Duration::from_millis(160),
+            silence: Duration::from_secs(2),
             past_messages: 0,
             faults: Faults::default(),
             max_queued: 1_024,

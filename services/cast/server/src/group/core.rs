@@ -1,6 +1,6 @@
 //! The thread of a member: takes in what arrived, steps the engine, and gives its effects away.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::slice::Chunks;
@@ -32,6 +32,22 @@ const MAX_STRANGERS: usize = 16;
 /// How often it is looked what the kernel dropped.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
+/// The heartbeat of the engine.
+pub(crate) const HEARTBEAT_MS: u64 = 40;
+const HEARTBEAT: Duration = Duration::from_millis(HEARTBEAT_MS);
+
+/// A duration in heartbeats, rounded up.
+pub(crate) fn heartbeats(duration: Duration) -> u32 {
+    duration.div_duration_f64(HEARTBEAT).ceil() as u32
+}
+
+/// The figures that the thread publishes to the member's user.
+#[derive(Default)]
+pub(crate) struct Published {
+    pub(crate) counts: Counts,
+    pub(crate) missed: BTreeMap<NodeId, u64>,
+}
+
 /// See the module.
 pub(crate) struct Core {
     pub(crate) host: Host<Multicast>,
@@ -40,7 +56,7 @@ pub(crate) struct Core {
     pub(crate) crowd: Option<Socket>,
     pub(crate) asked: mpsc::Receiver<(Token, Request)>,
     pub(crate) clock: Clock,
-    pub(crate) counts: Arc<Mutex<Counts>>,
+    pub(crate) published: Arc<Mutex<Published>>,
 }
 
 /// Monotonic time, as the engine counts it.
@@ -68,6 +84,8 @@ pub(crate) struct Out {
     outbox: Outbox,
     peers: Peers,
     weather: Weather,
+    /// The timeout that the injected faults of this member need.
+    silence: Duration,
     /// The other members of the present view.
     others: Vec<NodeId>,
     teller: Teller,
@@ -99,19 +117,21 @@ impl Core {
                     false
                 }
             };
+            let silence = heartbeats(self.out.silence.max(self.out.peers.longest_silence(now)));
+            self.host.act(now, |engine, _| engine.tolerate_silence(silence));
             // After a pause of the process: whoever has spoken meanwhile is no silent one.
             self.host.fire(now, &mut self.out);
             let has_user = self.take_requests(now);
             self.host.flush(now, &mut self.out);
             self.out.leave_due(now);
-            self.out.teller.tell(&mut self.out.untold);
             if now >= look_at || self.out.end.is_some() {
                 look_at = now + LOOK_EVERY;
                 let crowd = self.crowd.as_ref().map_or(0, Socket::dropped);
                 self.out.counts.overrun = self.out.socket.dropped() + crowd;
             }
-            self.out.counts.messages = self.host.engine().counts();
-            *self.counts.lock().unwrap_or_else(PoisonError::into_inner) = self.out.counts;
+            // The user reads the figures when it gets an event, so they are published first.
+            self.publish();
+            self.out.teller.tell(&mut self.out.untold);
             if !has_user {
                 return;
             }
@@ -123,6 +143,15 @@ impl Core {
             } else {
                 self.wait(look_at).await;
             }
+        }
+    }
+
+    fn publish(&self) {
+        let engine = self.host.engine();
+        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+        published.counts = Counts { messages: engine.counts(), ..self.out.counts };
+        if published.missed != *engine.missed() {
+            published.missed.clone_from(engine.missed());
         }
     }
 
@@ -229,6 +258,7 @@ impl Out {
             outbox: Outbox::default(),
             peers: Peers::new(me, config.multicast, others),
             weather: Weather::new(config.faults, Random::new(random_u64()?)),
+            silence: config.faults.silence(HEARTBEAT),
             others: Vec::new(),
             teller,
             untold: VecDeque::new(),
@@ -259,7 +289,12 @@ impl Out {
         match (self.peers.judge(now, from, source), said) {
             (Judged::Heard(node), Heard::Message(message)) => {
                 self.counts.received += 1;
+                self.warn_of_faults(now, node);
                 return Some((node, message));
+            }
+            (Judged::Heard(node), Heard::Notice(Notice::Lossy { silence_ms })) => {
+                self.counts.received += 1;
+                self.peers.set_silence(node, Duration::from_millis(silence_ms.into()));
             }
             (Judged::Heard(node), Heard::Notice(Notice::Reached)) => self.peers.reached(now, node),
             (Judged::Heard(node), Heard::Notice(_)) => {
@@ -282,6 +317,16 @@ impl Out {
             }
         }
         None
+    }
+
+    /// Tells a member which timeout this member's injected faults need. The notice itself is exempt from them.
+    fn warn_of_faults(&mut self, now: Instant, node: NodeId) {
+        if !self.weather.is_fair()
+            && let Some(to) = self.peers.warns(now, node)
+        {
+            let silence_ms = self.silence.as_millis().try_into().unwrap_or(u32::MAX);
+            self.give(to, &datagram::notice(&self.me, &Notice::Lossy { silence_ms }));
+        }
     }
 
     /// Gives a datagram to the network at the end of this turn, whatever the weather.

@@ -39,6 +39,8 @@ pub(crate) enum Notice {
     Reached,
     /// In the life that is named, the receiver is not heard: another process, at this address, is that member.
     Taken { life: u64, by: SocketAddr },
+    /// The sender delays or drops its datagrams on purpose, and may seem silent for this long.
+    Lossy { silence_ms: u32 },
 }
 
 /// A datagram, understood.

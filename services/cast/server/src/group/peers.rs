@@ -18,6 +18,9 @@ const REACHED: Duration = Duration::from_millis(3_500);
 const PROBE_FIRST: Duration = Duration::from_millis(100);
 const PROBE_LATER: Duration = Duration::from_secs(1);
 
+/// Interval between two [`Notice::Lossy`] to one member.
+const WARN_EVERY: Duration = Duration::from_millis(500);
+
 /// See the module.
 pub(crate) struct Peers {
     me: From,
@@ -39,6 +42,10 @@ struct Peer {
     /// Another life that spoke while this one did, and when.
     rival: Option<(u64, Instant)>,
     reached_at: Option<Instant>,
+    /// The timeout that the injected faults of this peer need.
+    silence: Duration,
+    /// Time of the last [`Notice::Lossy`] to this peer.
+    warned_at: Option<Instant>,
 }
 
 /// What a datagram is worth.
@@ -91,6 +98,7 @@ impl Peers {
                     };
                 }
                 (peer.past, peer.rival, peer.reached_at) = (Some(life), None, None);
+                (peer.silence, peer.warned_at) = (Duration::ZERO, None);
             }
             Some(_) | None => {}
         }
@@ -109,6 +117,30 @@ impl Peers {
         if let Some(peer) = self.peers.get_mut(&node) {
             peer.reached_at = Some(now);
         }
+    }
+
+    /// Records how long the injected faults of a member may make it seem silent.
+    pub(crate) fn set_silence(&mut self, node: NodeId, silence: Duration) {
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.silence = silence;
+        }
+    }
+
+    /// The longest silence that a member has announced. Members that are silent for twice as long no longer count.
+    pub(crate) fn longest_silence(&self, now: Instant) -> Duration {
+        let is_alive =
+            |peer: &&Peer| peer.now.is_some_and(|(_, at, _)| now.since(at) < peer.silence * 2);
+        self.peers.values().filter(is_alive).map(|peer| peer.silence).max().unwrap_or_default()
+    }
+
+    /// The address of a member, if it is time to tell it of this member's injected faults again.
+    pub(crate) fn warns(&mut self, now: Instant, node: NodeId) -> Option<SocketAddr> {
+        let peer = self.peers.get_mut(&node)?;
+        if peer.warned_at.is_some_and(|at| now.since(at) < WARN_EVERY) {
+            return None;
+        }
+        peer.warned_at = Some(now);
+        peer.address
     }
 
     /// Where to send what is for all of these: the multicast address for those who hear it, if it saves anything, and
