@@ -3,7 +3,9 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -138,6 +140,82 @@ async fn a_receiver_that_was_killed_gets_the_rest_when_it_comes_back() {
     let [sent, lost] = [&summary["sent_bytes"], &summary["receivers"][0]["lost_bytes"]]
         .map(|bytes| bytes.as_u64().unwrap());
     assert!(sent < 19_900_000 + lost, "what was there is not sent again: {summary}");
+}
+
+/// Interrupts a transfer of `big` into the folder `a` by killing the receiver. Returns the sender, which still runs, and
+/// the address that the receiver listened at.
+async fn interrupt_transfer(place: &Place) -> (Child, String) {
+    let listen = format!("127.0.0.1:{}", three_ports());
+    let mut receiver = place.receive_apart(&["a", "--listen", &listen]);
+    let way = narrow_way(listen.parse().unwrap()).to_string();
+    let mut sender = place.command(&["send", "big", "--to", &way, "--patience", "60"]);
+    let sender = sender.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let folder = place.dir.path().join("a");
+    until("some blocks are noted", async || noted_blocks(&folder)).await;
+    receiver.kill().unwrap();
+    receiver.wait().unwrap();
+    (sender, listen)
+}
+
+#[tokio::test]
+async fn a_send_succeeds_when_a_receiver_restarts_during_it() {
+    let place = Place::new();
+    let content = place.write("big", 3_000_000);
+    let (sender, _) = interrupt_transfer(&place).await;
+    let mut restarted = place.receive(&["a", "--once"]);
+    let ran = Ran::of(sender.wait_with_output().unwrap());
+    assert_eq!(restarted.wait().unwrap().code(), Some(0));
+    assert!(place.read("a/big") == Some(content));
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    assert_eq!(summary(&ran)["receivers"].as_array().unwrap().len(), 1, "{ran:?}");
+}
+
+#[tokio::test]
+async fn the_part_of_an_older_version_is_removed_when_the_file_arrives() {
+    let place = Place::new();
+    place.write("big", 3_000_000);
+    let (mut sender, listen) = interrupt_transfer(&place).await;
+    sender.kill().unwrap();
+    sender.wait().unwrap();
+    place.write("big", 1_000);
+    let mut receiver = place.receive_apart(&["a", "--once", "--listen", &listen]);
+    let ran = run(&mut place.command(&["send", "big", "--to", &listen]));
+    assert_eq!((ran.code, receiver.wait().unwrap().code()), (Some(0), Some(0)), "{ran:?}");
+    assert_eq!(names(&place.dir.path().join("a")), 1);
+}
+
+#[test]
+fn a_named_receiver_that_never_answers_fails_the_send() {
+    let place = Place::new();
+    place.write("file", 10);
+    let mut receiver = place.receive(&["a", "--once"]);
+    let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let to = silent.local_addr().unwrap().to_string();
+    let ran = run(&mut place.command(&["send", "file", "--to", &to, "--wait", "3"]));
+    receiver.kill().unwrap();
+    receiver.wait().unwrap();
+    assert!(ran.code == Some(3) && ran.out.contains("never answered"), "{ran:?}");
+}
+
+#[tokio::test]
+async fn a_receiver_that_answers_after_another_has_finished_is_served() {
+    let place = Place::new();
+    place.write("file", 10);
+    let mut receivers = ["a", "b"].map(|dir| place.receive(&[dir]));
+    assert_eq!(run(&mut place.command(&["send", "file", "--receivers", "2"])).code, Some(0));
+    place.write("next", 10);
+    let slow = Pid::from_child(&receivers[1]);
+    kill_process(slow, Signal::STOP).unwrap();
+    let mut sender = place.command(&["send", "next"]).stdout(Stdio::null()).spawn().unwrap();
+    until("the first receiver has the file", async || place.read("a/next")).await;
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    kill_process(slow, Signal::CONT).unwrap();
+    let code = sender.wait().unwrap().code();
+    for receiver in &mut receivers {
+        receiver.kill().unwrap();
+        receiver.wait().unwrap();
+    }
+    assert!(code == Some(0) && place.read("b/next").is_some(), "{code:?}");
 }
 
 #[test]

@@ -62,12 +62,13 @@ pub struct SendArgs {
     /// What to send
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Receivers that multicast does not reach
+    /// Receivers that multicast does not reach; each must answer within --wait
     #[arg(long, value_name = "ADDRESS:PORT,...", value_delimiter = ',')]
     to: Vec<SocketAddr>,
     /// Begin once so many receivers are there; more may join later
-    #[arg(long, value_name = "N", default_value_t = 1)]
-    receivers: usize,
+    /// [default: begin with the first, and look for others for at least a second]
+    #[arg(long, value_name = "N")]
+    receivers: Option<usize>,
     /// Wait so long for them
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     wait: u64,
@@ -139,7 +140,7 @@ async fn send(args: &SendArgs) -> Result<Exit> {
         files: args.files.clone(),
         place: args.place.place()?,
         to: args.to.clone(),
-        receivers: args.receivers,
+        receivers: args.receivers.unwrap_or(0),
         wait: Duration::from_secs(args.wait),
         patience: Duration::from_secs(args.patience),
     };
@@ -257,7 +258,8 @@ async fn receive(args: &ReceiveArgs) -> Result<Exit> {
     }
     let mut has_failed = false;
     let ended = files::receive(&config, stop.asked(), |arrival| {
-        has_failed |= matches!(arrival, Arrival::Failed { .. });
+        has_failed |=
+            matches!(arrival, Arrival::Failed { .. } | Arrival::Ended { failed: 1.., .. });
         if json { tell(&arrival_as_json(&arrival)) } else { show_arrival(&arrival, &bar) }
     });
     ended.await.map_err(failure)?;

@@ -17,6 +17,7 @@ mod bits;
 mod list;
 mod message;
 mod pace;
+mod parts;
 mod receive;
 mod send;
 mod sender;

@@ -84,6 +84,16 @@ pub(crate) enum FromReceiver {
     Done { whole: u32, failed: u32, why: String },
 }
 
+/// The id of a receiver process. The upper half identifies its folder and survives a restart. The lower half is random.
+pub(crate) fn receiver_id(folder_hash: u64, random: u64) -> u64 {
+    folder_hash << 32 | random >> 32
+}
+
+/// Whether two receiver ids belong to the same folder.
+pub(crate) fn is_same_folder(one: u64, other: u64) -> bool {
+    one >> 32 == other >> 32
+}
+
 /// A datagram, understood.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Heard<'a> {

@@ -1,9 +1,10 @@
 //! Receives files that others send, into one folder, for as long as it is wanted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::slice::Chunks;
 use std::time::{Duration, Instant};
 
@@ -14,7 +15,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::message::{self, FromReceiver, FromSender, Heard, Offer};
 use super::store::{Finished, Store};
 use super::transfer::Transfer;
-use super::{Error, Place};
+use super::{Error, Place, parts};
 use crate::random_u64;
 use crate::socket::Socket;
 
@@ -96,6 +97,7 @@ pub async fn receive<T>(
 ) -> Result<Option<T>, Error> {
     let io = |error| Error::Folder { path: config.dir.clone(), error };
     std::fs::create_dir_all(&config.dir).map_err(io)?;
+    parts::sweep(&config.dir, &BTreeSet::new(), &BTreeSet::new());
     let Place { group, via } = config.place;
     let mut crowd = Socket::join(group, via).map_err(|error| Error::Join { group, via, error })?;
     let listen = config.listen.unwrap_or_else(|| SocketAddr::new(via, 0));
@@ -103,7 +105,7 @@ pub async fn receive<T>(
     let (finished, mut results) = mpsc::unbounded_channel();
     let mut desk = Desk {
         config,
-        me: random_u64()?,
+        me: message::receiver_id(folder_hash(&config.dir).map_err(io)?, random_u64()?),
         random: Random::new(random_u64()?),
         room: crowd.room().min(own.room()) as u32,
         transfers: BTreeMap::new(),
@@ -118,7 +120,7 @@ pub async fn receive<T>(
     loop {
         tokio::select! {
             how = &mut asked => {
-                desk.transfers.values_mut().try_for_each(Transfer::note).map_err(io)?;
+                desk.close_all().map_err(io)?;
                 return Ok(Some(how));
             }
             readable = crowd.readable() => {
@@ -138,9 +140,18 @@ pub async fn receive<T>(
         }
         desk.told.drain(..).for_each(&mut tell);
         if config.is_once && desk.has_ended {
+            desk.close_all().map_err(io)?;
             return Ok(None);
         }
     }
+}
+
+/// Identifies a folder among those of one machine.
+fn folder_hash(dir: &Path) -> io::Result<u64> {
+    let metadata = std::fs::metadata(dir)?;
+    let identity =
+        format!("{} {} {}", metadata.dev(), metadata.ino(), dir.canonicalize()?.display());
+    Ok(synod_codec::hash(identity.as_bytes()))
 }
 
 /// What was done aside.
@@ -318,9 +329,32 @@ impl Desk<'_> {
             if transfer.is_told() {
                 self.has_ended = true;
             } else {
-                transfer.note()?;
                 self.told.push(Arrival::Broken);
             }
+            self.close(&mut transfer)?;
+        }
+        Ok(())
+    }
+
+    /// Saves the progress of a transfer that ends here, and removes the parts of its files that cannot be resumed.
+    /// Those include the parts of other versions, unless another sender is sending them at the same time.
+    fn close(&self, transfer: &mut Transfer) -> io::Result<()> {
+        transfer.note()?;
+        let Some(store) = transfer.store() else { return Ok(()) };
+        let others = self.transfers.values().filter(|other| other.overlaps(transfer));
+        let in_use = others.filter_map(Transfer::store).flat_map(|other| other.needed_parts(true));
+        let keep = store.needed_parts(false).chain(in_use).collect();
+        parts::sweep(&self.config.dir, &store.families().collect(), &keep);
+        Ok(())
+    }
+
+    /// Closes all transfers, oldest first, so that the newest version of a file is the one that can be resumed.
+    fn close_all(&mut self) -> io::Result<()> {
+        let mut ids: Vec<_> = self.transfers.keys().copied().collect();
+        ids.sort_by_key(|id| self.transfers[id].began_at);
+        for id in ids {
+            let mut transfer = self.transfers.remove(&id).expect("the id was just listed");
+            self.close(&mut transfer)?;
         }
         Ok(())
     }

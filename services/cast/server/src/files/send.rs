@@ -1,6 +1,6 @@
 //! Sends files to all who want them, as fast as the slowest of them takes them in.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -22,6 +22,10 @@ use crate::socket::Socket;
 const CALL_EVERY: Duration = Duration::from_millis(50);
 const REMIND_EVERY: Duration = Duration::from_millis(500);
 
+/// A sender that does not know the number of its receivers offers the files for at least this long after the first one
+/// joined. A receiver is missed only if about 20 offers or answers in a row are lost.
+const SEARCH: Duration = Duration::from_secs(1);
+
 /// How often it is told how far everybody is.
 const TELL_EVERY: Duration = Duration::from_millis(100);
 
@@ -32,9 +36,11 @@ pub struct Sending {
     pub files: Vec<PathBuf>,
     /// The group that receivers have joined.
     pub place: Place,
-    /// Receivers that the group does not reach: each gets a copy of its own.
+    /// Receivers that the group does not reach: each gets a copy of its own. One that does not answer within `wait` is
+    /// reported as failed.
     pub to: Vec<SocketAddr>,
-    /// Begins once so many are there.
+    /// The transfer begins once this many receivers have joined. With 0 the number is unknown: the transfer begins with
+    /// the first one, and stays open to others for at least a second.
     pub receivers: usize,
     /// Waits so long for them.
     pub wait: Duration,
@@ -77,7 +83,7 @@ pub struct Summary {
     pub bytes: u64,
     /// How many bytes of files were sent, repeated ones too; to a group once for all.
     pub sent_bytes: u64,
-    /// From the first receiver on.
+    /// Time from the joining of the first receiver to the end of the last.
     pub elapsed: Duration,
     /// Each of the receivers.
     pub receivers: Vec<Served>,
@@ -127,7 +133,7 @@ pub async fn send(
         source,
         socket,
         begin: Instant::now(),
-        known: BTreeSet::new(),
+        known: BTreeMap::new(),
         refused: None,
         buffer: Vec::new(),
     };
@@ -165,8 +171,8 @@ struct Run<'a> {
     source: Source,
     socket: Socket,
     begin: Instant,
-    /// Receivers that were told of.
-    known: BTreeSet<u64>,
+    /// The address of every receiver process that has joined, including those that were replaced.
+    known: BTreeMap<u64, SocketAddr>,
     /// Why nothing leaves this machine, if so.
     refused: Option<io::Error>,
     buffer: Vec<u8>,
@@ -176,13 +182,19 @@ impl Run<'_> {
     async fn run(&mut self, offer: Offer, tell: &mut impl FnMut(Progress)) -> Result<(), Error> {
         let (mut call_at, mut tell_at, mut has_begun) = (Duration::ZERO, Duration::ZERO, false);
         let offer = FromSender::Offer(offer);
+        let mut search_until = Duration::ZERO;
         loop {
             let now = self.begin.elapsed();
             self.hear(now, tell)?;
             let count = self.sender.receivers.len();
+            if !has_begun && self.config.receivers == 0 {
+                search_until = now + SEARCH;
+            }
+            let is_searching =
+                now < search_until || now < self.config.wait && !self.unanswered().is_empty();
             if now >= call_at {
                 self.call(&offer).await;
-                call_at = now + if has_begun { REMIND_EVERY } else { CALL_EVERY };
+                call_at = now + if has_begun && !is_searching { REMIND_EVERY } else { CALL_EVERY };
             }
             has_begun |= count >= self.config.receivers.max(1);
             if !has_begun {
@@ -198,7 +210,7 @@ impl Run<'_> {
                 tell(Progress::Sent { least: each.min().unwrap_or(0), receivers: count });
                 tell_at = now + TELL_EVERY;
             }
-            if self.sender.is_done() {
+            if self.sender.is_done() && !is_searching {
                 return Ok(());
             }
             for (to, said) in self.sender.say(now) {
@@ -215,6 +227,23 @@ impl Run<'_> {
                 tokio::task::yield_now().await;
             }
         }
+    }
+
+    /// The named receivers that have not joined.
+    fn unanswered(&self) -> Vec<SocketAddr> {
+        let mut named = BTreeSet::from_iter(self.config.to.iter().copied());
+        if named.is_empty() {
+            return Vec::new();
+        }
+        let addresses = BTreeSet::from_iter(self.known.values().copied()).into_iter();
+        let unnamed: Vec<_> = addresses.filter(|address| !named.remove(address)).collect();
+        // A machine with several addresses may answer from another one than it was called at.
+        for address in unnamed {
+            if let Some(alias) = named.iter().find(|to| to.port() == address.port()).copied() {
+                named.remove(&alias);
+            }
+        }
+        named.into_iter().collect()
     }
 
     fn block_bytes(&self) -> usize {
@@ -241,7 +270,7 @@ impl Run<'_> {
         };
         while self.socket.receive(|from, all| all.for_each(|it| take(from, it)))? {}
         for (id, receiver) in &self.sender.receivers {
-            if self.known.insert(*id) {
+            if self.known.insert(*id, receiver.address).is_none() {
                 let (name, address) = (receiver.name.clone(), receiver.address);
                 tell(Progress::Joined { name, address });
             }
@@ -344,12 +373,20 @@ impl Run<'_> {
         };
         let receivers = self.sender.receivers.values();
         let first = receivers.clone().map(|it| it.joined_at).min().unwrap_or_default();
+        let ends = receivers.clone().filter_map(|receiver| Some(receiver.end.as_ref()?.0));
+        let absent = self.unanswered().into_iter().map(|address| Served {
+            name: address.to_string(),
+            address,
+            outcome: Err("never answered".to_owned()),
+            elapsed: Duration::ZERO,
+            repeated_bytes: 0,
+        });
         Summary {
             files: self.source.files.len(),
             bytes: self.source.bytes,
             sent_bytes: self.sender.stamp * self.block_bytes() as u64,
-            elapsed: self.begin.elapsed().saturating_sub(first),
-            receivers: receivers.map(served).collect(),
+            elapsed: ends.max().unwrap_or(first).saturating_sub(first),
+            receivers: receivers.map(served).chain(absent).collect(),
         }
     }
 }

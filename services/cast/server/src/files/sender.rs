@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::bits::Bits;
 use super::list::Layout;
-use super::message::{FromReceiver, FromSender, SECTION, Tally};
+use super::message::{FromReceiver, FromSender, SECTION, Tally, is_same_folder};
 use super::pace::Pace;
 
 /// So many sections are under way at a time.
@@ -36,6 +36,8 @@ pub(crate) struct Sender {
     layout: Layout,
     patience: Duration,
     pub(crate) receivers: BTreeMap<u64, Receiver>,
+    /// Receivers whose place was taken by a later process with the same folder.
+    replaced: BTreeSet<u64>,
     open: BTreeMap<u32, Section>,
     /// Every receiver that follows has all sections before this one.
     settled: u32,
@@ -112,7 +114,18 @@ impl Sender {
     pub(crate) fn new(layout: Layout, patience: Duration, is_local: bool) -> Self {
         let (receivers, open) = (BTreeMap::new(), BTreeMap::new());
         let pace = Pace::new(is_local);
-        Self { layout, patience, receivers, open, settled: 0, following: 0, stamp: 0, pace }
+        let replaced = BTreeSet::new();
+        Self {
+            layout,
+            patience,
+            receivers,
+            replaced,
+            open,
+            settled: 0,
+            following: 0,
+            stamp: 0,
+            pace,
+        }
     }
 
     /// Those that need something, and were heard a moment ago.
@@ -141,8 +154,8 @@ impl Sender {
         (id, tally): (u64, Tally),
         said: FromReceiver,
     ) {
-        if let FromReceiver::Join { name, room, hears_group } = said {
-            return self.join(now, from, id, (name, u64::from(room), hears_group));
+        if let FromReceiver::Join { name, room, hears_group } = &said {
+            self.join(now, from, id, (name.clone(), u64::from(*room), *hears_group));
         }
         let stamp = self.stamp;
         let Some(receiver) = self.receivers.get_mut(&id) else { return };
@@ -180,6 +193,10 @@ impl Sender {
         id: u64,
         (name, room, hears_group): (String, u64, bool),
     ) {
+        // A replaced receiver that speaks again shares the folder with its successor. Both are served then.
+        if !self.receivers.contains_key(&id) && !self.replaced.contains(&id) {
+            self.remove_predecessors(id, address);
+        }
         let sections = self.layout.sections() as usize;
         let (stamp, settled) = (self.stamp, &mut self.settled);
         let receiver = self.receivers.entry(id).or_insert_with(|| {
@@ -200,7 +217,17 @@ impl Sender {
             }
         });
         (receiver.address, receiver.hears_group) = (address, hears_group);
-        receiver.heard_at = now;
+    }
+
+    /// Forgets the earlier processes of a restarted receiver: the result for its folder is that of the new process.
+    fn remove_predecessors(&mut self, id: u64, address: SocketAddr) {
+        self.receivers.retain(|other, receiver| {
+            let is_replaced = is_same_folder(*other, id) && receiver.address.ip() == address.ip();
+            if is_replaced {
+                self.replaced.insert(*other);
+            }
+            !is_replaced
+        });
     }
 
     fn answer(&mut self, now: Duration, id: u64, (number, round): (u32, u32), missing: &[u8]) {

@@ -14,6 +14,7 @@ use synod_codec::{Hash, frame};
 
 use super::bits::Bits;
 use super::list::{self, Listed};
+use super::parts::{self, note, part};
 
 /// So many files are open at a time.
 const MAX_OPEN: usize = 64;
@@ -83,6 +84,7 @@ impl Store {
         let mut whole = 0;
         for (listed, start) in files.into_iter().zip(&starts) {
             let all = listed.blocks() as u32;
+            parts::migrate(dir, &listed);
             let is_there = is_whole(&dir.join(&listed.name), &listed);
             let known = if is_there { Bits::all(all as usize) } else { noted(dir, &listed) };
             let known_blocks = (0..all as usize).filter(|block| known.has(*block));
@@ -114,6 +116,21 @@ impl Store {
     /// How many files are whole.
     pub(crate) fn whole(&self) -> usize {
         self.whole
+    }
+
+    /// The part families of all files.
+    pub(crate) fn families(&self) -> impl Iterator<Item = String> {
+        self.files.iter().map(|file| parts::family(&file.listed))
+    }
+
+    /// The parts that are still needed. Once the transfer is interrupted, these are only the ones that can be resumed.
+    pub(crate) fn needed_parts(&self, is_running: bool) -> impl Iterator<Item = String> {
+        let needed = self.files.iter().filter(move |file| match file.state {
+            State::Arrives => is_running || file.listed.size_bytes >= WORTH_NOTING_BYTES,
+            State::Complete => true,
+            State::Settled => false,
+        });
+        needed.map(|file| part(&file.listed))
     }
 
     /// Whether nothing more will become of any file.
@@ -286,21 +303,7 @@ fn is_name(name: &str) -> bool {
         && parts.next().is_none()
         && name.len() <= 255
         && !name.contains('\0')
-        && !name.starts_with(OURS)
-}
-
-/// What names of parts and notes begin with.
-const OURS: &str = ".synod-cast-";
-
-/// Under which name a file arrives: the same only for the same content and name.
-fn part(listed: &Listed) -> String {
-    let mut bytes = Vec::new();
-    synod_codec::encode(listed, &mut bytes);
-    format!("{OURS}{:016x}.part", synod_codec::hash(&bytes))
-}
-
-fn note(listed: &Listed) -> String {
-    part(listed).replace(".part", ".have")
+        && !name.starts_with(parts::PREFIX)
 }
 
 /// What an earlier receiver noted of the part that is there.

@@ -24,6 +24,7 @@ pub(crate) struct Transfer {
     /// What was heard of blocks, and what the sender knows of that.
     pub(crate) tally: Tally,
     told: Tally,
+    pub(crate) began_at: Instant,
     heard_at: Instant,
     pub(crate) noted_at: Instant,
     pub(crate) hears_group: bool,
@@ -60,6 +61,7 @@ impl Transfer {
             layout,
             tally: Tally::default(),
             told: Tally::default(),
+            began_at: now,
             heard_at: now,
             noted_at: now,
             hears_group: false,
@@ -208,6 +210,19 @@ impl Transfer {
         };
         let range = (blocks.start - base) as usize..(blocks.end - base) as usize;
         FromReceiver::lack(section, round, &have.lacking(range))
+    }
+
+    /// The files of this transfer, once their list has arrived.
+    pub(crate) fn store(&self) -> Option<&Store> {
+        match &self.stage {
+            Stage::Files(store) => Some(store),
+            Stage::List { .. } | Stage::Opening | Stage::Refused => None,
+        }
+    }
+
+    /// Whether the sender of this transfer was heard after `other` began.
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+        self.heard_at >= other.began_at
     }
 
     /// Writes down what is there.

@@ -8,13 +8,18 @@ use synod_engine::Random;
 
 use super::bits::Bits;
 use super::list::Layout;
-use super::message::{FromReceiver, FromSender, Offer, Tally};
+use super::message::{FromReceiver, FromSender, Offer, Tally, receiver_id};
 use super::sender::{End, Sender};
 
 const MS: Duration = Duration::from_millis(1);
 const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 const OFFER: Offer =
     Offer { list_bytes: 5_000, list_checksum: 0, blocks: 20_000, block_bytes: 1_000 };
+
+/// The id of the first process that receives into this folder.
+fn folder(number: u64) -> u64 {
+    receiver_id(number, 0)
+}
 
 /// What a receiver has, and what it has heard.
 struct Fake {
@@ -45,7 +50,7 @@ impl Trial {
         Self {
             layout,
             sender: Sender::new(layout, Duration::from_secs(5), true),
-            receivers: (0..receivers).map(|id| (id, fake())).collect(),
+            receivers: (0..receivers).map(|id| (folder(id), fake())).collect(),
             random: Random::new(seed),
             loss_per_million,
             now: Duration::ZERO,
@@ -142,7 +147,7 @@ fn everybody_gets_everything_and_what_several_lack_is_sent_once_for_all() {
         for (loss, most) in [(0, 101), (50_000, 210), (200_000, 400)] {
             let mut trial = Trial::new(seed, 16, loss);
             trial.run();
-            assert!((0..16).all(|id| trial.is_whole(id)) && trial.ends() == [true; 16]);
+            assert!((0..16).all(|id| trial.is_whole(folder(id))) && trial.ends() == [true; 16]);
             assert!(sent(&trial) <= most, "{} at {loss}, seed {seed}", sent(&trial));
         }
     }
@@ -156,18 +161,43 @@ fn who_comes_late_or_has_a_part_gets_just_the_rest() {
     (0..15_000).for_each(|block| {
         first.have.put(list + block);
     });
-    trial.receivers.get_mut(&1).unwrap().comes_at = 5 * MS;
+    trial.receivers.get_mut(&folder(1)).unwrap().comes_at = 5 * MS;
     trial.run();
-    assert!(trial.is_whole(0) && trial.is_whole(1));
+    assert!(trial.is_whole(0) && trial.is_whole(folder(1)));
     assert!(sent(&trial) <= 126, "{}", sent(&trial));
 }
 
 #[test]
 fn who_goes_is_given_up_and_holds_nobody_up_for_long() {
     let mut trial = Trial::new(1, 3, 50_000);
-    trial.receivers.get_mut(&2).unwrap().goes_at = 10 * MS;
+    trial.receivers.get_mut(&folder(2)).unwrap().goes_at = 10 * MS;
     let took = trial.run();
     assert_eq!((trial.ends(), took.as_secs()), (vec![true, true, false], 5));
     let done = trial.sender.receivers[&0].end.as_ref().unwrap().0;
     assert!(done < Duration::from_secs(1), "{done:?}");
+}
+
+#[test]
+fn a_restarted_receiver_takes_the_place_of_its_predecessor() {
+    let mut trial = Trial::new(1, 2, 0);
+    let mut restarted = trial.receivers.remove(&folder(1)).unwrap();
+    restarted.comes_at = 500 * MS;
+    trial.receivers.get_mut(&folder(0)).unwrap().goes_at = 10 * MS;
+    let id = receiver_id(0, u64::MAX);
+    trial.receivers.insert(id, restarted);
+    trial.run();
+    assert!(trial.is_whole(id));
+    assert_eq!(trial.ends(), [true]);
+}
+
+#[test]
+fn a_stalled_receiver_whose_next_message_is_a_join_gets_the_rest() {
+    let mut trial = Trial::new(1, 2, 0);
+    trial.receivers.get_mut(&folder(1)).unwrap().goes_at = 10 * MS;
+    trial.run();
+    assert_eq!(trial.ends(), [true, false]);
+    trial.receivers.get_mut(&folder(1)).unwrap().goes_at = Duration::MAX;
+    trial.hear(folder(1), FromReceiver::Join { name: "1".into(), room: 1_000, hears_group: true });
+    trial.run();
+    assert_eq!(trial.ends(), [true, true]);
 }
