@@ -3,6 +3,8 @@
 //! [`lab`] has the tests of the first lab of MIT's course on distributed systems; [`faults`] has what they lack.
 
 mod faults;
+mod files;
+mod hadoop;
 mod lab;
 mod requests;
 
@@ -67,6 +69,13 @@ impl Site {
         let ran = self.run(words);
         assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
         self.output("out")
+    }
+
+    /// Runs a job that must succeed, and gives its standard output.
+    pub(super) fn printed(&self, words: &[&str]) -> Vec<u8> {
+        let ran = self.run(words);
+        assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+        ran.stdout
     }
 
     /// Runs a job that must fail without a result; what it says.

@@ -6,14 +6,14 @@ use clap::{Args, Subcommand};
 use synod_cli::exit::{Failure, Result};
 use synod_mapreduce::{Code, Items, Order, Spec};
 
-use super::hadoop::define;
+use super::hadoop::HadoopArgs;
 
 /// What every job may be told.
 #[derive(Args, Debug)]
 pub struct Common {
-    /// Files, folders, patterns or `synod://HOST:PORT/PATH`: plain, gzip or zstd. May be given more than once
+    /// Files, folders, patterns or `synod://HOST:PORT/PATH`: plain, gzip, zstd, bzip2, xz or lz4. May be given more than once
     #[arg(long, short, value_name = "FILE|FOLDER|PATTERN", num_args = 1..)]
-    input: Vec<String>,
+    input: Vec<PathBuf>,
     /// A folder for the result, which must not exist yet; else it is printed
     #[arg(long, short)]
     output: Option<PathBuf>,
@@ -50,7 +50,7 @@ pub struct RunArgs {
     /// A program that makes fewer lines of what a map printed, before it is written
     #[arg(long, alias = "combiner", value_name = "COMMAND")]
     combine: Option<String>,
-    /// Give each file to one map task, whole
+    /// Give each file to one map task: decompressed, and otherwise unchanged
     #[arg(long)]
     whole_files: bool,
     /// The job fails when one task has failed this often
@@ -77,12 +77,8 @@ pub struct RunArgs {
     /// What is between the fields, if not a tab
     #[arg(long, value_name = "CHARACTER", value_parser = byte)]
     separator: Option<u8>,
-    /// A setting by Hadoop's name
-    #[arg(short = 'D', value_name = "NAME=VALUE")]
-    define: Vec<String>,
-    /// What Hadoop needs to be told, and this machine does not
-    #[arg(long, alias = "files", hide = true)]
-    file: Vec<String>,
+    #[command(flatten)]
+    hadoop: HadoopArgs,
 }
 
 #[derive(Subcommand, Debug)]
@@ -104,7 +100,7 @@ pub enum BuiltIn {
         /// A regular expression
         pattern: String,
         /// Where to look, as with --input
-        inputs: Vec<String>,
+        inputs: Vec<PathBuf>,
         /// The lines in which it is not found
         #[arg(long, short = 'v')]
         invert: bool,
@@ -116,7 +112,7 @@ pub enum BuiltIn {
 #[derive(Args, Debug)]
 pub struct ItemArgs {
     /// What to read, as with --input
-    inputs: Vec<String>,
+    inputs: Vec<PathBuf>,
     /// Count one field of each line, from 1 on
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     field: Option<u32>,
@@ -136,7 +132,7 @@ pub struct ItemArgs {
 #[derive(Args, Debug)]
 pub struct SortArgs {
     /// What to read, as with --input
-    inputs: Vec<String>,
+    inputs: Vec<PathBuf>,
     /// By this field, from 1 on, then by the whole line
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     field: Option<u32>,
@@ -157,9 +153,9 @@ pub struct SortArgs {
 }
 
 impl Common {
-    fn spec(self, code: Code, inputs: Vec<String>) -> (Spec, bool) {
-        let inputs = inputs.into_iter().chain(self.input).collect();
-        let mut spec = Spec::new(code, inputs, self.output);
+    fn spec(self, code: Code, inputs: Vec<PathBuf>) -> (Spec, bool) {
+        let mut spec = Spec::new(code, Vec::new(), self.output);
+        spec.input_paths = inputs.into_iter().chain(self.input).collect();
         (spec.reduces, spec.workers) = (self.reduces, self.workers);
         (spec.memory_bytes, spec.split_bytes) = (self.memory, self.split);
         (spec, self.json)
@@ -172,24 +168,22 @@ impl RunArgs {
         if let Some(built_in) = self.built_in {
             return built_in.spec();
         }
+        self.hadoop.check()?;
         let Some(map) = self.map else {
             let what = "--map says which program gets the input (or one of `count`, `top`, `sort`, \
                         `grep`); nothing was changed";
             return Err(Failure::usage(what));
         };
-        let reduce = self.reduce.filter(|reduce| reduce != "NONE");
-        let is_map_only = reduce.is_none() && self.common.reduces.is_none();
+        let has_no_reduce_phase = self.reduce.as_deref() == Some("NONE");
+        let reduce = self.reduce.filter(|_| !has_no_reduce_phase);
+        let needs_sorting = reduce.is_some() || self.combine.is_some();
         let code = Code::Programs { map, combine: self.combine, reduce };
         let (mut spec, json) = self.common.spec(code, Vec::new());
-        if is_map_only {
-            spec.reduces = Some(0);
-        }
+        let reduces_flag = spec.reduces;
         (spec.whole_files, spec.max_attempts) = (self.whole_files, self.max_attempts);
         (spec.skip_records, spec.backups) = (self.skip_bad_records, !self.no_backups);
         spec.may_be_empty = self.allow_empty;
-        for setting in &self.define {
-            define(&mut spec, setting)?;
-        }
+        self.hadoop.apply(&mut spec)?;
         for pair in self.env {
             let Some((name, value)) = pair.split_once('=') else {
                 return Err(Failure::usage(format!("--env takes NAME=VALUE, not {pair}")));
@@ -199,12 +193,18 @@ impl RunArgs {
         spec.key_fields = self.key_fields.unwrap_or(spec.key_fields);
         spec.partition_fields = self.partition_fields.or(spec.partition_fields);
         spec.separator = self.separator.unwrap_or(spec.separator);
+        // As in Hadoop, the flag wins over the setting.
+        spec.reduces = match reduces_flag.or(spec.reduces) {
+            _ if has_no_reduce_phase => Some(0),
+            None if !needs_sorting => Some(spec.arranges_keys().into()),
+            reduces => reduces,
+        };
         Ok((spec, json))
     }
 }
 
 impl ItemArgs {
-    fn split(self) -> (Items, Vec<String>, Common) {
+    fn split(self) -> (Items, Vec<PathBuf>, Common) {
         let items = match (self.field, self.matches) {
             (Some(field), _) => Items::Field(field, self.separator),
             (None, Some(pattern)) => Items::Matches(pattern),

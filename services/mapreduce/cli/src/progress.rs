@@ -4,7 +4,7 @@ use std::io::{IsTerminal, Write};
 
 use synod_cli::exit::{Exit, Result};
 use synod_cli::note;
-use synod_mapreduce::status::{duration, size};
+use synod_mapreduce::status::{WARNING, duration, size};
 use synod_mapreduce::{JobError, State, Status};
 
 use super::{failure, tell_status};
@@ -44,6 +44,11 @@ impl Progress {
         json: bool,
     ) -> Result<Exit> {
         let status = status.map_err(|error| failure(error).in_json(json))?;
+        for (name, count) in &status.counters {
+            if name.starts_with(WARNING) && !json {
+                note!("{name}: {count}; `synod job logs {}` has examples", status.id);
+            }
+        }
         if json {
             tell_status(&status);
         } else if let Some(output) = &status.output {

@@ -4,13 +4,17 @@ use synod_cli::exit::{Exit, Result};
 use synod_cli::output::{table, write_raw};
 use synod_cli::say;
 use synod_mapreduce::status::{duration, size};
-use synod_mapreduce::{Job, Jobs, State};
+use synod_mapreduce::{Job, Jobs, Kind, State};
 
 use super::{failure, tell_status};
 
 pub(super) fn list(jobs: &Jobs, json: bool) -> Result<Exit> {
     let jobs = jobs.list().map_err(failure)?;
-    let statuses = jobs.iter().map(|job| job.status().map_err(failure));
+    // A job that starts meanwhile may remove an old one.
+    let statuses = jobs.iter().map(Job::status);
+    let statuses =
+        statuses.filter(|status| !matches!(status, Err(gone) if gone.kind == Kind::Usage));
+    let statuses = statuses.map(|status| status.map_err(failure));
     let statuses = statuses.collect::<Result<Vec<_>>>()?;
     if json {
         statuses.iter().for_each(tell_status);

@@ -1,9 +1,10 @@
 //! Commands that users name as map and reduce.
 
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::JobError;
+use crate::hadoop::shipped::Shipped;
 
 /// Whether a command is a program and its arguments, with nothing that only a shell understands.
 pub(crate) fn is_plain(command: &str) -> bool {
@@ -13,14 +14,17 @@ pub(crate) fn is_plain(command: &str) -> bool {
 
 /// Checks before anything is started that there is such a program. Of what only a shell understands nothing is
 /// known.
-pub(crate) fn check(command: &str, cwd: &Path) -> Result<(), JobError> {
+pub(crate) fn check(command: &str, cwd: &Path, shipped: &Shipped) -> Result<(), JobError> {
     let Some(program) = command.split_whitespace().next() else {
         return Err(JobError::usage("a command is empty"));
     };
     if !is_plain(command) {
         return Ok(());
     }
-    if !program.contains('/') {
+    let mut components = Path::new(program.strip_prefix("./").unwrap_or(program)).iter();
+    let in_shipped = components.next().and_then(|first| shipped.get(first));
+    let in_shipped = in_shipped.map(|path| path.iter().chain(components).collect());
+    if !program.contains('/') && in_shipped.is_none() {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let mut places = std::env::split_paths(&path).map(|place| place.join(program));
         if places.any(|place| is_executable(&place)) {
@@ -31,7 +35,7 @@ pub(crate) fn check(command: &str, cwd: &Path) -> Result<(), JobError> {
             if beside.is_file() { format!("; did you mean ./{program}?") } else { String::new() };
         return Err(JobError::usage(format!("there is no program {program} on the path{hint}")));
     }
-    let path = cwd.join(PathBuf::from(program));
+    let path = in_shipped.unwrap_or_else(|| cwd.join(program));
     if !path.exists() {
         return Err(JobError::usage(format!("there is no program {program}")));
     }

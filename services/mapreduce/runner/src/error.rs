@@ -32,6 +32,11 @@ impl JobError {
         Self::new(Kind::Usage, format!("{}; nothing was changed", what.into()))
     }
 
+    /// An input that cannot be read, found before the job starts.
+    pub(crate) fn unreadable(path: &std::path::Path) -> impl FnOnce(std::io::Error) -> Self {
+        move |error| Self::usage(format!("cannot read {}: {error}", path.display()))
+    }
+
     /// Something that the system refused.
     pub(crate) fn system(doing: impl fmt::Display) -> impl FnOnce(std::io::Error) -> Self {
         move |error| Self::new(Kind::System, format!("cannot {doing}: {error}"))

@@ -23,6 +23,20 @@ pub(crate) fn cannot_read(path: &Path) -> impl Fn(io::Error) -> Failure + '_ {
     move |error| Failure::Task(format!("cannot read {}: {error}", path.display()))
 }
 
+/// An error of the input reader, which names the file itself.
+pub(crate) fn bad_input(error: &io::Error) -> Failure {
+    let message = format!("cannot read {error}");
+    match error.kind() {
+        // The decoders report damaged content with any of these kinds.
+        io::ErrorKind::InvalidData
+        | io::ErrorKind::InvalidInput
+        | io::ErrorKind::UnexpectedEof
+        | io::ErrorKind::OutOfMemory
+        | io::ErrorKind::Unsupported => Failure::Fatal(message),
+        _ => Failure::Task(message),
+    }
+}
+
 /// A file of ours that does not say what we wrote.
 pub(crate) fn damaged() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "it is damaged")

@@ -13,15 +13,19 @@ use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use crate::plan::Plan;
 use crate::status::{State, Status};
 use crate::{JobError, Kind};
 
 const STATUS: &str = "status.json";
+const LOCK: &str = "lock";
 const CANCEL: &str = "cancel";
 /// So many jobs are remembered, and those that can be resumed.
 const MAX_JOBS: usize = 200;
+/// Maximum time to wait for commands that only test the lock of a job.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// All jobs of a user on this machine.
 #[derive(Clone, Debug)]
@@ -84,13 +88,19 @@ impl Jobs {
         unreachable!("numbers do not end")
     }
 
-    /// Of jobs that are over, only the last ones are remembered.
+    /// Removes finished jobs beyond the newest `MAX_JOBS`.
+    ///
+    /// Jobs that start at the same time all do this. The rename decides which of them removes a
+    /// folder, and a folder that cannot be read or removed does not stop the new job.
     fn forget_old(&self) -> Result<(), JobError> {
         let jobs = self.list()?;
-        let old = jobs.len().saturating_sub(MAX_JOBS);
-        for job in jobs.iter().take(old) {
-            if matches!(job.status()?.state, State::Done | State::Cancelled) {
-                remove(&job.folder)?;
+        for job in jobs.iter().take(jobs.len().saturating_sub(MAX_JOBS)) {
+            let state = job.status().map(|status| status.state);
+            let removed = self.folder.join(format!(".removed-{}", job.id));
+            if matches!(state, Ok(State::Done | State::Cancelled))
+                && fs::rename(&job.folder, &removed).is_ok()
+            {
+                remove(&removed).ok();
             }
         }
         Ok(())
@@ -156,12 +166,15 @@ impl Job {
         let mut status: Status = match fs::read(&path) {
             Ok(text) => serde_json::from_slice(&text)
                 .map_err(|error| JobError::system(reading())(error.into()))?,
-            // It is so young, or so old.
+            Err(_) if !self.folder.exists() => {
+                return Err(JobError::usage(format!("there is no job {} any more", self.id)));
+            }
+            // The job has not written its first status yet.
             Err(error) if error.kind() == ErrorKind::NotFound => Status::default(),
             Err(error) => return Err(JobError::system(reading())(error)),
         };
         status.id = self.id.clone();
-        if status.state == State::Running && self.lock()?.is_some() {
+        if status.state == State::Running && !self.is_coordinated() {
             status.state = State::Interrupted;
         }
         if status.state != State::Running {
@@ -205,17 +218,35 @@ impl Job {
         Ok(logs)
     }
 
-    /// Holds the job, if nobody else does.
-    pub(crate) fn lock(&self) -> Result<Option<File>, JobError> {
-        let path = self.folder.join("lock");
+    /// Whether a coordinator holds the lock. The test takes a shared lock for a moment.
+    fn is_coordinated(&self) -> bool {
+        let file = File::open(self.folder.join(LOCK));
+        file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    }
+
+    /// Takes the lock of the job. Returns `None` if a coordinator holds it.
+    fn lock(&self) -> Result<Option<File>, JobError> {
+        let path = self.folder.join(LOCK);
         let locking = || format!("lock {}", path.display());
         let file = File::options().create(true).truncate(false).write(true).open(&path);
         let file = file.map_err(JobError::system(locking()))?;
-        match file.try_lock() {
-            Ok(()) => Ok(Some(file)),
-            Err(TryLockError::WouldBlock) => Ok(None),
-            Err(TryLockError::Error(error)) => Err(JobError::system(locking())(error)),
+        let deadline = Instant::now() + LOCK_TIMEOUT;
+        loop {
+            match file.try_lock() {
+                Ok(()) => return Ok(Some(file)),
+                Err(TryLockError::Error(error)) => return Err(JobError::system(locking())(error)),
+                Err(TryLockError::WouldBlock)
+                    if self.is_coordinated() || Instant::now() > deadline =>
+                {
+                    return Ok(None);
+                }
+                Err(TryLockError::WouldBlock) => std::thread::sleep(Duration::from_millis(1)),
+            }
         }
+    }
+
+    pub(crate) fn lock_or_refuse(&self) -> Result<File, JobError> {
+        self.lock()?.ok_or_else(|| JobError::usage(format!("job {} runs already", self.id)))
     }
 
     /// Ends it, and gives back the room that it takes for what is half done. True if it still ran.
@@ -253,5 +284,55 @@ pub(crate) fn remove(folder: &Path) -> Result<(), JobError> {
             Err(JobError::new(Kind::System, format!("cannot remove {}: {error}", folder.display())))
         }
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn jobs_that_start_together_all_get_a_folder_while_old_ones_are_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let jobs = Jobs::below(dir.path());
+        for id in 1..=MAX_JOBS * 3 {
+            let job = Job::at(dir.path().join(id.to_string()));
+            fs::create_dir(&job.folder).unwrap();
+            job.tell(&Status { state: State::Done, ..Status::default() });
+        }
+        let start = std::sync::Barrier::new(8);
+        std::thread::scope(|scope| {
+            for _ in 0..8 {
+                scope.spawn(|| {
+                    start.wait();
+                    jobs.create().unwrap();
+                });
+            }
+        });
+        assert!(fs::read_dir(dir.path()).unwrap().count() <= MAX_JOBS + 8);
+    }
+
+    #[test]
+    fn an_unreadable_old_job_does_not_stop_a_new_one() {
+        let dir = tempfile::tempdir().unwrap();
+        for id in 1..=MAX_JOBS + 1 {
+            fs::create_dir(dir.path().join(id.to_string())).unwrap();
+        }
+        fs::write(dir.path().join("1").join(STATUS), "{").unwrap();
+        assert_eq!(Jobs::below(dir.path()).create().unwrap().id, (MAX_JOBS + 2).to_string());
+    }
+
+    #[test]
+    fn a_status_query_is_not_taken_for_a_coordinator() {
+        let dir = tempfile::tempdir().unwrap();
+        let job = Jobs::below(dir.path()).create().unwrap();
+        let query = File::create(job.folder.join(LOCK)).unwrap();
+        query.lock_shared().unwrap();
+        std::thread::spawn(move || {
+            std::thread::sleep(Duration::from_millis(20));
+            drop(query);
+        });
+        let _lock = job.lock_or_refuse().unwrap();
+        assert!(job.lock_or_refuse().unwrap_err().to_string().contains("runs already"));
     }
 }

@@ -117,6 +117,11 @@ pub(crate) fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
+/// A line without the CR of a CR LF line end.
+pub(crate) fn without_cr(line: &[u8]) -> &[u8] {
+    line.strip_suffix(b"\r").unwrap_or(line)
+}
+
 /// Where records go.
 pub(crate) trait Sink {
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), Failure>;

@@ -42,7 +42,8 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `spec`, `prepare`, `plan` | what is asked for, checked and cut into tasks |
+//! | `spec`, `prepare`, `plan`, `replan` | what is asked for, checked and cut into tasks |
+//! | `hadoop` | Hadoop Streaming's settings, key options and shipped files |
 //! | `local`, `page`, `status`, `folder` | the coordinator: its workers, its records, what people see |
 //! | `worker`, `work` | one task at a time |
 //! | `input`, `sort` | reading splits; sorting within a bound of memory |
@@ -55,6 +56,7 @@ mod error;
 mod failure;
 mod folder;
 mod functions;
+mod hadoop;
 mod host;
 mod input;
 mod local;
@@ -62,11 +64,13 @@ mod page;
 mod plan;
 mod prepare;
 mod remote;
+mod replan;
 mod retry;
 mod run;
 mod sort;
 mod spec;
 pub mod status;
+mod stored_path;
 mod work;
 mod worker;
 

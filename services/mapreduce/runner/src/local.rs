@@ -23,6 +23,7 @@ use crate::worker::{COORDINATOR, seed};
 use crate::{Code, Job, JobError, Kind, Spec};
 use crew::{Crew, Heard};
 pub(crate) use records::Records;
+pub(crate) use result::RESULT_FOLDER;
 
 /// How often the status is told.
 const TELL_EVERY: Duration = Duration::from_millis(200);
@@ -30,13 +31,10 @@ const TELL_EVERY: Duration = Duration::from_millis(200);
 /// Runs a job that was just planned, or goes on with it. `watch` is told how far it is.
 pub(crate) fn run(
     job: &Job,
+    _lock: std::fs::File,
     plan: &Plan,
     watch: &mut dyn FnMut(&Status),
 ) -> Result<Status, JobError> {
-    let lock = job.lock()?;
-    if lock.is_none() {
-        return Err(JobError::usage(format!("job {} runs already", job.id)));
-    }
     if !plan.scratch.exists() {
         // What the records tell of is gone.
         Records::forget(&job.folder)?;

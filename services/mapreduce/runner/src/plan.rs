@@ -1,13 +1,14 @@
 //! A job as its workers read it: what is to be done, cut into tasks, and where everything is.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 
 use serde::{Deserialize, Serialize};
 
-use crate::input::{InputFile, Split};
+use crate::input::{InputFile, Mode, Reader, Split};
 use crate::{Code, Spec};
 
-/// All that is decided before the first task. Written once, read by every worker.
+/// All that is decided before the first task. Every worker reads it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Plan {
     pub(crate) id: String,
@@ -20,15 +21,22 @@ pub(crate) struct Plan {
     pub(crate) worker_bytes: u64,
     /// For a total order: the first key of each partition but the first.
     pub(crate) cuts: Vec<Vec<u8>>,
-    /// Where programs run.
+    /// The folder in which the job was started.
+    #[serde(with = "crate::stored_path")]
     pub(crate) cwd: PathBuf,
+    /// The folder in which programs run, if shipped files make it differ from `cwd`.
+    #[serde(default, with = "crate::stored_path")]
+    pub(crate) work_folder: Option<PathBuf>,
     /// What tasks put out, beside the output, until the job is over.
+    #[serde(with = "crate::stored_path")]
     pub(crate) scratch: PathBuf,
     /// The job's folder: its plan, its records, what its tasks printed.
+    #[serde(with = "crate::stored_path")]
     pub(crate) folder: PathBuf,
     /// The program that works, and its arguments.
     pub(crate) worker: Vec<String>,
     /// The folders of jobs that the same program ran before, which its workers come to first.
+    #[serde(with = "crate::stored_path")]
     pub(crate) earlier: Vec<PathBuf>,
 }
 
@@ -39,6 +47,11 @@ impl Plan {
     /// Bytes that a split has, as they are stored.
     pub(crate) fn split_bytes(&self, number: u32) -> u64 {
         self.splits[number as usize].iter().map(|piece| piece.bytes).sum()
+    }
+
+    /// Reads the input of a map task, and adds the number of stored bytes to `read`.
+    pub(crate) fn reader<'a>(&'a self, number: u32, read: &'a AtomicU64) -> Reader<'a> {
+        Reader::new(&self.files, &self.splits[number as usize], Mode::of(&self.spec), read)
     }
 
     /// Where an attempt puts its output.
@@ -63,6 +76,14 @@ impl Plan {
             (Code::Programs { reduce, .. }, synod_jobs::Phase::Reduce) => reduce.as_deref(),
             _ => None,
         }
+    }
+
+    /// Replaces the plan in the folder of the job atomically.
+    pub(crate) fn write(&self) -> Result<(), crate::JobError> {
+        let (draft, path) = (self.folder.join("job.new"), self.folder.join(Self::FILE));
+        let text = serde_json::to_vec(self).expect("a plan is plain data");
+        let written = std::fs::write(&draft, text).and_then(|()| std::fs::rename(&draft, &path));
+        written.map_err(crate::JobError::system(format!("write {}", path.display())))
     }
 
     /// Reads the plan of the job in this folder.

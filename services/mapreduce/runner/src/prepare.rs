@@ -1,10 +1,11 @@
 //! From what somebody asks for to a plan: everything that can be wrong is found before anything is started.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 
-use crate::input::{self, InputFile, Reader, Split};
+use crate::hadoop::keys::KeyOptions;
+use crate::hadoop::shipped::{self, Shipped};
+use crate::input::{self, InputFile, Mode, Reader, Split};
 use crate::plan::Plan;
 use crate::remote::Remote;
 use crate::{Code, Job, JobError, Order, Spec, builtin, command};
@@ -25,9 +26,10 @@ pub(crate) fn plan(
     create: impl FnOnce() -> Result<Job, JobError>,
 ) -> Result<(Job, Plan), JobError> {
     let cwd = std::env::current_dir().map_err(JobError::system("find the current folder"))?;
-    check(&spec, &cwd)?;
-    let files = input::find(&spec.inputs)?;
-    let splits = input::cut(&files, spec.split_bytes, spec.whole_files);
+    let shipped = shipped::resolve(&spec.shipped_files, &cwd)?;
+    check(&spec, &cwd, &shipped)?;
+    let files = input::find(&spec, &cwd)?;
+    let splits = input::cut(&files, &spec);
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
     let workers = spec.workers.unwrap_or(cores).max(1);
     let reduces = match spec.code {
@@ -52,6 +54,8 @@ pub(crate) fn plan(
     let job = create()?;
     let scratch = scratch_of(&job.id).unwrap_or_else(|| job.folder.join("scratch"));
     spec.output = output;
+    let work_folder = shipped::link(shipped, &cwd, job.folder.join("work"))
+        .map_err(JobError::system("link the files of -files"))?;
     let plan = Plan {
         id: job.id.clone(),
         files,
@@ -61,23 +65,32 @@ pub(crate) fn plan(
         worker_bytes: memory,
         cuts,
         cwd,
+        work_folder,
         scratch,
         folder: job.folder.clone(),
         worker,
         earlier,
         spec,
     };
-    let text = serde_json::to_vec(&plan).expect("a plan is plain data");
-    let path = job.folder.join(Plan::FILE);
-    fs::write(&path, text).map_err(JobError::system(format!("write {}", path.display())))?;
+    plan.write()?;
     Ok((job, plan))
 }
 
-fn check(spec: &Spec, cwd: &Path) -> Result<(), JobError> {
+fn check(spec: &Spec, cwd: &Path, shipped: &Shipped) -> Result<(), JobError> {
     builtin::check(&spec.code)?;
     if let Code::Programs { map, combine, reduce } = &spec.code {
         let commands = [Some(map), combine.as_ref(), reduce.as_ref()];
-        commands.into_iter().flatten().try_for_each(|it| command::check(it, cwd))?;
+        commands.into_iter().flatten().try_for_each(|line| command::check(line, cwd, shipped))?;
+    } else if spec.keys != KeyOptions::default() || spec.timeout_ms.is_some() || !shipped.is_empty()
+    {
+        let what = "Hadoop's key settings, mapreduce.task.timeout and shipped files need programs";
+        return Err(JobError::usage(what));
+    }
+    let converts = spec.keys.reducer_separator.is_some() && spec.separator != b'\t';
+    if converts && spec.reduces == Some(0) {
+        let what =
+            "stream.map.output.field.separator is not supported in a job without reduce tasks";
+        return Err(JobError::usage(what));
     }
     if spec.split_bytes == 0 {
         return Err(JobError::usage("a split must have a byte at least"));
@@ -115,8 +128,7 @@ fn sample(files: &[InputFile], splits: &[Split], order: Order, reduces: u32) -> 
     for sample in 0..SAMPLES {
         let Some(piece) = pieces.get(sample * pieces.len() / SAMPLES) else { break };
         let mut piece = **piece;
-        let is_plain = files[piece.file as usize].format == input::Format::Plain;
-        if is_plain && piece.bytes > SAMPLE_BYTES {
+        if files[piece.file as usize].is_splittable() && piece.bytes > SAMPLE_BYTES {
             // Samples of one piece are from different places.
             let room = piece.bytes - SAMPLE_BYTES;
             piece.offset += room * (sample as u64 * 7 % SAMPLES as u64) / SAMPLES as u64;
@@ -124,12 +136,12 @@ fn sample(files: &[InputFile], splits: &[Split], order: Order, reduces: u32) -> 
         }
         let read = AtomicU64::new(0);
         let mut text = Vec::new();
-        let mut reader = Reader::new(files, std::slice::from_ref(&piece), &read);
+        let mut reader = Reader::new(files, std::slice::from_ref(&piece), Mode::Lines, &read);
         // What cannot be read is told by the task that has to.
         reader.by_ref().take(SAMPLE_BYTES).read_to_end(&mut text).ok();
         let whole = memchr::memrchr(b'\n', &text).map_or(text.len(), |end| end + 1);
         let lines = crate::functions::lines(&text[..whole]);
-        keys.extend(lines.map(|line| builtin::sort::key(order, line).into_owned()));
+        keys.extend(lines.map(|line| builtin::sort::Sort::key_of(order, line)));
     }
     keys.sort_unstable();
     let cuts = (1..reduces as usize).map(|cut| keys.get(cut * keys.len() / reduces as usize));

@@ -63,6 +63,11 @@ impl<'a> Remote<'a> {
         })
     }
 
+    pub(crate) fn status(&self) -> io::Result<synod_files::Status> {
+        let (client, path) = self.resolve()?;
+        wait(client.status(&path))
+    }
+
     pub(crate) fn open(&self) -> io::Result<RemoteFile> {
         let (client, path) = self.resolve()?;
         Ok(RemoteFile { file: wait(client.open(&path))?, window: io::Cursor::default(), start: 0 })

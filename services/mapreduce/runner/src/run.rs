@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use crate::functions::MapReduce;
 use crate::plan::Plan;
-use crate::{Job, JobError, Jobs, Spec, State, Status, local, prepare, worker};
+use crate::{Job, JobError, Jobs, Spec, State, Status, local, prepare, replan, worker};
 
 /// Runs a job of this program's own functions; `make` is called for each task.
 ///
@@ -17,7 +17,10 @@ use crate::{Job, JobError, Jobs, Spec, State, Status, local, prepare, worker};
 pub fn run(spec: Spec, make: impl Fn() -> Box<dyn MapReduce> + Sync) -> Result<Status, JobError> {
     let program = std::env::current_exe().map_err(JobError::system("find this program"))?;
     let program = program.to_string_lossy().into_owned();
-    let arguments = std::env::args().skip(1);
+    let arguments = std::env::args_os().skip(1).map(std::ffi::OsString::into_string);
+    let arguments = arguments.collect::<Result<Vec<_>, _>>().map_err(|argument| {
+        JobError::usage(format!("the argument {argument:?} is not UTF-8, so workers cannot get it"))
+    })?;
     let worker = [program].into_iter().chain(arguments).collect();
     Launch { jobs: Jobs::default(), worker }.run_functions(spec, make, &mut |_| ())
 }
@@ -50,7 +53,7 @@ impl Launch {
     pub fn run(&self, spec: Spec, watch: &mut dyn FnMut(&Status)) -> Result<Status, JobError> {
         let plan = prepare::plan(spec, self.worker.clone(), Vec::new(), || self.jobs.create());
         let (job, plan) = plan?;
-        local::run(&job, &plan, watch)
+        local::run(&job, job.lock_or_refuse()?, &plan, watch)
     }
 
     /// As [`run`](fn@run), and tells `watch` how far it is.
@@ -75,10 +78,11 @@ impl Launch {
         let plan = prepare::plan(spec, self.worker.clone(), earlier, || self.jobs.create());
         let (job, plan) = plan?;
         EARLIER.with_borrow_mut(|jobs| jobs.push(job.clone()));
-        local::run(&job, &plan, watch)
+        local::run(&job, job.lock_or_refuse()?, &plan, watch)
     }
 
-    /// Goes on with a job that was interrupted or has failed: what is done is kept.
+    /// Goes on with a job that was interrupted or has failed. The result is that of the input as it is now:
+    /// finished tasks are kept unless their input has changed.
     ///
     /// # Errors
     /// Why there is no result.
@@ -86,12 +90,14 @@ impl Launch {
         if job.status()?.state == State::Done {
             return Err(JobError::usage(format!("job {} is done", job.id)));
         }
+        let lock = job.lock_or_refuse()?;
         let mut plan = Plan::read(&job.folder)?;
         if plan.spec.code == crate::Code::Functions {
             let what = format!("job {} is made of functions; run its program again", job.id);
             return Err(JobError::usage(what));
         }
         plan.worker.clone_from(&self.worker);
-        local::run(job, &plan, watch)
+        replan::refresh(&mut plan)?;
+        local::run(job, lock, &plan, watch)
     }
 }

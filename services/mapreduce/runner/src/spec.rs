@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use crate::hadoop::keys::KeyOptions;
+
 /// A job to be done. Begin with [`Spec::new`] and change what differs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -12,7 +14,11 @@ pub struct Spec {
     pub code: Code,
     /// Files, folders and patterns; `synod://HOST:PORT/PATH` is a file or directory of synod's file system.
     pub inputs: Vec<String>,
+    /// More inputs, read after [`inputs`](Self::inputs). These names need not be UTF-8.
+    #[serde(default, with = "crate::stored_path")]
+    pub input_paths: Vec<PathBuf>,
     /// A folder that does not exist yet, here or in synod's file system. With none, the result goes to standard output.
+    #[serde(default, with = "crate::stored_path")]
     pub output: Option<PathBuf>,
     /// How many reduce tasks, and so files of output; by default as many as workers. With 0, what the maps put out is
     /// the result.
@@ -23,7 +29,7 @@ pub struct Spec {
     pub memory_bytes: Option<u64>,
     /// Large files are cut into pieces of this size.
     pub split_bytes: u64,
-    /// Each file is one record, and one task.
+    /// Each file is one record, and one task. The file is decompressed and otherwise unchanged.
     pub whole_files: bool,
     /// The job fails when one task has failed this often.
     pub max_attempts: u32,
@@ -41,6 +47,14 @@ pub struct Spec {
     pub key_fields: u32,
     /// How many of these decide which reduce gets it; by default all.
     pub partition_fields: Option<u32>,
+    /// Files that programs find in their working folder, each as `PATH` or `PATH#NAME`.
+    #[serde(default)]
+    pub shipped_files: Vec<String>,
+    /// An attempt of a program fails after this time without input, output or a `reporter:` line.
+    #[serde(default)]
+    pub(crate) timeout_ms: Option<u64>,
+    #[serde(default)]
+    pub(crate) keys: KeyOptions,
 }
 
 /// What is done with the input.
@@ -107,6 +121,7 @@ impl Spec {
         Self {
             code,
             inputs,
+            input_paths: Vec::new(),
             output,
             reduces: None,
             workers: None,
@@ -121,36 +136,9 @@ impl Spec {
             separator: b'\t',
             key_fields: 1,
             partition_fields: None,
+            shipped_files: Vec::new(),
+            timeout_ms: None,
+            keys: KeyOptions::default(),
         }
-    }
-
-    /// Takes in a setting by the name that Hadoop has for it. All are told to the programs, in their environment; those
-    /// that mean nothing here are told only.
-    ///
-    /// # Errors
-    /// In words, if the value makes no sense.
-    pub fn define(&mut self, name: &str, value: &str) -> Result<(), String> {
-        let number = || {
-            let number = value.parse::<u32>();
-            number.map_err(|_| format!("{name} is a number, not {value}"))
-        };
-        match name {
-            "mapreduce.job.reduces" | "mapred.reduce.tasks" => self.reduces = Some(number()?),
-            "mapreduce.map.maxattempts" | "mapred.map.max.attempts" => {
-                self.max_attempts = number()?;
-            }
-            "stream.num.map.output.key.fields" => self.key_fields = number()?,
-            "num.key.fields.for.partition" | "mapreduce.partition.keypartitioner.fields" => {
-                self.partition_fields = Some(number()?);
-            }
-            "stream.map.output.field.separator" => match value.as_bytes() {
-                [separator] => self.separator = *separator,
-                _ => return Err(format!("{name} is one character, not {value}")),
-            },
-            _ => {}
-        }
-        let name = name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
-        self.env.push((name, value.to_owned()));
-        Ok(())
     }
 }

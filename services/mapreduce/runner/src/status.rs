@@ -5,6 +5,9 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+/// Starts the name of a counter that reports lines which may have been misread.
+pub const WARNING: &str = "warning: ";
+
 /// A job at one moment.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -34,6 +37,7 @@ pub struct Status {
     /// Its page, as long as it runs.
     pub page: Option<String>,
     /// Where the result is, or will be.
+    #[serde(default, with = "crate::stored_path")]
     pub output: Option<PathBuf>,
     /// Bytes of the result.
     pub output_bytes: u64,

@@ -84,11 +84,7 @@ fn hadoops_flags_are_understood() {
 fn built_in_jobs_answer_at_once() {
     let site = Site::new();
     site.write("log", "a GET /x\nb GET /y\na PUT /x\na GET /x\n");
-    let answer = |words: &[&str]| {
-        let ran = site.run(words);
-        assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
-        String::from_utf8(ran.stdout).unwrap()
-    };
+    let answer = |words: &[&str]| String::from_utf8(site.printed(words)).unwrap();
     assert_eq!(answer(&["top", "--field", "1", "log"]), "a\t3\nb\t1\n");
     assert_eq!(answer(&["grep", "PUT|/y", "log"]), "b GET /y\na PUT /x\n");
     assert_eq!(answer(&["sort", "-u", "log"]), "a GET /x\na PUT /x\nb GET /y\n");

@@ -5,6 +5,7 @@ use std::collections::BinaryHeap;
 
 use super::items::Finder;
 use super::table::Table;
+use super::warnings::Warnings;
 use crate::Items;
 use crate::functions::{Emit, Failed, MapReduce};
 use crate::sort::source::Values;
@@ -12,6 +13,7 @@ use crate::sort::source::Values;
 pub(super) struct Count {
     items: Finder,
     table: Table,
+    warnings: Warnings,
     max_bytes: usize,
     /// If only the most frequent are wanted: how many, and the best so far. Of equally frequent ones the first in
     /// order are wanted.
@@ -22,7 +24,14 @@ pub(super) struct Count {
 impl Count {
     pub(super) fn new(items: &Items, most: Option<usize>, max_bytes: usize) -> Self {
         let (items, table) = (Finder::new(items), Table::default());
-        Self { items, table, max_bytes, most, best: BinaryHeap::new() }
+        Self {
+            items,
+            table,
+            warnings: Warnings::default(),
+            max_bytes,
+            most,
+            best: BinaryHeap::new(),
+        }
     }
 }
 
@@ -32,8 +41,8 @@ impl MapReduce for Count {
     }
 
     fn map_lines(&mut self, lines: &[u8], out: &mut Emit<'_>) -> Result<(), Failed> {
-        let Self { items, table, .. } = self;
-        items.find(lines, |item| table.add(item));
+        let Self { items, table, warnings, .. } = self;
+        items.find(lines, warnings, |item| table.add(item));
         if self.table.size_bytes() > self.max_bytes {
             self.table.empty(out);
         }
@@ -42,6 +51,7 @@ impl MapReduce for Count {
 
     fn end(&mut self, out: &mut Emit<'_>) -> Result<(), Failed> {
         self.table.empty(out);
+        self.warnings.report(out);
         for Reverse((count, Reverse(item))) in std::mem::take(&mut self.best).into_sorted_vec() {
             out.emit(item, count.to_string());
         }

@@ -1,33 +1,47 @@
-//! The lines in which a pattern is found.
+//! Prints the lines that match a pattern, with their original bytes.
 
-use regex::bytes::Regex;
-
-use crate::functions::{Emit, Failed, MapReduce, lines};
+use super::pattern::Pattern;
+use crate::functions::{Emit, Failed, MapReduce, lines, without_cr};
 
 pub(super) struct Grep {
-    pub(super) pattern: Regex,
-    pub(super) is_inverted: bool,
+    pattern: Pattern,
+    is_inverted: bool,
+    /// Searching many lines at once would miss results: the search is inverted, or the pattern may
+    /// be anchored to the whole text.
+    needs_single_lines: bool,
+}
+
+impl Grep {
+    pub(super) fn new(pattern: Pattern, is_inverted: bool) -> Self {
+        let source = pattern.regex.as_str();
+        let may_clear_multi_line = source.contains("(?") && source.contains('-');
+        let is_anchored = may_clear_multi_line || source.contains(r"\A") || source.contains(r"\z");
+        Self { pattern, is_inverted, needs_single_lines: is_inverted || is_anchored }
+    }
 }
 
 impl MapReduce for Grep {
     fn map(&mut self, line: &[u8], out: &mut Emit<'_>) -> Result<(), Failed> {
-        if self.pattern.is_match(line) != self.is_inverted {
+        let text = self.pattern.searchable(without_cr(line));
+        if self.pattern.regex.is_match(&text) != self.is_inverted {
             out.emit(line, "");
         }
         Ok(())
     }
 
     fn map_lines(&mut self, text: &[u8], out: &mut Emit<'_>) -> Result<(), Failed> {
-        if self.is_inverted {
+        let has_cr = memchr::memchr(b'\r', text).is_some();
+        if self.needs_single_lines || has_cr || !self.pattern.can_search(text) {
             return lines(text).try_for_each(|line| self.map(line, out));
         }
-        // Most lines do not match, and need not be told apart.
+        // Most lines do not match, so the text is searched before it is cut into lines.
         let mut at = 0;
-        while let Some(found) = (at < text.len()).then(|| self.pattern.find_at(text, at)).flatten()
+        while at < text.len()
+            && let Some(found) = self.pattern.regex.find_at(text, at)
         {
             let begin = memchr::memrchr(b'\n', &text[..found.start()]).map_or(0, |end| end + 1);
             let Some(line) = lines(&text[begin..]).next() else { break };
-            // A pattern that reaches over the end of a line is not in the line.
+            // The match may span a line end, so the line is checked alone.
             self.map(line, out)?;
             at = begin + line.len() + 1;
         }

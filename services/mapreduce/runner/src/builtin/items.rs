@@ -1,8 +1,8 @@
 //! Finds what is to be counted in lines.
 
-use regex::bytes::Regex;
-
 use super::known_good;
+use super::pattern::Pattern;
+use super::warnings::Warnings;
 use crate::Items;
 use crate::functions::lines;
 
@@ -10,7 +10,7 @@ pub(super) enum Finder {
     Words,
     Lines,
     Field(usize, Option<u8>),
-    Matches(Regex),
+    Matches(Pattern),
 }
 
 impl Finder {
@@ -24,17 +24,19 @@ impl Finder {
     }
 
     /// Calls `take` for each item of these lines.
-    pub(super) fn find(&self, text: &[u8], mut take: impl FnMut(&[u8])) {
+    pub(super) fn find(&self, text: &[u8], warnings: &mut Warnings, mut take: impl FnMut(&[u8])) {
         match self {
             Self::Words => words(text, take),
             Self::Lines => lines(text).for_each(take),
             Self::Field(number, separator) => {
-                lines(text).filter_map(|line| field(line, *number, *separator)).for_each(take);
+                lines(text)
+                    .filter_map(|line| warnings.field(line, *number, *separator))
+                    .for_each(take);
             }
             Self::Matches(pattern) => {
-                let group = usize::from(pattern.captures_len() > 1);
-                for line in lines(text) {
-                    let found = pattern.captures_iter(line).filter_map(|it| it.get(group));
+                let group = usize::from(pattern.regex.captures_len() > 1);
+                for line in lines(&pattern.searchable(text)) {
+                    let found = pattern.regex.captures_iter(line).filter_map(|all| all.get(group));
                     found.for_each(|found| take(found.as_bytes()));
                 }
             }

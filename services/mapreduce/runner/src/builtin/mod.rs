@@ -3,11 +3,12 @@
 mod count;
 mod grep;
 mod items;
+mod pattern;
 pub(crate) mod sort;
 mod table;
+mod warnings;
 
-use regex::bytes::{Regex, RegexBuilder};
-
+use self::pattern::Pattern;
 use crate::functions::MapReduce;
 use crate::{Code, JobError};
 
@@ -17,9 +18,9 @@ pub(crate) fn make(code: &Code, max_bytes: usize) -> Option<Box<dyn MapReduce>> 
         Code::Programs { .. } | Code::Functions => return None,
         Code::Count(items) => Box::new(count::Count::new(items, None, max_bytes)),
         Code::Top(items, most) => Box::new(count::Count::new(items, Some(*most), max_bytes)),
-        Code::Sort(order) => Box::new(sort::Sort(*order)),
+        Code::Sort(order) => Box::new(sort::Sort::new(*order)),
         Code::Grep { pattern, is_inverted } => {
-            Box::new(grep::Grep { pattern: known_good(pattern), is_inverted: *is_inverted })
+            Box::new(grep::Grep::new(known_good(pattern), *is_inverted))
         }
     })
 }
@@ -37,15 +38,11 @@ pub(crate) fn check(code: &Code) -> Result<(), JobError> {
         }
         _ => return Ok(()),
     };
-    compile(pattern).map(drop).map_err(|error| JobError::usage(error.to_string()))
+    Pattern::new(pattern).map(drop).map_err(|error| JobError::usage(error.to_string()))
 }
 
-fn compile(pattern: &str) -> Result<Regex, regex::Error> {
-    RegexBuilder::new(pattern).multi_line(true).build()
-}
-
-fn known_good(pattern: &str) -> Regex {
-    compile(pattern).expect("the pattern was compiled before the job began")
+fn known_good(pattern: &str) -> Pattern {
+    Pattern::new(pattern).expect("the pattern was compiled before the job began")
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use synod_jobs::{Counters, Failure};
 
-use super::sort::key;
+use super::sort::Sort;
 use super::*;
 use crate::functions::{Emit, Sink};
 use crate::{Items, Order};
@@ -17,12 +17,12 @@ impl Sink for Kept {
     }
 }
 
-fn mapped(code: &Code, text: &str) -> Vec<String> {
+fn mapped(code: &Code, text: impl AsRef<[u8]>) -> Vec<String> {
     check(code).unwrap();
     let (mut kept, mut counters) = (Kept::default(), Counters::new());
     let mut job = make(code, 1 << 20).unwrap();
     let mut out = Emit::new(&mut kept, &mut counters);
-    job.map_lines(text.as_bytes(), &mut out).unwrap();
+    job.map_lines(text.as_ref(), &mut out).unwrap();
     job.end(&mut out).unwrap();
     kept.0.sort();
     kept.0
@@ -59,7 +59,7 @@ fn keys_compare_as_the_lines_should() {
     let sorted = |order: Order, right: &[&str]| {
         let mut lines = right.to_vec();
         lines.reverse();
-        lines.sort_by_key(|line| key(order, line.as_bytes()).into_owned());
+        lines.sort_by_key(|line| Sort::key_of(order, line.as_bytes()));
         assert_eq!(lines, right, "{order:?}");
     };
     let plain = Order::default();
@@ -70,4 +70,67 @@ fn keys_compare_as_the_lines_should() {
     sorted(Order { is_reversed: true, ..numeric }, &["10", "7", "", "-9"]);
     sorted(Order { field: Some(2), ..plain }, &["z a", "y ab", "a b", "b b"]);
     sorted(Order { field: Some(2), is_numeric: true, ..plain }, &["z 9", "a 10", "b 10"]);
+}
+
+#[test]
+fn numbers_are_compared_exactly() {
+    let ascending = [
+        "-1e400",
+        "-9223372036854775807",
+        "-9223372036854775806",
+        "-1.05",
+        "-1",
+        "-1e-400",
+        "0",
+        "1e-401",
+        "1e-400",
+        ".1",
+        "0.10000000000000000001",
+        "0.101",
+        "+2",
+        " 03",
+        "999999999999999999.9",
+        "+1000000000000000000",
+        " 1000000000000000001",
+        "1e126",
+        "2E+400",
+        "1e99999999999999999999",
+    ];
+    let number = |text: &str| {
+        let mut key = Vec::new();
+        crate::sort::key::Decimal::scientific(text.as_bytes()).0.push(&mut key);
+        key
+    };
+    let numeric = Order { is_numeric: true, ..Order::default() };
+    for pair in ascending.windows(2) {
+        assert!(number(pair[0]) < number(pair[1]), "{pair:?}");
+        assert!(
+            Sort::key_of(numeric, pair[0].as_bytes()) < Sort::key_of(numeric, pair[1].as_bytes()),
+            "{pair:?}"
+        );
+    }
+    for (one, other) in [("-0", "0.00"), ("1.50", "01.5"), ("1e3", "1000"), ("2e", "2")] {
+        assert_eq!(number(one), number(other));
+    }
+}
+
+#[test]
+fn a_nul_byte_in_a_field_does_not_end_the_field() {
+    let order = Order { field: Some(2), ..Order::default() };
+    assert!(Sort::key_of(order, b"z a") < Sort::key_of(order, b"a a\0"));
+}
+
+#[test]
+fn patterns_match_latin_1_and_ignore_the_line_end() {
+    let text = b"Bern\nM\xfcnchen 5\x80\nBonn\r\n";
+    let found = |pattern: &str, is_inverted| {
+        mapped(&Code::Grep { pattern: pattern.into(), is_inverted }, text).len()
+    };
+    for pattern in ["M.nchen", "München", r"^\w+ 5€$", "(?i)MÜN", r"(?-u:\xFC)", "onn$"] {
+        assert_eq!((found(pattern, false), found(pattern, true)), (1, 2), "{pattern}");
+    }
+    let words = Code::Count(Items::Matches(r"M\w+".into()));
+    assert_eq!(mapped(&words, text), ["München=1"]);
+    let anchored = Code::Grep { pattern: r"\Ab".into(), is_inverted: false };
+    assert_eq!(mapped(&anchored, "a\nb\n"), ["b="]);
 }

@@ -1,87 +1,98 @@
-//! Finds the files that somebody means: a path, a folder, or a pattern.
+//! Finds and examines the input files of a job.
 
 use std::fs;
-use std::io::{ErrorKind, Read, SeekFrom};
+use std::io::{self, Read, SeekFrom};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 
-use super::{Format, InputFile, open};
-use crate::JobError;
+use super::detect::{self, Encoding, HEAD_BYTES};
+use super::stamp::Stamp;
+use super::{Format, InputFile, Mode, Piece, Reader, open, pattern, read_up_to};
 use crate::remote::Remote;
+use crate::{JobError, Spec};
 
-/// The files that these names mean, in their order; within a folder or a pattern by name.
+/// Number of compressed files whose content is examined before the job starts. Decompressing the
+/// start of every file would take too long; each task examines its own files.
+const PROBED_FILES: usize = 16;
+
+/// The input files in the order of their names in `spec`. Relative names start at `cwd`.
 ///
 /// # Errors
-/// If one of them means none, or a file cannot be read.
-pub(crate) fn find(names: &[String]) -> Result<Vec<InputFile>, JobError> {
-    if names.is_empty() {
+/// A name matches no file, or a file is unreadable or has an unsupported format.
+pub(crate) fn find(spec: &Spec, cwd: &Path) -> Result<Vec<InputFile>, JobError> {
+    let names = spec.inputs.iter().map(Path::new);
+    let names = names.chain(spec.input_paths.iter().map(PathBuf::as_path));
+    let mut paths = Vec::new();
+    for name in names {
+        paths.extend(resolve(name, cwd)?);
+    }
+    if paths.is_empty() {
         return Err(JobError::usage("no input is named; --input FILE|FOLDER|PATTERN"));
     }
-    let mut files = Vec::new();
-    for name in names {
-        let before = files.len();
-        let path = Path::new(name);
-        let remote = Remote::named(path);
-        if let Some(remote) = &remote {
-            let cannot = |error| JobError::usage(format!("cannot read {name}: {error}"));
-            files.extend(remote.files().map_err(cannot)?);
-        } else if path.exists() {
-            gather(path, true, &mut files)?;
-        } else {
-            let found = glob::glob(name).map_err(|error| {
-                JobError::usage(format!("{name} is no file, and no pattern: {error}"))
-            })?;
-            for path in found {
-                let path = path.map_err(|error| JobError::usage(format!("cannot read {error}")))?;
-                gather(&path, true, &mut files)?;
-            }
-        }
-        if files.len() == before {
-            let is_there = remote.is_some() || path.exists();
-            let what = if is_there { "has no files" } else { "does not exist" };
-            return Err(JobError::usage(format!("the input {name} {what}")));
-        }
+    let mode = Mode::of(spec);
+    let files = paths.iter().map(|path| examine(path, mode).map_err(JobError::unreadable(path)));
+    let files = files.collect::<Result<Vec<_>, _>>()?;
+    let compressed = files.iter().zip(0..).filter(|(file, _)| file.format != Format::Plain);
+    for (file, number) in compressed.take(PROBED_FILES) {
+        let (split, read) =
+            ([Piece { file: number, offset: 0, bytes: file.bytes }], AtomicU64::new(0));
+        let probed = Reader::new(&files, &split, mode, &read).read(&mut [0]);
+        probed.map_err(|error| JobError::usage(format!("cannot read {error}")))?;
     }
-    files.iter().map(|path| look_into(path)).collect()
+    Ok(files)
 }
 
-/// Folders are read with all that is in them, but for what is hidden or begins with `_`, as job systems mark
-/// what is no data.
-fn gather(path: &Path, is_named: bool, files: &mut Vec<PathBuf>) -> Result<(), JobError> {
-    let cannot = |error| JobError::usage(format!("cannot read {}: {error}", path.display()));
-    let name = path.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
-    if !is_named && name.starts_with(['.', '_']) {
-        return Ok(());
+/// The files that one name stands for.
+fn resolve(name: &Path, cwd: &Path) -> Result<Vec<PathBuf>, JobError> {
+    let path = cwd.join(name);
+    let mut paths = Vec::new();
+    let mut problem = "has no files";
+    if let Some(remote) = Remote::named(name) {
+        paths = remote.files().map_err(JobError::unreadable(name))?;
+    } else if name.as_os_str().is_empty() {
+        return Err(JobError::usage("the name of an input is empty"));
+    } else if path.exists() {
+        pattern::gather(&path, &mut paths)?;
+    } else {
+        pattern::expand(cwd, name, &mut paths)?;
+        problem = "does not exist";
     }
-    if !fs::metadata(path).map_err(cannot)?.is_dir() {
-        files.push(path.into());
-        return Ok(());
+    if paths.is_empty() {
+        return Err(JobError::usage(format!("the input {} {problem}", name.display())));
     }
-    let entries = fs::read_dir(path).map_err(cannot)?;
-    let mut entries = entries.map(|entry| entry.map(|entry| entry.path()));
-    let mut entries: Vec<_> = entries.by_ref().collect::<Result<_, _>>().map_err(cannot)?;
-    entries.sort();
-    entries.iter().try_for_each(|entry| gather(entry, false, files))
+    Ok(paths)
 }
 
-fn look_into(path: &Path) -> Result<InputFile, JobError> {
-    let cannot = |error| JobError::usage(format!("cannot read {}: {error}", path.display()));
-    let is_local = Remote::named(path).is_none();
-    if is_local && !fs::metadata(path).map_err(cannot)?.is_file() {
-        let what = format!(
-            "{} is no regular file, and a task may have to read its input twice; write it to a file \
-             first",
-            path.display()
-        );
-        return Err(JobError::usage(what));
+fn examine(path: &Path, mode: Mode) -> io::Result<InputFile> {
+    let path = if Remote::named(path).is_some() { path.into() } else { regular_file(path)? };
+    let mut file = open(&path)?;
+    let bytes = file.seek(SeekFrom::End(0))?;
+    let stamp = Some(Stamp::of(&path, &mut file, bytes)?);
+    let format = Format::of_file(&mut file)?;
+    let mut needs_conversion = false;
+    if format == Format::Plain && mode != Mode::WholeFiles {
+        file.seek(SeekFrom::Start(0))?;
+        let head = read_up_to(&mut file, HEAD_BYTES)?;
+        needs_conversion = detect::encoding(&path, format, &head)? != Encoding::Bytes
+            || detect::has_cr_line_ends(&head);
     }
-    let mut file = open(path).map_err(cannot)?;
-    let mut first = [0; 4];
-    let format = match file.read_exact(&mut first) {
-        Ok(()) if first[..3] == [0x1f, 0x8b, 8] => Format::Gzip,
-        Ok(()) if first == [0x28, 0xb5, 0x2f, 0xfd] => Format::Zstd,
-        Err(error) if error.kind() != ErrorKind::UnexpectedEof => return Err(cannot(error)),
-        _ => Format::Plain,
-    };
-    let path = if is_local { fs::canonicalize(path).map_err(cannot)? } else { path.into() };
-    Ok(InputFile { path, format, bytes: file.seek(SeekFrom::End(0)).map_err(cannot)? })
+    Ok(InputFile { path, format, bytes, needs_conversion, stamp })
+}
+
+/// The path by which workers open a local file.
+fn regular_file(path: &Path) -> io::Result<PathBuf> {
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other(
+            "it is no regular file, and a task may have to read its input twice; write it to a \
+             file first",
+        ));
+    }
+    match (path.parent(), path.file_name()) {
+        // A link keeps its own name, because mappers tell their inputs apart by name. Links such as
+        // `/dev/stdin` are resolved, because they mean another file in a worker.
+        (Some(folder), Some(name)) if !path.starts_with("/dev") && !path.starts_with("/proc") => {
+            Ok(fs::canonicalize(folder)?.join(name))
+        }
+        _ => fs::canonicalize(path),
+    }
 }

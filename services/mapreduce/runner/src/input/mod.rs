@@ -1,10 +1,20 @@
 //! The input: which files, cut into which splits, and how a split is read.
 //!
-//! A split is what one map task reads: a piece of a large file, a whole compressed one, or several small ones. A line
-//! belongs to the piece in which it begins.
+//! A split is what one map task reads: a piece of a large file, a whole compressed file, or several
+//! small files. A line belongs to the piece in which it begins.
+//!
+//! ```text
+//!   find, pattern ─▶ files ─▶ cut ─▶ splits
+//!   read:  stored bytes ─▶ compression ─▶ detect ─▶ text ─▶ lines that end with LF
+//! ```
 
+mod compression;
+mod detect;
 mod find;
+mod pattern;
 mod read;
+mod stamp;
+mod text;
 
 use std::fs::File;
 use std::io::{self, Read, Seek};
@@ -13,7 +23,9 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::remote::Remote;
+use crate::{Code, Spec};
 
+pub(crate) use compression::Format;
 pub(crate) use find::find;
 pub(crate) use read::Reader;
 
@@ -22,6 +34,9 @@ trait Source: Read + Seek + Send {}
 
 impl<T: Read + Seek + Send> Source for T {}
 
+/// One stage of decoding.
+type Stream<'a> = Box<dyn Read + Send + 'a>;
+
 fn open(path: &Path) -> io::Result<Box<dyn Source>> {
     Ok(match Remote::named(path) {
         Some(remote) => Box::new(remote.open()?),
@@ -29,23 +44,61 @@ fn open(path: &Path) -> io::Result<Box<dyn Source>> {
     })
 }
 
+/// Reads up to `bytes` bytes, fewer only at the end of the stream.
+fn read_up_to(source: impl Read, bytes: u64) -> io::Result<Vec<u8>> {
+    let mut head = Vec::with_capacity(bytes as usize);
+    source.take(bytes).read_to_end(&mut head)?;
+    Ok(head)
+}
+
+fn invalid_data(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error)
+}
+
 /// A file of the input.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct InputFile {
+    #[serde(with = "crate::stored_path")]
     pub(crate) path: PathBuf,
     pub(crate) format: Format,
     pub(crate) bytes: u64,
+    /// The stored lines do not end with the byte LF: the file is UTF-16, or uses CR alone.
+    #[serde(default)]
+    needs_conversion: bool,
+    /// The version of the file that was planned. Plans of older releases have none.
+    #[serde(default)]
+    stamp: Option<stamp::Stamp>,
 }
 
-/// How a file is written, by its first bytes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum Format {
-    Plain,
-    Gzip,
-    Zstd,
+impl InputFile {
+    /// Whether reading can start in the middle of the file.
+    pub(crate) fn is_splittable(&self) -> bool {
+        self.format == Format::Plain && !self.needs_conversion
+    }
 }
 
-/// A part of a file, in bytes as it is stored. Compressed files are read whole.
+/// The form in which a job gets its input.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Mode {
+    /// Lines that end with LF.
+    Lines,
+    /// Lines that end with LF or CR LF, as in the file.
+    OriginalLines,
+    /// Each file is decompressed and otherwise unchanged. It may hold anything.
+    WholeFiles,
+}
+
+impl Mode {
+    pub(crate) fn of(spec: &Spec) -> Self {
+        match spec.code {
+            Code::Programs { .. } | Code::Functions if spec.whole_files => Self::WholeFiles,
+            Code::Sort(_) | Code::Grep { .. } => Self::OriginalLines,
+            Code::Programs { .. } | Code::Functions | Code::Count(_) | Code::Top(..) => Self::Lines,
+        }
+    }
+}
+
+/// A part of a file, in bytes as it is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Piece {
     pub(crate) file: u32,
@@ -53,39 +106,41 @@ pub(crate) struct Piece {
     pub(crate) bytes: u64,
 }
 
-/// What one map task reads.
+/// The input of one map task.
 pub(crate) type Split = Vec<Piece>;
 
-/// Cuts files into splits of about this size. With `whole_files` each file is one.
-pub(crate) fn cut(files: &[InputFile], split_bytes: u64, whole_files: bool) -> Vec<Split> {
+/// Cuts files into splits of about `spec.split_bytes`.
+pub(crate) fn cut(files: &[InputFile], spec: &Spec) -> Vec<Split> {
+    let split_bytes = spec.split_bytes;
+    // A program learns the name of its input from the environment, which holds one name.
+    let may_share = !matches!(spec.code, Code::Programs { .. });
     let mut splits = Vec::new();
     let mut small: Split = Vec::new();
     let mut small_bytes = 0;
     for (file, number) in files.iter().zip(0..) {
         let whole = Piece { file: number, offset: 0, bytes: file.bytes };
-        if whole_files {
+        if spec.whole_files {
             splits.push(vec![whole]);
             continue;
         }
         if file.bytes == 0 {
             continue;
         }
-        if file.format == Format::Plain && file.bytes > split_bytes + split_bytes / 4 {
-            let pieces = file.bytes.div_ceil(split_bytes);
-            let bytes = file.bytes.div_ceil(pieces);
-            let offsets = (0..pieces).map(|piece| piece * bytes);
-            splits.extend(offsets.map(|offset| {
-                vec![Piece { file: number, offset, bytes: bytes.min(file.bytes - offset) }]
-            }));
-            continue;
-        }
-        // Small files share a task: to start a program costs more than to read them.
-        if !small.is_empty() && small_bytes + file.bytes > split_bytes {
+        // A large file ends the shared split too, so that splits stay in the order of the files.
+        if !small.is_empty() && (!may_share || small_bytes + file.bytes > split_bytes) {
             splits.push(std::mem::take(&mut small));
             small_bytes = 0;
         }
-        small_bytes += file.bytes;
-        small.push(whole);
+        if file.is_splittable() && file.bytes > split_bytes.saturating_add(split_bytes / 4) {
+            let bytes = file.bytes.div_ceil(file.bytes.div_ceil(split_bytes));
+            let offsets = (0..file.bytes).step_by(bytes as usize);
+            splits.extend(offsets.map(|offset| {
+                vec![Piece { file: number, offset, bytes: bytes.min(file.bytes - offset) }]
+            }));
+        } else {
+            small_bytes += file.bytes;
+            small.push(whole);
+        }
     }
     splits.extend((!small.is_empty()).then_some(small));
     splits

@@ -1,90 +1,260 @@
-//! Every line is read once, however files are cut and compressed.
+//! Every line is read once, however files are cut, compressed and encoded.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::io::{Read, Write};
-use std::path::Path;
+use std::os::unix::ffi::OsStrExt;
 use std::sync::atomic::AtomicU64;
 
-use flate2::Compression;
-use flate2::write::GzEncoder;
 use ruzstd::encoding::{CompressionLevel, compress_to_vec};
+use tempfile::TempDir;
 
 use super::*;
 
-fn read_all(files: &[InputFile], splits: &[Split]) -> Vec<String> {
-    let mut texts = Vec::new();
-    for split in splits {
-        let read = AtomicU64::new(0);
-        let mut text = String::new();
-        Reader::new(files, split, &read).read_to_string(&mut text).unwrap();
-        texts.push(text);
+/// The output of `printf 'b\na\n' | xz`.
+const XZ: &[u8] = b"\xfd7zXZ\0\0\x04\xe6\xd6\xb4\x46\x02\0\x21\x01\x16\0\0\0\x74\x2f\xe5\xa3\x01\0\x03b\na\n\0\
+    \x37\x7f\x28\x36\xf9\xb4\xc5\x77\0\x01\x1c\x04\x6f\x2c\x9c\xc1\x1f\xb6\xf3\x7d\x01\0\0\0\0\x04YZ";
+const SKIPPABLE_FRAME: &[u8] = b"\x50\x2a\x4d\x18\x03\0\0\0abc";
+
+fn gzip(text: &[u8]) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(text).unwrap();
+    encoder.finish().unwrap()
+}
+
+fn bzip2(text: &[u8]) -> Vec<u8> {
+    let mut encoder = bzip2::write::BzEncoder::new(Vec::new(), bzip2::Compression::fast());
+    encoder.write_all(text).unwrap();
+    encoder.finish().unwrap()
+}
+
+fn lz4(text: &[u8]) -> Vec<u8> {
+    let mut encoder = lz4_flex::frame::FrameEncoder::new(Vec::new());
+    encoder.write_all(text).unwrap();
+    encoder.finish().unwrap()
+}
+
+fn zstd(text: &[u8]) -> Vec<u8> {
+    compress_to_vec(text, CompressionLevel::Fastest)
+}
+
+fn utf16(text: &str, to_bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    text.encode_utf16().flat_map(to_bytes).collect()
+}
+
+/// A folder, and a job that reads the file `in` there.
+struct Input {
+    dir: TempDir,
+    spec: Spec,
+}
+
+impl Input {
+    fn new(content: &[u8]) -> Self {
+        let spec = Spec::new(Code::Functions, vec!["in".into()], None);
+        let input = Self { dir: tempfile::tempdir().unwrap(), spec };
+        input.write("in", content);
+        input
     }
-    texts
-}
 
-fn find_one(path: &Path) -> Vec<InputFile> {
-    find(&[path.to_str().unwrap().to_owned()]).unwrap()
-}
+    fn write(&self, name: impl AsRef<Path>, content: &[u8]) {
+        let path = self.dir.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
 
-#[test]
-fn a_line_belongs_to_the_split_in_which_it_begins() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("text");
-    let text = "one\n\nthree\na longer line than any split\nfive\nsix without an end";
-    fs::write(&path, text).unwrap();
-    let files = find_one(&path);
-    for split_bytes in 1..80 {
-        let splits = cut(&files, split_bytes, false);
-        let texts = read_all(&files, &splits);
-        assert_eq!(texts.concat(), text, "splits of {split_bytes}");
-        let whole_lines = texts.iter().all(|text| text.is_empty() || text.ends_with(['\n', 'd']));
-        assert!(whole_lines, "splits of {split_bytes}: {texts:?}");
+    fn find(&self) -> Result<Vec<InputFile>, String> {
+        find(&self.spec, self.dir.path()).map_err(|error| error.to_string())
+    }
+
+    /// The bytes of each split.
+    fn read_files(&self, files: &[InputFile]) -> Result<Vec<Vec<u8>>, String> {
+        let read_split = |split: &Split| {
+            let (read, mut text) = (AtomicU64::new(0), Vec::new());
+            let mut reader = Reader::new(files, split, Mode::of(&self.spec), &read);
+            reader.read_to_end(&mut text).map(|_| text).map_err(|error| error.to_string())
+        };
+        cut(files, &self.spec).iter().map(read_split).collect()
+    }
+
+    fn read(&self) -> Result<Vec<u8>, String> {
+        self.read_files(&self.find()?).map(|splits| splits.concat())
     }
 }
 
 #[test]
-fn compressed_files_are_known_by_their_content_and_read_to_the_last_member() {
-    let dir = tempfile::tempdir().unwrap();
-    let gzip = |text: &str| {
-        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-        encoder.write_all(text.as_bytes()).unwrap();
-        encoder.finish().unwrap()
-    };
-    let zstd = |text: &str| compress_to_vec(text.as_bytes(), CompressionLevel::Fastest);
-    let skipped = [&[0x50, 0x2a, 0x4d, 0x18, 3, 0, 0, 0][..], b"abc"].concat();
-    fs::write(dir.path().join("a"), [gzip("a1\n"), gzip("a2\n")].concat()).unwrap();
-    fs::write(dir.path().join("b"), [zstd("b1\n"), skipped, zstd("b2")].concat()).unwrap();
-    fs::write(dir.path().join("c.gz"), "c1\n").unwrap();
-    fs::write(dir.path().join(".hidden"), "h\n").unwrap();
-    fs::write(dir.path().join("_SUCCESS"), "").unwrap();
-    let files = find_one(dir.path());
-    let formats: Vec<_> = files.iter().map(|file| file.format).collect();
-    assert_eq!(formats, [Format::Gzip, Format::Zstd, Format::Plain]);
-    let splits = cut(&files, 1 << 20, false);
-    assert_eq!(read_all(&files, &splits), ["a1\na2\nb1\nb2\nc1\n"], "small files share a task");
-    assert_eq!(cut(&files, 1 << 20, true).len(), 3);
+fn every_line_is_read_once_whatever_the_split_size() {
+    let expected = "one\n\nthree\na longer line than any split\nfive\nsix without an end\n";
+    let unix = expected.trim_end();
+    let windows = format!("\u{feff}{}", unix.replace('\n', "\r\n"));
+    let contents = [
+        unix.into(),
+        unix.replace('\n', "\r").into_bytes(),
+        utf16(&windows, u16::to_le_bytes),
+        utf16(&windows, u16::to_be_bytes),
+        utf16(unix, u16::to_le_bytes),
+        utf16(unix, u16::to_be_bytes),
+        gzip(&utf16(&windows, u16::to_le_bytes)),
+        windows.into_bytes(),
+    ];
+    for (content, number) in contents.iter().zip(0..) {
+        let mut input = Input::new(content);
+        let files = input.find().unwrap();
+        for split_bytes in 1..80 {
+            input.spec.split_bytes = split_bytes;
+            let splits = input.read_files(&files).unwrap();
+            assert_eq!(splits.concat(), expected.as_bytes(), "file {number}, split {split_bytes}");
+            assert!(splits.iter().all(|split| split.is_empty() || split.ends_with(b"\n")));
+        }
+    }
 }
 
 #[test]
-fn what_means_no_file_is_named() {
-    let dir = tempfile::tempdir().unwrap();
-    for (name, what) in
-        [("absent", "does not exist"), ("*.gz", "does not exist"), ("", "has no files")]
+fn line_ends_and_surrogate_pairs_survive_the_borders_of_chunks() {
+    for padding in 0..8 {
+        let text = "x".repeat(padding) + &"a😀\r\n".repeat(40_000);
+        let expected = text.replace("\r\n", "\n").into_bytes();
+        assert!(Input::new(text.as_bytes()).read().unwrap() == expected);
+        let marked = utf16(&format!("\u{feff}{text}"), u16::to_le_bytes);
+        assert!(Input::new(&marked).read().unwrap() == expected);
+    }
+}
+
+#[test]
+fn unusual_text_is_not_changed_or_refused() {
+    let texts: [&[u8]; 6] = [
+        b"10 %\r100 %\ndone\n",
+        b"M\xfcnchen\n",
+        b"BZh1 is no archive\n",
+        b"PAR1,ORC\n",
+        b"before the crash\n\0\0\0\0\0\0\0\0after\n",
+        b"1\x01a\x02b\x01\x1b[0m\xe9\n",
+    ];
+    for text in texts {
+        assert_eq!(Input::new(text).read().unwrap(), text);
+    }
+}
+
+#[test]
+fn compressed_files_are_read_to_their_last_stream() {
+    let text = b"b\na\n";
+    let files = [
+        (Format::Gzip, gzip(text).repeat(2)),
+        (Format::Bzip2, bzip2(text).repeat(2)),
+        (Format::Xz, XZ.repeat(2)),
+        (Format::Lz4, lz4(text).repeat(2)),
+        (Format::Lz4, [SKIPPABLE_FRAME, &lz4(text), &lz4(b"")].concat().repeat(2)),
+        (Format::Zstd, zstd(text).repeat(2)),
+        (Format::Zstd, [SKIPPABLE_FRAME, &zstd(text)].concat().repeat(2)),
+    ];
+    for (format, content) in files {
+        let input = Input::new(&content);
+        assert_eq!(input.find().unwrap()[0].format, format);
+        assert_eq!(input.read().unwrap(), b"b\na\nb\na\n", "{format:?}");
+    }
+}
+
+#[test]
+fn a_truncated_file_is_an_error_that_names_it() {
+    let text = b"b\na\n";
+    for whole in [gzip(text), bzip2(text), XZ.to_vec(), lz4(text), zstd(text)] {
+        for length in 10..whole.len() {
+            let error = Input::new(&whole[..length]).read().unwrap_err();
+            assert!(error.contains("/in ("), "{error}");
+        }
+    }
+    let error = Input::new(b"\xff\xfea\0b").read().unwrap_err();
+    assert!(error.contains("UTF-16"), "{error}");
+}
+
+#[test]
+fn other_formats_are_refused_by_name_unless_files_are_read_whole() {
+    let tar = [&[b'x'; 257][..], b"ustar\x0000"].concat();
+    let noise: Vec<_> = (0..500_u64).map(|at| synod_codec::hash(&at.to_le_bytes()) as u8).collect();
+    let files: [(&[u8], &str); 8] = [
+        (b"PK\x03\x04\x14\0", "zip archive"),
+        (b"PAR1\x15\x04\x15", "Parquet"),
+        (b"ORC\n\x06\0\0", "ORC"),
+        (b"\xff\xfe\0\0a\0\0\0", "UTF-32"),
+        (b"a\0\0\0\n\0\0\0", "UTF-32"),
+        (&gzip(&tar), "gzip file is a tar archive"),
+        (&gzip(XZ), "gzip file is compressed with xz"),
+        (&noise, "binary data"),
+    ];
+    for (content, name) in files {
+        let mut input = Input::new(content);
+        let error = input.find().unwrap_err();
+        assert!(error.contains(name) && error.contains("/in"), "{error}");
+        input.spec.whole_files = true;
+        assert!(input.read().is_ok());
+    }
+    let mut input = Input::new(&gzip(b"\xef\xbb\xbfa\r\nb"));
+    input.spec.whole_files = true;
+    assert_eq!(input.read().unwrap(), b"\xef\xbb\xbfa\r\nb");
+}
+
+#[test]
+fn splits_keep_the_order_of_files_and_programs_get_one_file_each() {
+    let mut input = Input::new(b"1");
+    input.write("second", b"2");
+    input.write("large", b"3333\n4444\n");
+    input.spec.inputs = ["in", "second", "large"].map(String::from).into();
+    input.spec.split_bytes = 5;
+    let files = input.find().unwrap();
+    assert_eq!(input.read_files(&files).unwrap(), [&b"1\n2\n"[..], b"3333\n", b"4444\n"]);
+    input.spec.code = Code::Programs { map: "cat".into(), combine: None, reduce: None };
+    assert_eq!(input.read_files(&files).unwrap(), [&b"1\n"[..], b"2\n", b"3333\n", b"4444\n"]);
+}
+
+#[test]
+fn folders_and_wildcards_leave_out_marks_and_hidden_files() {
+    let mut input = Input::new(b"");
+    for name in ["d/a", "d/_SUCCESS", "d/.a.crc", "d/_temporary/a", "d/sub/a"] {
+        input.write(name, name.as_bytes());
+    }
+    input.write(OsStr::from_bytes(b"d/z\xfc"), b"latin");
+    let cases = [
+        ("d", "d/a\nd/sub/a\nlatin\n"),
+        ("d/*", "d/a\nd/sub/a\nlatin\n"),
+        ("d/**", "d/a\nd/sub/a\nlatin\n"),
+        ("d/*/a", "d/sub/a\n"),
+        ("**/a", "d/a\nd/sub/a\n"),
+        ("d/_S*", "d/_SUCCESS\n"),
+        ("d/.a.crc", "d/.a.crc\n"),
+    ];
+    for (name, expected) in cases {
+        input.spec.inputs = vec![name.into()];
+        assert_eq!(String::from_utf8(input.read().unwrap()).unwrap(), expected, "{name}");
+    }
+}
+
+#[test]
+fn a_name_that_matches_no_file_is_reported() {
+    let mut input = Input::new(b"");
+    input.write("empty/_SUCCESS", b"");
+    for (name, problem) in
+        [("absent", "does not exist"), ("*.gz", "does not exist"), ("empty", "has no files")]
     {
-        let name = dir.path().join(name).display().to_string();
-        let error = find(&[name]).unwrap_err().to_string();
-        assert!(error.contains(what), "{error}");
+        input.spec.inputs = vec![name.into()];
+        assert!(input.find().unwrap_err().contains(&format!("{name} {problem}")));
     }
 }
 
 #[test]
-fn a_damaged_file_is_named_with_what_is_wrong() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("bad.gz");
-    fs::write(&path, [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0, 7, 7, 7]).unwrap();
-    let files = find_one(&path);
-    let read = AtomicU64::new(0);
-    let split = &cut(&files, 100, false)[0];
-    let error = Reader::new(&files, split, &read).read_to_end(&mut Vec::new()).unwrap_err();
-    assert!(error.to_string().contains("bad.gz"), "{error}");
+fn a_file_may_grow_while_a_job_runs_but_not_change() {
+    let input = Input::new(b"one\ntwo\n");
+    let files = input.find().unwrap();
+    input.write("in", b"one\ntwo\nthree\n");
+    assert_eq!(input.read_files(&files).unwrap(), [b"one\ntwo\n"]);
+    for content in ["one\n", "one\nsix\n", "zero\none\ntwo\n"] {
+        input.write("in", content.as_bytes());
+        let error = input.read_files(&files).unwrap_err();
+        assert!(error.contains("/in: the file has changed"), "{error}");
+    }
+}
+
+#[test]
+fn a_file_in_the_plan_of_an_older_release_is_understood() {
+    let file: InputFile =
+        serde_json::from_str(r#"{"path":"/a","format":"Plain","bytes":3}"#).unwrap();
+    assert!(file.is_splittable() && file.stamp.is_none() && file.path == Path::new("/a"));
 }

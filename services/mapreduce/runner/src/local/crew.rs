@@ -17,6 +17,7 @@ use synod_jobs::{Failure, Message, View};
 
 use crate::host::{Host, hear, say};
 use crate::plan::Plan;
+use crate::work::timeout;
 use crate::worker::{FOLDER, NUMBER};
 use crate::{JobError, Kind};
 
@@ -139,7 +140,13 @@ impl<'a> Crew<'a> {
         let log = std::fs::read(self.plan.log_of(at?.attempt)).unwrap_or_default();
         let last = String::from_utf8_lossy(&log[log.len().saturating_sub(2_000)..]).into_owned();
         let said = if last.is_empty() { String::new() } else { format!("; it printed:\n{last}") };
-        Some(Failure::Task(format!("the task ended its worker, with {how}{said}")))
+        Some(Failure::Task(match self.plan.spec.timeout_ms {
+            Some(timeout_ms) if status.code() == Some(timeout::EXIT_CODE) => format!(
+                "the program read nothing, printed nothing and reported nothing for {timeout_ms} ms \
+                 (mapreduce.task.timeout){said}"
+            ),
+            _ => format!("the task ended its worker, with {how}{said}"),
+        }))
     }
 
     /// Ends workers that the coordinator has given up: they hold memory, and perhaps a processor.

@@ -59,6 +59,20 @@ impl Records {
         Ok(kept)
     }
 
+    /// Drops the facts that `keeps` rejects, atomically.
+    pub(crate) fn retain(folder: &Path, keeps: impl Fn(&Fact) -> bool) -> Result<(), JobError> {
+        let mut kept = Vec::new();
+        Self::read(folder, |fact| {
+            if keeps(&fact) {
+                put(&fact, &mut kept);
+            }
+            Ok(())
+        })?;
+        let (draft, path) = (folder.join("records.new"), folder.join(FILE));
+        let written = std::fs::write(&draft, kept).and_then(|()| std::fs::rename(&draft, &path));
+        written.map_err(JobError::system(format!("write {}", path.display())))
+    }
+
     /// Reads them, and goes on from there.
     pub(super) fn open(
         folder: &Path,

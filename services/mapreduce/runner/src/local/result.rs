@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -11,6 +12,9 @@ use crate::host::Host;
 use crate::plan::Plan;
 use crate::remote::Remote;
 use crate::{JobError, Kind};
+
+/// The folder in the scratch folder where the result is put together.
+pub(crate) const RESULT_FOLDER: &str = "result";
 
 /// Puts the results of the last phase in their place; how many bytes they are.
 pub(super) fn publish(plan: &Plan, host: &Host) -> Result<u64, JobError> {
@@ -31,8 +35,9 @@ pub(super) fn publish(plan: &Plan, host: &Host) -> Result<u64, JobError> {
     let bytes: u64 = tasks.results(phase).flat_map(|(_, output)| &output.sizes).sum();
     let Some(output) = &plan.spec.output else {
         let mut out = io::stdout().lock();
-        for path in &results {
-            if !print(path, &mut out)? {
+        for (path, number) in results.iter().zip(1..) {
+            let ends_line = number < results.len() && !plan.spec.whole_files;
+            if !print(path, ends_line, &mut out)? {
                 break;
             }
         }
@@ -42,7 +47,7 @@ pub(super) fn publish(plan: &Plan, host: &Host) -> Result<u64, JobError> {
     if let Some(remote) = Remote::named(output) {
         return remote.publish(&results).map(|()| bytes).map_err(JobError::system(placing()));
     }
-    let whole = plan.scratch.join("result");
+    let whole = plan.scratch.join(RESULT_FOLDER);
     if output.exists() && !whole.exists() && !results.iter().any(|path| path.exists()) {
         // An earlier coordinator had just put it there.
         return Ok(bytes);
@@ -71,10 +76,17 @@ fn place(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-/// False if nobody reads any more.
-fn print(path: &Path, out: &mut impl Write) -> Result<bool, JobError> {
-    let copied = File::open(path).and_then(|mut file| io::copy(&mut file, out));
-    match copied.and_then(|_| out.flush()) {
+/// Prints one part of the result. With `ends_line`, a missing last line end is added, so that the
+/// line is not joined with the next part. Returns false if the reader has closed the pipe.
+fn print(path: &Path, ends_line: bool, out: &mut impl Write) -> Result<bool, JobError> {
+    let copied = File::open(path).and_then(|mut file| {
+        let mut last = [b'\n'];
+        if let Some(offset) = io::copy(&mut file, out)?.checked_sub(1) {
+            file.read_exact_at(&mut last, offset)?;
+        }
+        if ends_line && last != [b'\n'] { out.write_all(b"\n") } else { Ok(()) }
+    });
+    match copied.and_then(|()| out.flush()) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
         copied => copied.map(|()| true).map_err(JobError::system("print the result")),
     }

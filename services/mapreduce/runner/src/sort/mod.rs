@@ -10,6 +10,7 @@
 //! [`sorter`] gathers records in memory, [`run`] is the file that they are written to, [`merge`] reads many runs as
 //! one, [`source`] is what all of them look like to whoever reads in order.
 
+pub(crate) mod key;
 pub(crate) mod merge;
 pub(crate) mod run;
 pub(crate) mod sorter;

@@ -8,9 +8,9 @@ use synod_jobs::{Counters, Failure, Output};
 use super::lines::Lines;
 use super::window::Window;
 use super::{Desk, guarded, program};
-use crate::failure::Try;
+use crate::failure::{Try, bad_input};
 use crate::functions::{Emit, MapReduce, Sink};
-use crate::input::Reader;
+use crate::input::Mode;
 use crate::sort::run::{Run, Writer};
 use crate::sort::sorter::{Combine, Sorter};
 use crate::sort::source::Values;
@@ -89,27 +89,20 @@ impl Sink for Dealer<'_> {
 /// Has the code take the whole split.
 fn read_all(desk: &Desk<'_>, sink: &mut dyn Sink, counters: &mut Counters) -> Try<()> {
     let plan = desk.plan;
-    let split = &plan.splits[desk.work.attempt.task.number as usize];
-    let mut reader = Reader::new(&plan.files, split, &desk.progress.read);
+    let mut reader = plan.reader(desk.work.attempt.task.number, &desk.progress.read);
     let mut code = desk.code();
     let mut out = Emit::new(sink, counters);
     let mut window = Window::default();
     loop {
-        let (file, before) = (reader.file(), window.text().len());
-        let read = window.read(&mut reader);
-        let read = read.map_err(|error| Failure::Task(format!("cannot read {error}")))?;
-        if plan.spec.whole_files {
+        let read = window.read(&mut reader).map_err(|error| bad_input(&error))?;
+        if Mode::of(&plan.spec) == Mode::WholeFiles {
             if read > 0 {
                 continue;
             }
             take(&mut *code, &mut out, reader.file(), window.text(), true)?;
             break;
         }
-        if reader.file() != file {
-            // Another file began: what was left of the one before is whole lines.
-            take_lines(desk, &mut *code, &mut out, file, &window.text()[..before])?;
-            window.take(before);
-        }
+        // One read never spans two files, and every file ends with a line end.
         let whole = if read == 0 { Some(window.text().len()) } else { window.whole_lines(read) };
         if let Some(whole) = whole {
             let text = &window.text()[..whole];

@@ -8,13 +8,14 @@ mod map;
 mod merged;
 mod program;
 mod reduce;
+pub(crate) mod timeout;
 mod window;
 
 use std::io::{self, Write as _};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use synod_jobs::{Failure, Output, Phase, Work};
 
@@ -42,6 +43,10 @@ pub(crate) struct Desk<'a> {
 pub(crate) struct Progress {
     pub(crate) read: Arc<AtomicU64>,
     pub(crate) total: AtomicU64,
+    /// Counts the activity of programs: starts, combiner input, output and `reporter:` lines.
+    events: Arc<AtomicU64>,
+    /// The worker is sorting and the program waits for it, so the task cannot time out.
+    is_sorting: AtomicBool,
 }
 
 impl Progress {
@@ -56,6 +61,19 @@ impl Progress {
         self.read.store(0, Ordering::Relaxed);
     }
 
+    fn note_event(&self) {
+        self.events.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Runs `sort` on output of a program, with the timeout suspended.
+    fn sorting<T>(&self, sort: impl FnOnce() -> T) -> T {
+        self.is_sorting.store(true, Ordering::Relaxed);
+        let result = sort();
+        self.note_event();
+        self.is_sorting.store(false, Ordering::Relaxed);
+        result
+    }
+
     /// Millionths that are done; the last is kept for the end.
     pub(crate) fn millionths(&self) -> u32 {
         let total = u128::from(self.total.load(Ordering::Relaxed).max(1));
@@ -67,10 +85,10 @@ impl Progress {
 impl Desk<'_> {
     /// Makes the attempt.
     pub(crate) fn make(&self) -> Try<Output> {
-        match self.work.attempt.task.phase {
+        timeout::supervise(self, || match self.work.attempt.task.phase {
             Phase::Map => map::run(self),
             Phase::Reduce => reduce::run(self),
-        }
+        })
     }
 
     /// Has a program do the task; what it puts out goes to standard output.

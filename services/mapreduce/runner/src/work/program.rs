@@ -3,6 +3,7 @@
 
 mod hunt;
 mod listen;
+mod records;
 
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
@@ -15,14 +16,14 @@ use synod_jobs::{Counters, Failure, Output, Phase};
 use super::map::{MAX_LINE_BYTES, sizes};
 use super::window::Window;
 use super::{Desk, merged};
-use crate::Code;
-use crate::failure::{Try, cannot_write};
-use crate::functions::by_hash;
-use crate::input::Reader;
+use crate::failure::{Try, bad_input, cannot_write};
 use crate::sort::run::Run;
 use crate::sort::sorter::{Sorter, beside};
 use crate::sort::source::Source;
+use crate::{Code, Spec};
 use hunt::Ration;
+use records::LineParser;
+pub(super) use records::line_of;
 
 const CHUNK_BYTES: usize = 256 << 10;
 
@@ -48,9 +49,11 @@ fn run<T>(
     take: impl FnOnce(Option<ChildStdout>) -> Try<T>,
 ) -> Try<Ran<T>> {
     let mut child = start(desk, command, stdout)?;
+    desk.progress.note_event();
     let (stdin, output, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let (taken, fed, heard, status) = thread::scope(|scope| {
-        let listener = scope.spawn(move || stderr.map(|stderr| listen::listen(stderr, &desk.log)));
+        let listener = scope
+            .spawn(move || stderr.map(|stderr| listen::listen(stderr, &desk.log, desk.progress)));
         let feeder = scope.spawn(move || match stdin {
             Some(mut stdin) => feed(&mut stdin),
             None => Ok(Fed::All),
@@ -105,7 +108,14 @@ fn start(desk: &Desk<'_>, command: &str, stdout: Stdio) -> Try<Child> {
         shell.args(["-c", command]);
         shell
     };
-    program.current_dir(&plan.cwd).stdin(Stdio::piped()).stdout(stdout).stderr(Stdio::piped());
+    let folder = plan.work_folder.as_ref().unwrap_or(&plan.cwd);
+    program.current_dir(folder).stdin(Stdio::piped()).stdout(stdout).stderr(Stdio::piped());
+    if !plan.spec.shipped_files.is_empty() {
+        // Hadoop finds a shipped program by its bare name.
+        let mut path = std::env::var_os("PATH").unwrap_or_default();
+        path.push(":.");
+        program.env("PATH", path);
+    }
     // As Hadoop names them, for programs that ask.
     program.env("mapreduce_job_id", &plan.id);
     program.env("mapreduce_task_id", task.to_string());
@@ -129,7 +139,7 @@ fn feed(desk: &Desk<'_>, out: &mut dyn Write, ration: Option<&Ration<'_>>) -> Tr
     let mut out = Offer { out, offered: 0 };
     match desk.work.attempt.task.phase {
         Phase::Map => feed_split(desk, &mut out, ration),
-        Phase::Reduce => feed_sorted(&mut merged::open(desk)?, &mut out, ration),
+        Phase::Reduce => feed_sorted(&desk.plan.spec, &mut merged::open(desk)?, &mut out, ration),
     }
 }
 
@@ -155,9 +165,7 @@ impl Offer<'_> {
 
 /// The lines of a split.
 fn feed_split(desk: &Desk<'_>, out: &mut Offer<'_>, ration: Option<&Ration<'_>>) -> Try<Fed> {
-    let plan = desk.plan;
-    let split = &plan.splits[desk.work.attempt.task.number as usize];
-    let mut reader = Reader::new(&plan.files, split, &desk.progress.read);
+    let mut reader = desk.plan.reader(desk.work.attempt.task.number, &desk.progress.read);
     let mut buffer = vec![0; CHUNK_BYTES];
     let mut line = 0;
     loop {
@@ -165,7 +173,7 @@ fn feed_split(desk: &Desk<'_>, out: &mut Offer<'_>, ration: Option<&Ration<'_>>)
             Ok(0) => return Ok(Fed::All),
             Ok(read) => &buffer[..read],
             Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-            Err(error) => return Err(Failure::Task(format!("cannot read {error}"))),
+            Err(error) => return Err(bad_input(&error)),
         };
         let is_taken = match ration {
             None => out.offer(read)?,
@@ -177,8 +185,9 @@ fn feed_split(desk: &Desk<'_>, out: &mut Offer<'_>, ration: Option<&Ration<'_>>)
     }
 }
 
-/// Sorted records as lines. A value begins with what separates it from its key.
+/// Sorted records as lines.
 fn feed_sorted(
+    spec: &Spec,
     source: &mut dyn Source,
     out: &mut Offer<'_>,
     ration: Option<&Ration<'_>>,
@@ -198,8 +207,9 @@ fn feed_sorted(
             }
         }
         if is_more {
-            buffer.extend_from_slice(source.key());
-            buffer.extend_from_slice(source.value());
+            let (start, rest) = line_of(spec, source);
+            buffer.extend_from_slice(start);
+            buffer.extend_from_slice(rest);
             buffer.push(b'\n');
         }
         if buffer.len() >= CHUNK_BYTES || !is_more {
@@ -224,7 +234,8 @@ pub(super) fn map(desk: &Desk<'_>, command: &str, path: &Path) -> Try<Output> {
         };
         let gathered = if combine.is_some() { beside(path, "raw") } else { path.into() };
         let feed = |stdin: &mut ChildStdin| feed(desk, stdin, ration);
-        let take = |output| take_lines(desk, output, &gathered);
+        let parser = LineParser::for_mapper(&desk.plan.spec, desk.plan.reduces);
+        let take = |output| take_lines(desk, parser, output, &gathered);
         let Ran { taken: mut run, mut counters } = run(desk, command, Stdio::piped(), feed, take)?;
         if let Some(combine) = combine {
             let more;
@@ -237,9 +248,13 @@ pub(super) fn map(desk: &Desk<'_>, command: &str, path: &Path) -> Try<Output> {
 }
 
 /// Sorts the lines that a program prints.
-fn take_lines(desk: &Desk<'_>, output: Option<ChildStdout>, path: &Path) -> Try<Run> {
+fn take_lines(
+    desk: &Desk<'_>,
+    mut parser: LineParser<'_>,
+    output: Option<ChildStdout>,
+    path: &Path,
+) -> Try<Run> {
     let plan = desk.plan;
-    let spec = &plan.spec;
     let mut sorter = Sorter::new(path, plan.reduces as usize, desk.memory(), None);
     let Some(mut output) = output else { return sorter.finish() };
     let mut window = Window::default();
@@ -249,7 +264,7 @@ fn take_lines(desk: &Desk<'_>, output: Option<ChildStdout>, path: &Path) -> Try<
             read.map_err(|error| Failure::Task(format!("cannot read from a program: {error}")))?;
         let whole = if read == 0 { Some(window.text().len()) } else { window.whole_lines(read) };
         if let Some(whole) = whole {
-            put_lines(spec, &mut sorter, &window.text()[..whole], plan.reduces)?;
+            desk.progress.sorting(|| parser.put_lines(&window.text()[..whole], &mut sorter))?;
             window.take(whole);
         } else if window.text().len() > MAX_LINE_BYTES {
             let what = format!(
@@ -260,43 +275,27 @@ fn take_lines(desk: &Desk<'_>, output: Option<ChildStdout>, path: &Path) -> Try<
             return Err(Failure::Fatal(what));
         }
         if read == 0 {
-            return sorter.finish();
+            return desk.progress.sorting(|| sorter.finish());
         }
     }
-}
-
-fn put_lines(spec: &crate::Spec, sorter: &mut Sorter<'_>, text: &[u8], reduces: u32) -> Try<()> {
-    for line in crate::functions::lines(text) {
-        let (key, value) = line.split_at(key_length(line, spec.separator, spec.key_fields));
-        let deciding = match spec.partition_fields {
-            Some(fields) => &line[..key_length(line, spec.separator, fields)],
-            None => key,
-        };
-        sorter.put(by_hash(deciding, reduces), key, value)?;
-    }
-    Ok(())
-}
-
-/// How long the first fields of a line are together; a line with fewer is all key.
-fn key_length(line: &[u8], separator: u8, fields: u32) -> usize {
-    let mut separators = memchr::memchr_iter(separator, line);
-    separators.nth(fields.max(1) as usize - 1).unwrap_or(line.len())
 }
 
 /// Has a program make fewer lines of the sorted output of a map, before it is written for good.
 fn combine(desk: &Desk<'_>, command: &str, run: &Run, path: &Path) -> Try<(Run, Counters)> {
     let feed = |stdin: &mut ChildStdin| {
         for part in 0..run.parts.len() {
-            let mut cursor = run.read(part).map_err(crate::failure::cannot_read(&run.path))?;
+            let cursor = run.read(part).map_err(crate::failure::cannot_read(&run.path))?;
+            let mut cursor = cursor.counting(desk.progress.events.clone());
             let mut out = Offer { out: &mut *stdin, offered: 0 };
-            if let Fed::Part(bytes) = feed_sorted(&mut cursor, &mut out, None)? {
+            if let Fed::Part(bytes) = feed_sorted(&desk.plan.spec, &mut cursor, &mut out, None)? {
                 return Ok(Fed::Part(bytes));
             }
         }
         Ok(Fed::All)
     };
-    let ran =
-        self::run(desk, command, Stdio::piped(), feed, |output| take_lines(desk, output, path))?;
+    let parser = LineParser::for_combiner(&desk.plan.spec, desk.plan.reduces);
+    let take = |output| take_lines(desk, parser, output, path);
+    let ran = self::run(desk, command, Stdio::piped(), feed, take)?;
     Ok((ran.taken, ran.counters))
 }
 

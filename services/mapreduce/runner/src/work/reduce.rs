@@ -26,7 +26,8 @@ pub(super) fn run(desk: &Desk<'_>) -> Try<Output> {
     };
     if is_copied {
         while merge.advance()? {
-            lines.line(merge.key(), merge.value())?;
+            let (start, rest) = program::line_of(&plan.spec, &merge);
+            lines.line(start, rest)?;
         }
         return Ok(Output { sizes: vec![lines.finish()?], counters });
     }

@@ -7,6 +7,8 @@ use std::path::Path;
 
 use synod_jobs::Counters;
 
+use crate::work::Progress;
+
 /// No more is kept of one attempt.
 const MAX_LOG_BYTES: u64 = 4 << 20;
 /// A longer line is cut.
@@ -22,7 +24,7 @@ pub(super) struct Heard {
 }
 
 /// Reads until the program closes it. What cannot be written to `log` is lost; the program goes on.
-pub(super) fn listen(stderr: impl Read, log: &Path) -> Heard {
+pub(super) fn listen(stderr: impl Read, log: &Path, progress: &Progress) -> Heard {
     let mut stderr = BufReader::new(stderr);
     let mut file: Option<File> = None;
     let mut written = 0;
@@ -36,6 +38,7 @@ pub(super) fn listen(stderr: impl Read, log: &Path) -> Heard {
             break;
         }
         if let Some(report) = line.strip_prefix(b"reporter:") {
+            progress.note_event();
             count(&String::from_utf8_lossy(report), &mut counters);
             continue;
         }

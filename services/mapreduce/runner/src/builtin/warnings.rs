@@ -1,0 +1,96 @@
+//! Counts the lines that a built-in job probably reads differently from what the user means.
+//!
+//! The job does not guess another meaning. Each kind of line has a counter whose name starts with
+//! [`WARNING`], and the first such line of a task is written to the task's log.
+
+use std::io::{self, Write};
+
+use super::items::field;
+use crate::functions::Emit;
+use crate::sort::key::Decimal;
+use crate::status::WARNING;
+
+/// Maximum length of a line in the log.
+const EXAMPLE_BYTES: usize = 200;
+
+#[derive(Clone, Copy)]
+enum Kind {
+    MissingField,
+    QuotedSeparator,
+    NoNumber,
+}
+
+/// The description of each [`Kind`], in the same order.
+const DESCRIPTIONS: [&str; 3] = [
+    "lines without that field (check --field and --separator)",
+    "lines that were cut inside quotes (CSV quoting is not supported)",
+    "lines without a plain number such as -1234.5 (sorted by their leading digits, or as 0)",
+];
+
+#[derive(Default)]
+pub(super) struct Warnings {
+    counts: [u64; DESCRIPTIONS.len()],
+    examples: [Vec<u8>; DESCRIPTIONS.len()],
+}
+
+impl Warnings {
+    /// The field `index` of a line, counted from 0. Notes a field that is missing or cut wrongly.
+    pub(super) fn field<'a>(
+        &mut self,
+        line: &'a [u8],
+        index: usize,
+        separator: Option<u8>,
+    ) -> Option<&'a [u8]> {
+        let found = field(line, index, separator);
+        let has_open_quote = |field: &[u8]| {
+            field.starts_with(b"\"") && memchr::memchr_iter(b'"', field).count() % 2 == 1
+        };
+        if found.is_none() {
+            self.note(Kind::MissingField, line);
+        } else if let Some(separator) = separator.filter(|byte| !matches!(byte, b' ' | b'"'))
+            && memchr::memchr(b'"', line).is_some()
+            && line.split(|byte| *byte == separator).take(index + 1).any(has_open_quote)
+        {
+            self.note(Kind::QuotedSeparator, line);
+        }
+        found
+    }
+
+    /// The number that `text` starts with. Notes a text that has none, or that goes on after the
+    /// number, as `1,200` and `4-` do. A whole line may go on after white space.
+    pub(super) fn number<'a>(&mut self, line: &[u8], text: &'a [u8]) -> Decimal<'a> {
+        let (number, rest) = Decimal::scientific(text);
+        let is_whole_line = text.len() == line.len();
+        let has_ended =
+            rest.trim_ascii().is_empty() || (is_whole_line && rest[0].is_ascii_whitespace());
+        if !number.has_digits() || !has_ended {
+            self.note(Kind::NoNumber, line);
+        }
+        number
+    }
+
+    #[cold]
+    fn note(&mut self, kind: Kind, line: &[u8]) {
+        if line.trim_ascii().is_empty() {
+            return;
+        }
+        if self.counts[kind as usize] == 0 {
+            self.examples[kind as usize] = line[..line.len().min(EXAMPLE_BYTES)].to_vec();
+        }
+        self.counts[kind as usize] += 1;
+    }
+
+    /// Adds the counts to the counters of the task, and the examples to its log.
+    pub(super) fn report(&self, out: &mut Emit<'_>) {
+        for ((description, count), example) in
+            DESCRIPTIONS.iter().zip(self.counts).zip(&self.examples)
+        {
+            if count > 0 {
+                out.count(&format!("{WARNING}{description}"), count);
+                let example = String::from_utf8_lossy(example);
+                // Standard error is the log of the task. A full disk loses only the example.
+                writeln!(io::stderr(), "first of the {description}: {example:?}").ok();
+            }
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! Hadoop's `-D` settings. Each is obeyed, has no effect on the result, or is refused by name.
+
+use std::str::FromStr;
+
+use super::keys::KeyPart;
+use crate::Spec;
+
+/// Prefixes of the names that belong to Hadoop's jobs. Other names are the user's own.
+const NAMESPACES: &[&str] = &[
+    "mapreduce.",
+    "mapred.",
+    "stream.",
+    "map.output.",
+    "reduce.output.",
+    "textinputformat.",
+    "key.value.separator.",
+    "io.compression.",
+    "xmlinput.",
+];
+
+/// Settings that are accepted with one value, which describes what jobs always do here. Classes are
+/// given without their package.
+const FIXED: &[(&[&str], &str)] = &[
+    (&["mapreduce.output.fileoutputformat.compress", "mapred.output.compress"], "false"),
+    (&["mapreduce.output.textoutputformat.separator", "mapred.textoutputformat.separator"], "\t"),
+    (&["stream.map.input.field.separator", "stream.reduce.output.field.separator"], "\t"),
+    (&["stream.map.input", "stream.map.output"], "text"),
+    (&["stream.reduce.input", "stream.reduce.output"], "text"),
+    (&["stream.non.zero.exit.is.failure", "stream.map.input.ignoreKey"], "true"),
+    (
+        &["mapreduce.input.fileinputformat.input.dir.recursive", "mapred.input.dir.recursive"],
+        "true",
+    ),
+    (&["mapreduce.map.failures.maxpercent", "mapred.max.map.failures.percent"], "0"),
+    (&["mapreduce.reduce.failures.maxpercent", "mapred.max.reduce.failures.percent"], "0"),
+    (&["mapreduce.job.inputformat.class", "mapred.input.format.class"], "TextInputFormat"),
+    (&["mapreduce.job.outputformat.class", "mapred.output.format.class"], "TextOutputFormat"),
+    (&["fs.defaultFS", "fs.default.name"], "file:///"),
+];
+
+/// Settings for scheduling, memory, logging and intermediate data, which do not change the result.
+const WITHOUT_EFFECT: &[&str] = &[
+    "mapred*.job.name",
+    "mapred*.job.priority",
+    "mapred*.job.queue*",
+    "mapreduce.job.tags",
+    "mapreduce.job.acl-*",
+    "mapreduce.framework.name",
+    "mapreduce.job.maps",
+    "mapred.map.tasks",
+    "mapred*.memory.mb",
+    "mapred*.cpu.vcores",
+    "mapred*.java.opts",
+    "mapred*.log.level",
+    "mapred*.jvm.num*tasks",
+    "mapred*.slowstart.*",
+    "mapred*.shuffle.*",
+    "mapred*.buffer.percent",
+    "mapred.reduce.parallel.copies",
+    "mapreduce.job.running.*.limit",
+    "mapreduce.job.counters.*",
+    "mapreduce.job.ubertask.*",
+    "mapreduce.job.speculative.*",
+    "mapreduce.task.io.sort.*",
+    "mapreduce.map.sort.spill.percent",
+    "mapreduce.fileoutputcommitter.algorithm.version",
+    "mapred*.map.output.compress*",
+    "mapred.compress.map.output",
+    "mapred.create.symlink",
+    "stream.tmpdir",
+    // Key and value of the reducer's lines are joined with the tab that separated them.
+    "stream.num.reduce.output.key.fields",
+    // The codec applies only to compressed output, which is refused.
+    "mapreduce.output.fileoutputformat.compress.*",
+    "mapred.output.compression.*",
+];
+
+impl Spec {
+    /// Applies a setting by its Hadoop name, and adds it to the environment of the programs.
+    /// Names outside Hadoop's own are only added to the environment.
+    ///
+    /// # Errors
+    /// The value is invalid, or the setting could change the result and is not supported.
+    pub fn define(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let setting = Setting { name, value };
+        if !self.obey(setting)? {
+            setting.check_harmless()?;
+        }
+        let name = name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
+        self.env.push((name, value.to_owned()));
+        Ok(())
+    }
+
+    /// Returns false if the setting is not one that changes the job.
+    fn obey(&mut self, setting: Setting<'_>) -> Result<bool, String> {
+        match setting.name {
+            "mapreduce.job.reduces" | "mapred.reduce.tasks" => {
+                self.reduces = Some(setting.number()?);
+            }
+            "mapreduce.map.maxattempts"
+            | "mapred.map.max.attempts"
+            | "mapreduce.reduce.maxattempts"
+            | "mapred.reduce.max.attempts" => self.max_attempts = setting.number()?,
+            "mapreduce.task.timeout" | "mapred.task.timeout" => {
+                self.timeout_ms = Some(setting.number()?).filter(|timeout_ms| *timeout_ms > 0);
+            }
+            "mapreduce.map.speculative"
+            | "mapred.map.tasks.speculative.execution"
+            | "mapreduce.reduce.speculative"
+            | "mapred.reduce.tasks.speculative.execution" => self.backups &= setting.boolean()?,
+            "mapreduce.input.fileinputformat.split.maxsize" | "mapred.max.split.size" => {
+                self.split_bytes = self.split_bytes.min(setting.number()?);
+            }
+            "mapreduce.input.fileinputformat.split.minsize" | "mapred.min.split.size" => {
+                self.split_bytes = self.split_bytes.max(setting.number()?);
+            }
+            "stream.num.map.output.key.fields" => self.key_fields = setting.number()?,
+            "stream.map.output.field.separator" => {
+                self.separator = setting.byte()?;
+                self.keys.reducer_separator.get_or_insert(b'\t');
+            }
+            "stream.reduce.input.field.separator" => {
+                self.keys.reducer_separator = Some(setting.byte()?);
+            }
+            "mapreduce.map.output.key.field.separator" | "map.output.key.field.separator" => {
+                self.keys.separator = Some(setting.byte()?);
+            }
+            "num.key.fields.for.partition" | "mapreduce.partition.keypartitioner.fields" => {
+                self.partition_fields = Some(setting.number()?);
+            }
+            "mapreduce.partition.keypartitioner.options"
+            | "mapred.text.key.partitioner.options" => self.keys.partition = setting.key_parts()?,
+            "mapreduce.partition.keycomparator.options" | "mapred.text.key.comparator.options" => {
+                self.keys.order = setting.key_parts()?;
+            }
+            // The options above take effect by themselves, so the class is only checked.
+            "mapreduce.job.partitioner.class" | "mapred.partitioner.class" => {
+                setting.check_one_of(&["KeyFieldBasedPartitioner", "HashPartitioner"])?;
+            }
+            "mapreduce.job.output.key.comparator.class" | "mapred.output.key.comparator.class" => {
+                setting.check_one_of(&["KeyFieldBasedComparator"])?;
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// Whether the job sets how keys are partitioned or ordered, which needs a reduce phase.
+    #[must_use]
+    pub fn arranges_keys(&self) -> bool {
+        self.partition_fields.is_some() || !self.keys.partition.is_empty() || self.keys.has_order()
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Setting<'a> {
+    name: &'a str,
+    value: &'a str,
+}
+
+impl Setting<'_> {
+    fn invalid(self, expected: &str) -> String {
+        format!("{} is {expected}, not {:?}", self.name, self.value)
+    }
+
+    fn number<T: FromStr>(self) -> Result<T, String> {
+        self.value.trim().parse().map_err(|_| self.invalid("a number"))
+    }
+
+    fn boolean(self) -> Result<bool, String> {
+        self.value.trim().to_lowercase().parse().map_err(|_| self.invalid("true or false"))
+    }
+
+    fn byte(self) -> Result<u8, String> {
+        match self.value.as_bytes() {
+            [byte] => Ok(*byte),
+            _ => Err(self.invalid("one character")),
+        }
+    }
+
+    fn key_parts(self) -> Result<Vec<KeyPart>, String> {
+        let expected = "a list of -n, -r and -kFIELD[.BYTE][,FIELD[.BYTE]][nr]";
+        KeyPart::parse_all(self.value).ok_or_else(|| self.invalid(expected))
+    }
+
+    fn check_one_of(self, supported: &[&str]) -> Result<(), String> {
+        let Self { name, value } = self;
+        let class =
+            value.strip_prefix("org.apache.hadoop.").and_then(|rest| rest.rsplit('.').next());
+        if supported.iter().any(|known| known.eq_ignore_ascii_case(class.unwrap_or(value))) {
+            return Ok(());
+        }
+        let supported: Vec<_> = supported.iter().map(|known| format!("{known:?}")).collect();
+        Err(format!("{name}={value} is not supported, only {}", supported.join(" or ")))
+    }
+
+    fn check_harmless(self) -> Result<(), String> {
+        let name = self.name;
+        if let Some((_, value)) = FIXED.iter().find(|(names, _)| names.contains(&name)) {
+            return self.check_one_of(&[value]);
+        }
+        let matches =
+            |pattern: &&str| glob::Pattern::new(pattern).is_ok_and(|glob| glob.matches(name));
+        let is_hadoops = NAMESPACES.iter().any(|prefix| name.starts_with(prefix));
+        if is_hadoops && !WITHOUT_EFFECT.iter().any(matches) {
+            return Err(format!(
+                "Hadoop's setting {name} is not supported, and could change the result; leave it \
+                 out, or use --env if only your programs read it"
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,201 @@
+//! Recognizes compressed files by their content, and decompresses them.
+//!
+//! Every decoder reads concatenated streams to the last one, and reports a truncated file.
+
+use std::io::{self, BufRead, BufReader, Read, SeekFrom};
+
+use bzip2::bufread::MultiBzDecoder;
+use flate2::bufread::MultiGzDecoder;
+use lzma_rust2::XzReader;
+use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
+use serde::{Deserialize, Serialize};
+
+use super::{Source, Stream, invalid_data, read_up_to};
+
+const BUFFER_BYTES: usize = 256 << 10;
+/// Memory limit of the xz decoder. `xz -9` needs 65 MiB.
+const XZ_MEMORY_KIB: u32 = 256 << 10;
+/// Length of the longest signature, that of bzip2.
+const SIGNATURE_BYTES: u64 = 10;
+/// Maximum number of skippable frames that are passed to tell zstd from lz4.
+const MAX_LEADING_FRAMES: usize = 16;
+
+/// The compression of a file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Format {
+    Plain,
+    Gzip,
+    Zstd,
+    Bzip2,
+    Xz,
+    Lz4,
+}
+
+impl Format {
+    /// The format whose signature `head` starts with.
+    pub(super) fn of_head(head: &[u8]) -> Self {
+        match head {
+            [0x1f, 0x8b, 8, ..] => Self::Gzip,
+            [0x28, 0xb5, 0x2f, 0xfd, ..] => Self::Zstd,
+            [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => Self::Xz,
+            [0x04, 0x22, 0x4d, 0x18, ..] | [0x02, 0x21, 0x4c, 0x18, ..] => Self::Lz4,
+            // Text can start with "BZh1", so the mark of a block or of the end must follow.
+            [b'B', b'Z', b'h', b'1'..=b'9', rest @ ..]
+                if rest.starts_with(b"1AY&SY") || rest.starts_with(b"\x17rE8P\x90") =>
+            {
+                Self::Bzip2
+            }
+            _ if skippable_bytes(head).is_some() => Self::Zstd,
+            _ => Self::Plain,
+        }
+    }
+
+    /// The format of a file. Both zstd and lz4 may start with skippable frames, as `pzstd` writes.
+    pub(super) fn of_file(file: &mut impl Source) -> io::Result<Self> {
+        let mut offset = 0;
+        for _ in 0..MAX_LEADING_FRAMES {
+            file.seek(SeekFrom::Start(offset))?;
+            let head = read_up_to(&mut *file, SIGNATURE_BYTES)?;
+            match (skippable_bytes(&head), Self::of_head(&head)) {
+                (Some(bytes), _) => offset += 8 + bytes,
+                (None, format) if offset == 0 || format == Self::Lz4 => return Ok(format),
+                (None, _) => break,
+            }
+        }
+        Ok(Self::Zstd)
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Plain => "plain",
+            Self::Gzip => "gzip",
+            Self::Zstd => "zstd",
+            Self::Bzip2 => "bzip2",
+            Self::Xz => "xz",
+            Self::Lz4 => "lz4",
+        }
+    }
+
+    pub(super) fn decompress<'a>(self, stored: impl Read + Send + 'a) -> Stream<'a> {
+        let buffered = |stored| BufReader::with_capacity(BUFFER_BYTES, stored);
+        match self {
+            Self::Plain => Box::new(stored),
+            Self::Gzip => Box::new(MultiGzDecoder::new(buffered(stored))),
+            Self::Bzip2 => Box::new(MultiBzDecoder::new(buffered(stored))),
+            Self::Xz => Box::new(XzReader::new_mem_limit(buffered(stored), true, XZ_MEMORY_KIB)),
+            Self::Zstd => {
+                let decoder = FrameDecoder::new();
+                Box::new(Zstd { source: buffered(stored), decoder, is_in_frame: false })
+            }
+            Self::Lz4 => {
+                let source = EndWatch { source: buffered(stored), has_ended: false };
+                let decoder = lz4_flex::frame::FrameDecoder::new(source);
+                Box::new(Lz4 { decoder, is_in_frame: false, is_legacy: false })
+            }
+        }
+    }
+}
+
+/// The length of the content of the skippable frame that `head` starts with.
+fn skippable_bytes(head: &[u8]) -> Option<u64> {
+    let [0x50..=0x5f, 0x2a, 0x4d, 0x18, length @ ..] = head else { return None };
+    Some(u32::from_le_bytes(*length.first_chunk()?).into())
+}
+
+/// Passes skippable frames. Returns the first byte of the next data frame, or `None` at the end.
+fn next_frame(source: &mut impl BufRead) -> io::Result<Option<u8>> {
+    loop {
+        let first = source.fill_buf()?.first().copied();
+        if !matches!(first, Some(0x50..=0x5f)) {
+            return Ok(first);
+        }
+        let header = read_up_to(&mut *source, 8)?;
+        let bytes = skippable_bytes(&header).ok_or_else(|| invalid_data("bad frame header"))?;
+        if io::copy(&mut source.take(bytes), &mut io::sink())? < bytes {
+            return Err(truncated());
+        }
+    }
+}
+
+fn truncated() -> io::Error {
+    io::Error::new(io::ErrorKind::UnexpectedEof, "the file ends inside a frame")
+}
+
+/// Decodes all frames of a Zstandard file.
+struct Zstd<R> {
+    source: R,
+    decoder: FrameDecoder,
+    is_in_frame: bool,
+}
+
+impl<R: BufRead> Read for Zstd<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        loop {
+            if !self.is_in_frame {
+                if next_frame(&mut self.source)?.is_none() {
+                    return Ok(0);
+                }
+                self.decoder.init(&mut self.source).map_err(invalid_data)?;
+                self.is_in_frame = true;
+            }
+            while self.decoder.can_collect() == 0 && !self.decoder.is_finished() {
+                let one_block = BlockDecodingStrategy::UptoBlocks(1);
+                self.decoder.decode_blocks(&mut self.source, one_block).map_err(invalid_data)?;
+            }
+            let read = self.decoder.read(out)?;
+            if read > 0 || out.is_empty() {
+                return Ok(read);
+            }
+            self.is_in_frame = false;
+            let stored = self.decoder.get_checksum_from_data();
+            if stored.is_some() && stored != self.decoder.get_calculated_checksum() {
+                return Err(invalid_data("the checksum does not match"));
+            }
+        }
+    }
+}
+
+/// Decodes all frames of an LZ4 file.
+///
+/// The library returns 0 both at the end of a frame and when the file is cut between two blocks.
+/// Only in the second case has it tried to read past the end of the file.
+struct Lz4<R: Read> {
+    decoder: lz4_flex::frame::FrameDecoder<EndWatch<R>>,
+    is_in_frame: bool,
+    /// A legacy frame has no end mark, and ends with the file.
+    is_legacy: bool,
+}
+
+impl<R: BufRead> Read for Lz4<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        loop {
+            if !self.is_in_frame {
+                let source = &mut self.decoder.get_mut().source;
+                let Some(first) = next_frame(source)? else { return Ok(0) };
+                (self.is_in_frame, self.is_legacy) = (true, first == 0x02);
+            }
+            let read = self.decoder.read(out)?;
+            if read > 0 || out.is_empty() {
+                return Ok(read);
+            }
+            if self.decoder.get_ref().has_ended && !self.is_legacy {
+                return Err(truncated());
+            }
+            self.is_in_frame = false;
+        }
+    }
+}
+
+/// Records whether a read has reached the end of the source.
+struct EndWatch<R> {
+    source: R,
+    has_ended: bool,
+}
+
+impl<R: Read> Read for EndWatch<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let read = self.source.read(out)?;
+        self.has_ended |= read == 0 && !out.is_empty();
+        Ok(read)
+    }
+}

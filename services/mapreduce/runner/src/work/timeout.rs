@@ -1,0 +1,42 @@
+//! Ends a task that makes no progress for the time that `mapreduce.task.timeout` allows.
+//!
+//! The worker exits, and the coordinator then kills its process group. Killing only the program
+//! would leave its children running with the pipes open.
+
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::Desk;
+
+/// Exit code of a worker whose task has timed out.
+pub(crate) const EXIT_CODE: i32 = 124;
+/// Interval between checks for progress.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Runs `task`, and exits the process if the task times out.
+pub(super) fn supervise<T>(desk: &Desk<'_>, task: impl FnOnce() -> T) -> T {
+    let Some(timeout) = desk.plan.spec.timeout_ms.map(Duration::from_millis) else { return task() };
+    let output = desk.plan.output_of(desk.work.attempt);
+    let progress = desk.progress;
+    let sample = move || {
+        let written = std::fs::metadata(&output).map_or(0, |file| file.len());
+        (progress.read.load(Ordering::Relaxed), progress.events.load(Ordering::Relaxed), written)
+    };
+    thread::scope(|scope| {
+        let (_running, ended) = channel::<()>();
+        scope.spawn(move || {
+            let (mut last, mut since) = (sample(), Instant::now());
+            while ended.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                let now = sample();
+                if now != last || progress.is_sorting.load(Ordering::Relaxed) {
+                    (last, since) = (now, Instant::now());
+                } else if since.elapsed() > timeout {
+                    std::process::exit(EXIT_CODE);
+                }
+            }
+        });
+        task()
+    })
+}
