@@ -16,6 +16,7 @@
 //! | [`Members`] | the memberships that the log names, and since which entry each counts | every node |
 //! | [`Snapshotting`] | when a snapshot is due | every node |
 //! | [`Unapplied`] | what is committed and not taken in by the state machine: the bound between them | every node |
+//! | [`Backoff`] | how much longer than configured an election may take | every node |
 //! | [`Proposals`] | what the own user, and followers, asked to append | a leader |
 //! | [`Window`] | what is under way to one follower | a leader, for each follower |
 //! | [`Presence`] | whether a follower answers, and is still a member | a leader, for each follower |
@@ -37,6 +38,7 @@
 
 extern crate alloc;
 
+mod backoff;
 mod bounds;
 mod forwards;
 mod histories;
@@ -58,6 +60,7 @@ mod unapplied;
 mod window;
 mod written;
 
+pub use backoff::Backoff;
 pub use bounds::Bounds;
 pub use forwards::{Answer, Forwards, Lanes, Parcel, Receipt};
 pub use histories::{Histories, Places};

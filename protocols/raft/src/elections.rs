@@ -119,6 +119,7 @@ impl<R: Rules> Raft<R> {
 
     /// Nobody was heard for an election timeout (§5.2), or a campaign came to nothing for as long.
     pub(crate) fn election_timeout(&mut self, context: &mut Context<'_, Self>) {
+        self.state.backoff.timed_out(self.state.term());
         if let Role::Candidate(Candidate { better, .. }) = self.role {
             self.pull(context, better);
         }

@@ -46,6 +46,7 @@
 //!   empty `Append`, and the answer repairs whatever was lost.
 //! * A broken link to the leader shortens the election timeout; the pre-vote keeps this harmless, and a
 //!   promise that a lease rests on goes before it (thesis §6.4.1).
+//! * Votes that arrive after the election timeout lengthen it until there is a leader ([`synod_log::Backoff`]).
 //! * A leader that hears no majority for an election timeout steps down (thesis §6.2).
 //! * Who hears a leader, or leads, ignores votes that no leader wished for (thesis §4.2.3).
 //! * A leader that was removed hands over instead of falling silent (thesis §4.2.2, §3.10); so does one

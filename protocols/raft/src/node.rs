@@ -239,6 +239,9 @@ impl<R: Rules> Raft<R> {
         if let Message::PreVote { term, last } = message {
             return self.pre_vote_asked(context, from, term, last);
         }
+        if let Message::VoteReply { term, .. } = message {
+            self.state.backoff.answered(term, self.state.term());
+        }
         if self.would_depose_a_leader(context.now(), &message) {
             return;
         }
@@ -351,6 +354,7 @@ impl<R: Rules> Raft<R> {
         context: &mut Context<'_, Self>,
         leader: NodeId,
     ) -> Option<(&mut Follower, &mut State<R>)> {
+        self.state.backoff.reset(self.state.term());
         match &self.role {
             Role::Leader(_) => return None,
             Role::Follower(follower) if follower.leader == Some(leader) => {}

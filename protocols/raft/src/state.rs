@@ -5,8 +5,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use synod_consensus::{Batch, Event, Index, Member, Snapshot};
-use synod_engine::{Corrupt, Instant, NodeId, TaskId, Token};
-use synod_log::{Behind, EntryId, Log, Members, ReadIds, Snapshotting, Unapplied, Written};
+use synod_engine::{Corrupt, Instant, NodeId, Random, TaskId, Token};
+use synod_log::{
+    Backoff, Behind, EntryId, Log, Members, ReadIds, Snapshotting, Unapplied, Written,
+};
 use synod_quorum::Quorum;
 
 use crate::record::{Checkpoint, HardState, Record};
@@ -33,6 +35,7 @@ pub(crate) struct State<R> {
     pub(crate) snapshots: Snapshotting,
     /// Until then this node votes for nobody: it promised (thesis §6.4.1).
     bound_until: Option<Instant>,
+    pub(crate) backoff: Backoff,
     /// The names of its questions to a leader.
     pub(crate) read_ids: ReadIds,
     unapplied: Unapplied,
@@ -57,6 +60,7 @@ impl<R: Rules> State<R> {
             written,
             snapshots,
             bound_until: None,
+            backoff: Backoff::default(),
             read_ids: ReadIds::default(),
             unapplied: Unapplied::default(),
             tasks: 0,
@@ -101,6 +105,13 @@ impl<R: Rules> State<R> {
     pub(crate) fn bound_for(&self, now: Instant) -> Duration {
         let left = self.bound_until.map_or(Duration::ZERO, |until| until.since(now));
         if self.rules().promise_is_kept() { left } else { Duration::ZERO }
+    }
+
+    /// Draws the time to wait for a leader or for votes.
+    pub(crate) fn election_timeout(&self, random: &mut Random) -> Duration {
+        let timing = &self.config.timing;
+        let max = timing.election_timeout_max() * self.backoff.factor();
+        random.duration(timing.election_timeout_min(), max)
     }
 
     /// Who decides.
@@ -300,6 +311,6 @@ impl<R: Rules> State<R> {
         (hard, members, log, snapshot, commit, applied).hash(hasher);
         let Self { fresh_bytes, written, snapshots, unapplied, tasks, .. } = self;
         (fresh_bytes, written, snapshots, unapplied, tasks).hash(hasher);
-        (&self.read_ids, self.bound_for(now)).hash(hasher);
+        (&self.read_ids, &self.backoff, self.bound_for(now)).hash(hasher);
     }
 }

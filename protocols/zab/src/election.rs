@@ -33,8 +33,9 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Those who look learn from this node that this leader is established.
+    /// This leader is established: ends the backoff, and lets nodes that look learn of the leader.
     pub(crate) fn tell_election(&mut self, context: &mut Context<'_, Self>, leader: NodeId) {
+        self.state.backoff.reset(self.state.epoch());
         let epoch = half(self.state.epoch());
         self.ask_election(context, fle::Request::Settle { leader, epoch });
     }

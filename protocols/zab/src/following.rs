@@ -37,7 +37,7 @@ impl<R: Rules> Zab<R> {
         Becomes::Same
     }
 
-    /// NEWEPOCH: the leader asks to accept its epoch.
+    /// NEWEPOCH: the leader asks to accept its epoch. The request is late if this node no longer follows the sender.
     pub(crate) fn new_epoch(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -45,8 +45,13 @@ impl<R: Rules> Zab<R> {
         epoch: Epoch,
     ) -> Becomes {
         match &mut self.role {
-            Role::Follower(follower) => follower.new_epoch(&mut self.state, context, from, epoch),
-            Role::Looking(_) | Role::Discovery(_) | Role::Leader(_) => Becomes::Same,
+            Role::Follower(follower) if follower.leader == from => {
+                follower.new_epoch(&mut self.state, context, from, epoch)
+            }
+            Role::Follower(_) | Role::Looking(_) | Role::Discovery(_) | Role::Leader(_) => {
+                self.state.gave_up_on(epoch);
+                Becomes::Same
+            }
         }
     }
 

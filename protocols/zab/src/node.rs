@@ -41,8 +41,7 @@ const LAST_EPOCH: u64 = u32::MAX as u64;
 pub enum Timer {
     /// A timer of the embedded election.
     Election(fle::Timer),
-    /// A follower's patience with its leader; the patience of who was elected with its followers; a leader's
-    /// check that a quorum follows; the patience of who looks with the election.
+    /// The timeout of the current role: for an election, a new epoch, the leader or a quorum.
     Limit,
     /// A leader's next heartbeat.
     Ping,
@@ -346,7 +345,10 @@ impl<R: Rules> Zab<R> {
         let becomes = match (timer, &mut self.role) {
             (Timer::Election(timer), _) => return self.election_timer(context, timer),
             (Timer::Limit, Role::Looking(_)) => self.looked_in_vain(context),
-            (Timer::Limit, Role::Discovery(_) | Role::Follower(_)) => Becomes::Looking,
+            (Timer::Limit, Role::Discovery(_) | Role::Follower(_)) => {
+                state.gave_up_on(state.epoch());
+                Becomes::Looking
+            }
             (Timer::Limit, Role::Leader(leader)) => leader.check_quorum(state, context),
             (Timer::Ping, Role::Leader(leader)) => {
                 leader.heartbeat(state, context);

@@ -3,10 +3,13 @@
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use synod_consensus::{Batch, Epoch, Event, Index, Membership, Snapshot};
 use synod_engine::{Corrupt, NodeId, TaskId, Token};
-use synod_log::{Behind, EntryId, Log, Members, ReadIds, Snapshotting, Unapplied, Written};
+use synod_log::{
+    Backoff, Behind, EntryId, Log, Members, ReadIds, Snapshotting, Unapplied, Written,
+};
 use synod_quorum::{Quorum, Voters};
 
 use crate::message::{MAX_RUNS, Summary};
@@ -28,6 +31,7 @@ pub(crate) struct State<R> {
     pub(crate) snapshot_began: Index,
     /// The newest epoch that a member was heard to have accepted, in this life.
     pub(crate) heard: Epoch,
+    pub(crate) backoff: Backoff,
     pub(crate) commit: Index,
     /// What is known to be committed from an earlier life, until this one begins.
     recalled: Index,
@@ -55,6 +59,7 @@ impl<R: Rules> State<R> {
             snapshot: None,
             snapshot_began: Index::ZERO,
             heard: Epoch::default(),
+            backoff: Backoff::default(),
             commit: Index::ZERO,
             recalled: Index::ZERO,
             applied: Index::ZERO,
@@ -83,6 +88,18 @@ impl<R: Rules> State<R> {
     /// Whether no life of this node has written anything.
     pub(crate) fn has_no_record(&self) -> bool {
         self.written.is_empty()
+    }
+
+    /// The time that a quorum has to accept a new epoch.
+    pub(crate) fn discovery_limit(&self) -> Duration {
+        self.config.init_limit() * self.backoff.factor()
+    }
+
+    /// This node gave up on `epoch` before it was established. A new epoch is chosen only with a quorum in reach, so
+    /// the attempt counts as too slow.
+    pub(crate) fn gave_up_on(&mut self, epoch: Epoch) {
+        self.backoff.timed_out(epoch);
+        self.backoff.answered(epoch, epoch);
     }
 
     /// Who decides.
@@ -363,7 +380,7 @@ impl<R: Rules> State<R> {
         use core::hash::Hash;
         let Self { config: _, epochs, members, log, snapshot, commit, applied, .. } = self;
         (epochs, members, log, snapshot, commit, applied, self.snapshot_began).hash(hasher);
-        self.heard.hash(hasher);
+        (self.heard, &self.backoff).hash(hasher);
         let Self { fresh_bytes, written, snapshots, unapplied, tasks, read_ids, .. } = self;
         (fresh_bytes, written, snapshots, unapplied, tasks, read_ids).hash(hasher);
     }

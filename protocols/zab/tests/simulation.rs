@@ -112,3 +112,10 @@ fn disks_of_all_nodes_that_stall_for_5_s_cost_no_election() {
 fn a_disk_that_never_syncs_makes_no_leader_and_acknowledges_nothing() {
     calm().disks_that_never_sync_promise_nothing();
 }
+
+#[test]
+fn syncs_that_outlast_the_election_timeout_do_not_prevent_elections() {
+    Calm::<Zab, Invariants>::slow_disks_delay_but_do_not_prevent_elections(|node, voters| {
+        Config::new(node, voters.iter().copied())
+    });
+}

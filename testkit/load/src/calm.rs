@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod_consensus::{Epoch, Index, ReplicatedLog, Role};
 use synod_engine::{Invariants, NodeId};
 use synod_sim::replicated::{Replica, Replicated};
-use synod_sim::{Mix, Plan, Sim};
+use synod_sim::{Mix, Plan, Sim, Span};
 
 use crate::{Load, Register};
 
@@ -84,6 +84,38 @@ impl<E: ReplicatedLog, I: Invariants<E> + Default> Calm<E, I> {
         self.sim.crash(self.leader);
         self.sim.run_for(Duration::from_secs(10));
         assert_eq!(leader(&self.sim), None, "a vote that is not durable is not told");
+    }
+
+    /// Clusters of three and five whose syncs all take about as long as an election timeout, or many times longer, elect
+    /// a leader that commits. They do so again when that leader crashes.
+    ///
+    /// # Panics
+    /// If one does not.
+    pub fn slow_disks_delay_but_do_not_prevent_elections(
+        config: impl Fn(NodeId, &[NodeId]) -> E::Config,
+    ) {
+        for (sync_ms, seed) in
+            [400, 700, 1_500, 4_000].into_iter().flat_map(|ms| (0..4).map(move |seed| (ms, seed)))
+        {
+            let nodes: Vec<_> = (1..=3 + 2 * (seed % 2)).map(NodeId).collect();
+            let mix = Mix { sync: Span::millis(sync_ms, sync_ms * 5 / 4), ..Mix::CALM };
+            let plan = Plan { seed, mix, ..Plan::default() };
+            let engines = nodes.iter().map(|node| (*node, config(*node, &nodes)));
+            let app = Replicated::new(Register::default());
+            let mut sim: Cluster<E, I> = Sim::new(plan, engines, app, I::default(), Load::new(1));
+            for election in ["first", "second"] {
+                let commit = |sim: &Cluster<E, I>| {
+                    sim.engines().map(|(_, engine)| engine.status().commit).max()
+                };
+                let before = commit(&sim);
+                let commits = |sim: &Cluster<E, I>| leader(sim).is_some() && commit(sim) > before;
+                let is_led = sim.run_until(Duration::from_millis(200 * sync_ms), commits);
+                assert!(is_led, "no {election} leader with syncs of {sync_ms} ms, seed {seed}");
+                sim.crash(leader(&sim).expect("there is a leader"));
+            }
+            sim.finish();
+            assert!(sim.report().verdict.is_sound(), "{}", sim.report());
+        }
     }
 
     fn standing(&self) -> (Epoch, Index) {

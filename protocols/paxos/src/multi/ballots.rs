@@ -108,6 +108,7 @@ impl<R: Rules> MultiPaxos<R> {
         ballot: Ballot,
         answer: CandidateAnswer,
     ) {
+        self.state.answered(ballot);
         let any = !self.state.rules().own_ballot_only();
         let becomes = match &mut self.role {
             Role::Candidate(candidate) if candidate.ballot == ballot || any => {
@@ -129,6 +130,7 @@ impl<R: Rules> MultiPaxos<R> {
         promised: Ballot,
     ) {
         self.state.hear(promised);
+        self.state.answered(ballot);
         if self.asks_around(context.now()) && self.state.promised == ballot && promised > ballot {
             return self.enter(context, promised);
         }
@@ -171,6 +173,7 @@ impl<R: Rules> MultiPaxos<R> {
 
     /// Nobody was heard for an election timeout, or phase 1 came to nothing for as long.
     pub(crate) fn election_timeout(&mut self, context: &mut Context<'_, Self>) {
+        self.state.timed_out();
         let bound = self.state.bound_for(context.now());
         let becomes = match &mut self.role {
             Role::Leader(leader) => leader.check_quorum(&self.state, context),

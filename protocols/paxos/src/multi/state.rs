@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use synod_consensus::{Batch, Event, Index, Snapshot};
 use synod_engine::{Corrupt, Instant, NodeId, Random, TaskId, Token};
-use synod_log::{Members, ReadIds, Snapshotting, Unapplied};
+use synod_log::{Backoff, Members, ReadIds, Snapshotting, Unapplied};
 use synod_quorum::Quorum;
 
 use crate::Ballot;
@@ -28,6 +28,7 @@ pub(crate) struct State<R> {
     heard: Ballot,
     /// How many times it campaigned since a leader was heard.
     campaigns: u32,
+    backoff: Backoff,
     /// As far as they are chosen.
     pub(crate) members: Members,
     pub(crate) slots: Slots,
@@ -65,6 +66,7 @@ impl<R: Rules> State<R> {
             promised: Ballot::LOWEST,
             heard: Ballot::LOWEST,
             campaigns: 0,
+            backoff: Backoff::default(),
             members,
             slots: Slots::default(),
             snapshot: None,
@@ -267,14 +269,25 @@ impl<R: Rules> State<R> {
     /// Somebody leads.
     pub(crate) fn led(&mut self) {
         self.campaigns = 0;
+        self.backoff.reset(self.heard.epoch());
+    }
+
+    /// The election timer fired.
+    pub(crate) fn timed_out(&mut self) {
+        self.backoff.timed_out(self.heard.epoch());
+    }
+
+    /// An acceptor answered this node's `ballot`.
+    pub(crate) fn answered(&mut self, ballot: Ballot) {
+        self.backoff.answered(ballot.epoch(), self.heard.epoch());
     }
 
     /// How long to wait for a leader, or for the own phase 1 to end. Proposers whose phase 1 takes longer than
     /// the others leave them alone would overtake each other for ever (§2.4), so who campaigned twice in vain
-    /// waits for up to two, and then four, times as long.
+    /// waits for up to two, and then four, times as long. Late answers lengthen the wait further.
     pub(crate) fn election_timeout(&self, random: &mut Random) -> Duration {
         let timing = &self.config.timing;
-        let patience = 1 << self.campaigns.saturating_sub(1).min(2);
+        let patience = self.backoff.factor() << self.campaigns.saturating_sub(1).min(2);
         random.duration(timing.election_timeout_min(), timing.election_timeout_max() * patience)
     }
 
@@ -357,6 +370,7 @@ impl<R: Rules> State<R> {
         (promised, heard, members, slots, snapshot, commit).hash(hasher);
         let Self { applied, known, marked, is_based, fresh_bytes, written, snapshots, .. } = self;
         (applied, known, marked, is_based, fresh_bytes, written, snapshots).hash(hasher);
+        self.backoff.hash(hasher);
         let Self { campaigns, serving, bound_until: _, read_ids, unapplied, tasks, .. } = self;
         (campaigns, serving, read_ids, unapplied, tasks, self.bound_for(now)).hash(hasher);
     }

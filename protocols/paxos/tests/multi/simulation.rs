@@ -154,3 +154,10 @@ fn of_five_proposers_with_slow_disks_one_comes_to_lead() {
         assert!(sim.run_until(Duration::from_secs(60), leads), "nobody in seed {seed}");
     }
 }
+
+#[test]
+fn syncs_that_outlast_the_election_timeout_do_not_prevent_elections() {
+    Calm::<MultiPaxos, Invariants>::slow_disks_delay_but_do_not_prevent_elections(
+        |node, voters| Config::new(node, voters.iter().copied()),
+    );
+}

@@ -45,10 +45,7 @@ impl Candidate {
         context: &mut Context<'_, R>,
         campaign: Campaign,
     ) -> Self {
-        let config = &state.config;
-        let (min, max) =
-            (config.timing.election_timeout_min(), config.timing.election_timeout_max());
-        let timeout = context.random().duration(min, max);
+        let timeout = state.election_timeout(context.random());
         context.set_timer(Timer::Election, timeout);
         match campaign {
             Campaign::Cautious => Self::ask_for_pre_votes(state, context),

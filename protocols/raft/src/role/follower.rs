@@ -74,11 +74,7 @@ impl Follower {
     /// Starts the election timeout anew. Who may not lead only forgets its leader when it ends.
     pub(crate) fn wait<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
         if state.may_lead() || self.leader.is_some() || self.transfer.is_some() {
-            let config = &state.config;
-            let timeout = context.random().duration(
-                config.timing.election_timeout_min(),
-                config.timing.election_timeout_max(),
-            );
+            let timeout = state.election_timeout(context.random());
             context.set_timer(Timer::Election, timeout);
         }
     }

@@ -56,6 +56,7 @@ impl Leader {
     pub(crate) fn new<R: Rules>(state: &mut State<R>, context: &mut Context<'_, R>) -> Self {
         context.set_timer(Timer::Election, state.config.timing.election_timeout_min());
         context.set_timer(Timer::Heartbeat, state.config.timing.heartbeat());
+        state.backoff.reset(state.term());
         let noop = state.log.last().index.next();
         let mut leader = Self {
             followers: BTreeMap::new(),

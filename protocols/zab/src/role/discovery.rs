@@ -35,7 +35,7 @@ impl Discovery {
         context: &mut Context<'_, R>,
         mut infos: BTreeMap<NodeId, Epoch>,
     ) -> Self {
-        context.set_timer(Timer::Limit, state.config.init_limit());
+        context.set_timer(Timer::Limit, state.discovery_limit());
         infos.insert(state.me(), state.epoch());
         let mut discovery = Self { infos, ..Self::default() };
         discovery.choose_if_quorum(state, context);

@@ -50,7 +50,7 @@ impl Follower {
         context: &mut Context<'_, R>,
         leader: NodeId,
     ) -> Self {
-        context.set_timer(Timer::Limit, state.config.init_limit());
+        context.set_timer(Timer::Limit, state.discovery_limit());
         let follower = Self {
             leader,
             phase: Phase::Discovery,

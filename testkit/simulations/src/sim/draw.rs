@@ -172,7 +172,7 @@ fn draw_knobs(shape: &mut Random, mix: &Mix) -> LogKnobs {
 /// Timeouts in which a vote can still be written and answered, but not always at the first attempt.
 fn draw_timeouts(shape: &mut Random, mix: &Mix, knobs: &mut LogKnobs, most: u64) {
     let is_slow = mix.sync.high > Duration::from_millis(50);
-    // A vote waits for two syncs, each behind another: with less, two slow disks may elect nobody for ever.
+    // A vote waits for two syncs, each behind another: with less, two slow disks elect somebody only after a long backoff.
     let least = if is_slow { 800 } else { 150 };
     let min = shape.between(least, most.max(least));
     knobs.election_timeout_min_ms = Some(min);

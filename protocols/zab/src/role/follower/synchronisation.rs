@@ -39,9 +39,6 @@ impl Follower {
         from: NodeId,
         epoch: Epoch,
     ) -> Becomes {
-        if self.leader != from {
-            return Becomes::Same;
-        }
         if epoch < state.epoch() {
             return if self.takes_part() { Becomes::Same } else { Becomes::Looking };
         }
@@ -57,7 +54,7 @@ impl Follower {
         }
         self.resync.begins();
         self.is_cut = false;
-        context.set_timer(Timer::Limit, state.config.init_limit());
+        context.set_timer(Timer::Limit, state.discovery_limit());
         self.ack_epoch(state, context);
         Becomes::Same
     }
