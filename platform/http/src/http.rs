@@ -32,6 +32,7 @@ use tokio::time::timeout;
 
 use crate::accept::{Protocol, accept};
 use crate::admission::{Line, admit};
+use crate::download::Downloads;
 use crate::health::Environment;
 use crate::health_metrics::HealthMetrics;
 use crate::places::{Place, PlaceLimits, Places};
@@ -45,6 +46,8 @@ const MAX_BUFFER_BYTES: usize = 64 << 10;
 
 /// How long a connection has to say what it wants before it may have to give way, in milliseconds.
 const MIN_REST_MS: u64 = 20;
+/// How long a client's host may be silent before it counts as gone, in milliseconds.
+pub(crate) const SILENCE_MS: u64 = if cfg!(test) { 1_000 } else { 15_000 };
 /// How long one that must give way may take for an answer that every node has.
 const PARTING: Duration = Duration::from_secs(1);
 
@@ -135,7 +138,7 @@ impl HttpServer {
             max,
             min_rest_ms: MIN_REST_MS,
             patience_ms: 3 * PARTING.as_millis() as u64,
-            silence_ms: 15_000,
+            silence_ms: SILENCE_MS,
         });
         let ready = Gauge::default();
         let help = "1 if the node was ready when it was asked last, and is as far as it knows";
@@ -286,33 +289,45 @@ struct Http {
     routes: TowerToHyperService<Router>,
 }
 
-impl Protocol for Http {
-    async fn serve(self, socket: TcpStream, place: Place) {
+impl Http {
+    /// Answers the requests of one connection until it ends or is upgraded.
+    async fn answer(
+        self,
+        socket: TcpStream,
+        place: &Arc<Place>,
+        downloads: Option<Arc<Downloads>>,
+    ) -> Ended {
         let Self { server, routes } = self;
-        place.rests(true);
-        let place = Arc::new(place);
         let idle = Duration::from_millis(server.common.limits.idle_timeout_ms);
         let mut stopping = pin!(server.stopping());
         let accepted = tokio::select! {
             accepted = timeout(idle, server.security().accept(socket)) => accepted,
-            () = place.wanted() => return,
-            () = &mut stopping => return,
+            () = place.wanted() => return Ended::ByServer,
+            () = &mut stopping => return Ended::ByServer,
         };
         let stream = match accepted {
             Ok(Ok(stream)) => stream,
             Ok(Err(Refused::Plain(mut socket))) => {
                 let what = serde_json::json!({ "error": Refused::PLAIN }).to_string() + "\n";
-                return farewell(&mut socket, &last_words(StatusCode::BAD_REQUEST, "", &what))
-                    .await;
+                farewell(&mut socket, &last_words(StatusCode::BAD_REQUEST, "", &what)).await;
+                return Ended::ByServer;
             }
-            Ok(Err(Refused::Gone | Refused::Handshake(_))) | Err(_) => return,
+            Ok(Err(Refused::Gone | Refused::Handshake(_))) | Err(_) => return Ended::ByServer,
         };
         let answer = {
             let (place, line) = (place.clone(), Arc::new(Line::new(Origin::of(&stream))));
             service_fn(move |mut request| {
                 let visit = Visit::new(&server, (&place, &line), &request);
                 request.extensions_mut().insert(visit);
-                routes.call(request)
+                let (method, downloads) = (request.method().clone(), downloads.clone());
+                let response = routes.call(request);
+                async move {
+                    let response = response.await;
+                    if let (Some(downloads), Ok(response)) = (downloads, &response) {
+                        downloads.prepare(&method, response);
+                    }
+                    response
+                }
             })
         };
         let mut http = http1::Builder::new();
@@ -321,12 +336,40 @@ impl Protocol for Http {
             pin!(http.serve_connection(TokioIo::new(stream), answer).with_upgrades());
         tokio::select! {
             // Who left in the middle of something knows it.
-            _ = connection.as_mut() => return,
+            _ = connection.as_mut() => return Ended::ByProtocol,
             () = place.wanted() => {}
             () = stopping => {}
         }
         connection.as_mut().graceful_shutdown();
         while timeout(PARTING, connection.as_mut()).await.is_err() && !place.is_at_rest() {}
+        Ended::ByServer
+    }
+}
+
+/// Why a connection is no longer served.
+#[derive(PartialEq)]
+enum Ended {
+    /// The last response was written, the client left, or it was idle for too long.
+    ByProtocol,
+    /// The server refused the client, needs the place, or stops.
+    ByServer,
+}
+
+impl Protocol for Http {
+    async fn serve(self, socket: TcpStream, place: Place) {
+        place.rests(true);
+        let (place, stopping) = (Arc::new(place), self.server.stopping());
+        // Without a free file descriptor the client is still served, with the short timeout.
+        let downloads =
+            Downloads::new(&socket, Duration::from_millis(SILENCE_MS)).ok().map(Arc::new);
+        let ended = self.answer(socket, &place, downloads.clone()).await;
+        if let Some(downloads) = downloads.filter(|_| ended == Ended::ByProtocol) {
+            tokio::select! {
+                _ = downloads.linger() => {}
+                () = place.wanted() => {}
+                () = stopping => {}
+            }
+        }
     }
 
     async fn turn_away(self, socket: TcpStream) {

@@ -36,7 +36,8 @@ pub struct PlaceLimits {
     /// How long who comes waits for the place of somebody who is asked to leave, in milliseconds.
     pub patience_ms: u64,
     /// A host from which nothing was heard for so long is gone, and its connections with it, in milliseconds. It is
-    /// asked three times meanwhile. The system counts a client that does not read as gone too.
+    /// asked three times meanwhile. The system counts a client that does not read as gone too, so the
+    /// HTTP server allows more time for downloads.
     pub silence_ms: u64,
 }
 

@@ -20,6 +20,9 @@ use tokio::time::{sleep, timeout};
 
 use crate::{Awaited, Calls, Hosted, HttpLimits, HttpServer, Located, Small};
 
+/// More than the buffers of a connection hold.
+const LARGE_BYTES: usize = 16 << 20;
+
 #[derive(Clone, Default)]
 struct Tray(VecDeque<String>);
 
@@ -166,6 +169,7 @@ fn shown(me: NodeId, node: &Node<Tray, Oneshot<Tray>>, limits: HttpLimits) -> Ht
         .shows(|tray| json!({ "holds": tray.0.len() }))
         .route("/put", calls.write(Command::Put))
         .route("/take", calls.write_when(awaited, |take: Take| (Command::Take, take.wait_ms)))
+        .route("/large", axum::routing::get(async || vec![b'x'; LARGE_BYTES]))
         .route("/size", calls.read(|()| ()));
     HttpServer::new((ClusterId(7), me), limits, Hosted::new(tray), Registry::default())
 }
@@ -319,4 +323,18 @@ async fn requests_that_wait_keep_nobody_from_the_health_check_and_hear_that_the_
         assert_eq!(told.await.unwrap().0, 200);
     }
     assert!(begin.elapsed() < Duration::from_secs(20), "{:?}", begin.elapsed());
+}
+
+#[tokio::test]
+async fn the_reader_of_a_download_may_pause_for_longer_than_a_host_may_be_silent() {
+    let cluster = Cluster::start(1, &[1], HttpLimits::default()).await;
+    let mut stream = TcpStream::connect(cluster.https[&1]).await.unwrap();
+    let request = "GET /tray/large HTTP/1.1\r\nhost: synod\r\nconnection: close\r\n\r\n";
+    stream.write_all(request.as_bytes()).await.unwrap();
+    sleep(Duration::from_millis(4 * crate::http::SILENCE_MS)).await;
+    let mut page = String::new();
+    stream.read_to_string(&mut page).await.unwrap();
+    assert_eq!(page.split_once("\r\n\r\n").unwrap().1.len(), LARGE_BYTES);
+    drop(stream);
+    cluster.nodes[&1].http.common.places.all_free().await;
 }

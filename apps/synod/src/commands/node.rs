@@ -60,7 +60,10 @@ async fn live(config: &Node) -> Result<Exit> {
         .map_err(|why| Failure::new(Exit::Data, why))?;
     let asked = asked_to_stop()?;
     let limits = config.limits.native();
-    allow_connections(limits.max_connections.saturating_add(limits.max_http_connections as u32));
+    // An HTTP connection takes two file descriptors.
+    allow_connections(
+        limits.max_connections.saturating_add(2 * limits.max_http_connections as u32),
+    );
     let Listening { clients, peers, http } = Listening::take(config, &Resolver::default())?;
     let store = Watched::default();
     let (feed, cluster) = (store.feed(), store.cluster());

@@ -46,7 +46,7 @@ pub(crate) enum Command {
     Get {
         /// What to copy
         path: Path,
-        /// Its local name, or a folder to put it into
+        /// Its local name, or a folder to put it into; - is standard output
         #[arg(default_value = ".")]
         local: PathBuf,
         #[command(flatten)]

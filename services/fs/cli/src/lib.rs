@@ -1,10 +1,12 @@
 //! `synod fs`: the commands of the file system.
 //!
-//! `args` says what can be typed, `copy` moves files and folders, `stream` moves standard input and
-//! output, `show` prints what the master knows.
+//! `args` says what can be typed, `put` and `get` move files and folders by a `plan`, `stream` moves
+//! standard input and output, `show` prints what the master knows.
 
 mod args;
-mod copy;
+mod get;
+mod plan;
+mod put;
 mod show;
 mod stream;
 
@@ -14,7 +16,7 @@ use std::io;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::place::ClusterArgs;
 use synod_cli::{block_on, note};
-use synod_files::{Attribute, Change, Client, Error, Options, Path, Refusal};
+use synod_files::{Attribute, Change, Client, Error, Options, Path, Refusal, check_visible};
 
 use args::Command;
 pub use args::FsArgs;
@@ -52,9 +54,9 @@ async fn dispatch(client: &Client, command: Command, json: bool) -> Result<Exit>
     let change = async |path: &Path, change| client.change(path, change).await.about(path);
     match command {
         Command::Put { local, path, how, layout } => {
-            copy::put(client, local, path, how, layout.into()).await?;
+            put::put(client, local, path, how, layout.into()).await?;
         }
-        Command::Get { path, local, how } => copy::get(client, path, local, how).await?,
+        Command::Get { path, local, how } => get::get(client, path, local, how).await?,
         Command::Cat { what, records: true, .. } => stream::cat_records(client, &what.path).await?,
         Command::Cat { what, offset, length, .. } => {
             stream::cat(
@@ -73,6 +75,9 @@ async fn dispatch(client: &Client, command: Command, json: bool) -> Result<Exit>
         Command::Mkdir { path } => client.make_directory(&path).await.about(&path)?,
         Command::Mv { from, to, force } => {
             let to = inside(client, to, from.name()).await?;
+            if check_visible(&from).is_ok() {
+                check_visible(&to).about(&to)?;
+            }
             let both = format!("{from} to {to}");
             client.change(&from, Change::Rename { to, replace: force }).await.about(both)?;
         }
@@ -127,8 +132,9 @@ impl<T> About<T> for std::result::Result<T, Error> {
                 Error::Refused(Refusal::NotFound) => Exit::No,
                 Error::Refused(Refusal::BadPath | Refusal::BadLayout)
                 | Error::RecordTooLarge(_)
+                | Error::ReservedName
                 | Error::OffsetTooLarge => Exit::Usage,
-                Error::Unavailable(_) => Exit::Unreachable,
+                Error::Unavailable(_) | Error::Refused(Refusal::NoHolder) => Exit::Unreachable,
                 Error::Unknown(_) | Error::Partial(..) => Exit::Unknown,
                 _ => Exit::NotDone,
             };

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use indicatif::ProgressBar;
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::shown;
-use synod_files::{Client, Error, File, Layout, Path, Refusal, Writer};
+use synod_files::{Client, Error, File, Layout, Path, Refusal, Writer, check_visible};
 use tokio::task::spawn_blocking;
 
 use crate::{About, failure};
@@ -48,16 +48,24 @@ pub(crate) async fn upload(
 }
 
 pub(crate) async fn write(client: &Client, path: &Path, offset: u64) -> Result<()> {
-    let writer = open_or_create(client, path).await.about(path)?.writer(offset);
-    upload(Box::new(io::stdin()), writer, |error| Err(error).about(path), &ProgressBar::hidden())
-        .await
+    let file = open_or_create(client, path).await.about(path)?;
+    let explain = |error| Err(error).about(path);
+    upload(Box::new(io::stdin()), file.writer(offset), explain, &ProgressBar::hidden()).await?;
+    file.check_not_deleted().await.about(path)
 }
 
 pub(crate) async fn append(client: &Client, path: &Path, records: &[String]) -> Result<()> {
     let file = open_or_create(client, path).await.about(path)?;
-    if !records.is_empty() {
-        return file.append(records).await.map(drop).or_else(|error| failed_append(path, error));
+    if records.is_empty() {
+        append_lines(&file, path).await?;
+    } else {
+        file.append(records).await.map(drop).or_else(|error| failed_append(path, error))?;
     }
+    file.check_not_deleted().await.about(path)
+}
+
+/// Appends each line of standard input as a record.
+async fn append_lines(file: &File, path: &Path) -> Result<()> {
     let (mut pending, mut done) = (Vec::new(), 0);
     loop {
         // Whatever has arrived is appended at once, so that a slow pipe is not held back.
@@ -89,11 +97,22 @@ pub(crate) async fn append(client: &Client, path: &Path, records: &[String]) -> 
 fn failed_append<T>(path: &Path, error: Error) -> Result<T> {
     match error {
         Error::Partial(done, _) => Err(error).about(format!("{path}, after {done} records")),
+        Error::NoRecords => {
+            let advice = "`fs write --offset` adds plain bytes; nothing was changed";
+            Err(failure(Exit::NotDone, path, format!("{error}; {advice}")))
+        }
         _ => Err(error).about(path),
     }
 }
 
 async fn open_or_create(client: &Client, path: &Path) -> std::result::Result<File, Error> {
+    if let Err(reserved) = check_visible(path) {
+        return if client.find(path).await?.is_some() {
+            client.open(path).await
+        } else {
+            Err(reserved)
+        };
+    }
     match client.create(path, Layout::default()).await {
         Err(Error::Refused(Refusal::Exists)) => client.open(path).await,
         created => created,

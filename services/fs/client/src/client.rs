@@ -10,8 +10,8 @@ use synod_namespace::{Answer, Command, Done, InodeId, PAGE, Query, Response};
 
 use crate::wire::{Request, random};
 use crate::{
-    Access, Change, Deleted, Error, File, Health, Layout, Links, Path, Refusal, Server, Status,
-    Survey, Usage,
+    Access, Change, Deleted, Error, File, Health, Layout, Links, Path, Refusal, SNAPSHOTS, Server,
+    Status, Survey, Usage,
 };
 
 /// How a [`Client`] behaves. Begin with the default, and set what differs.
@@ -56,6 +56,14 @@ struct Shared {
 
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Checks that a new file at `path` would appear in listings, snapshots and backups.
+///
+/// # Errors
+/// [`Error::ReservedName`] if any name in the path is [`SNAPSHOTS`].
+pub fn check_visible(path: &Path) -> Result<(), Error> {
+    if path.names().any(|name| name == SNAPSHOTS) { Err(Error::ReservedName) } else { Ok(()) }
 }
 
 /// Asks the query of this name, and takes out the answer of the same name.

@@ -37,6 +37,12 @@ pub enum Error {
     /// The file holds bytes that record append did not write.
     #[error("the file is not made of records")]
     NoRecords,
+    /// The path has the name [`SNAPSHOTS`](crate::SNAPSHOTS) in it.
+    #[error("the name .snapshot is reserved for snapshots; listings and backups leave it out")]
+    ReservedName,
+    /// The file was deleted or replaced while it was open, and the written bytes went with it.
+    #[error("the file or its directory was deleted or replaced while it was being written")]
+    Deleted,
 }
 
 impl Error {

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
-use synod_chunks::{Chunk, MAX_PIECE_BYTES, Position, record};
+use synod_chunks::{BLOCK_BYTES, Chunk, MAX_PIECE_BYTES, Position, record};
 use synod_namespace::{Answer, InodeId, Path, Query, Target};
 
 use crate::write::{Granted, Piece};
-use crate::{Client, Error, Layout, Reader, Records, Writer};
+use crate::{Client, Error, Layout, Reader, Records, Refusal, Writer};
 
 /// An open file. It follows the file through renames and into the trash, holds no lock, and needs no closing.
 /// A user who has rights to a part of the file system only can use it while it is where it was opened.
@@ -23,6 +24,9 @@ pub struct File {
     pub(crate) path: Option<Arc<Path>>,
     pub(crate) layout: Layout,
     length: u64,
+    opened_at: Arc<Path>,
+    /// Whether the contents are known to be records. An empty file counts as records.
+    has_records: Arc<AtomicBool>,
     /// The lease that was used last, which spares the next write a trip to the master.
     pub(crate) granted: Arc<Mutex<Option<Granted>>>,
 }
@@ -34,8 +38,10 @@ impl File {
         layout: Layout,
         length: u64,
     ) -> Self {
-        let path = client.links().connector.tls().map(|_| Arc::new(path.clone()));
-        Self { client, id, path, layout, length, granted: Arc::default() }
+        let opened_at = Arc::new(path.clone());
+        let path = client.links().connector.tls().map(|_| opened_at.clone());
+        let has_records = Arc::new(AtomicBool::new(length == 0));
+        Self { client, id, path, layout, length, opened_at, has_records, granted: Arc::default() }
     }
 
     /// Its length in bytes when it was opened.
@@ -112,12 +118,13 @@ impl File {
     }
 
     /// Appends records in their order, each whole, once and durably, however many others append too. Gives
-    /// the offset of each.
+    /// the offset of each. A file that holds plain bytes is refused with [`Error::NoRecords`].
     pub async fn append(&self, records: &[impl AsRef<[u8]>]) -> Result<Vec<u64>, Error> {
         let max_bytes = self.max_record_bytes();
         if records.iter().any(|record| record.as_ref().len() > max_bytes) {
             return Err(Error::RecordTooLarge(max_bytes));
         }
+        self.check_records().await?;
         let (mut records, mut offsets) = (records.iter().peekable(), Vec::new());
         while records.peek().is_some() {
             let (mut batch, mut within) = (BytesMut::new(), Vec::new());
@@ -133,6 +140,65 @@ impl File {
             offsets.extend(within.into_iter().map(|offset| start + offset));
         }
         Ok(offsets)
+    }
+
+    /// Checks once that the last chunk begins with a record, as every chunk of a file of records does.
+    async fn check_records(&self) -> Result<(), Error> {
+        if self.has_records.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let start = self.start(self.split(self.length - 1)?.0);
+        let end = start + u64::from(BLOCK_BYTES);
+        match self.read(start..end).await {
+            Ok(bytes) => {
+                let mut bytes = BytesMut::from(&bytes[..]);
+                let first = record::decode(&mut bytes).map_err(|_| Error::NoRecords)?;
+                let continues = !bytes.is_empty() && end < self.length;
+                if first.is_none() && !continues {
+                    return Err(Error::NoRecords);
+                }
+            }
+            // A user may have the right to append without the right to read.
+            Err(Error::Denied(_) | Error::Damaged(_)) => {}
+            Err(error) => return Err(error),
+        }
+        self.has_records.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Checks that the file was not deleted or replaced, alone or with a directory above the path at
+    /// which it was opened. Writes to a file in the trash succeed, so writers call this at their end.
+    ///
+    /// # Errors
+    /// [`Error::Deleted`] if it was. A file that was only moved passes.
+    pub async fn check_not_deleted(&self) -> Result<(), Error> {
+        let look = async {
+            if self.client.find(&self.opened_at).await?.is_some_and(|found| found.id == self.id) {
+                return Ok(false);
+            }
+            // This fails once the file has left the trash.
+            self.page(u32::MAX).await?;
+            // Deletions and files are numbered by one counter.
+            Ok(self.client.trash(&Path::root()).await?.iter().any(|deleted| {
+                let is_above =
+                    deleted.status.is_directory() && self.opened_at.starts_with(&deleted.path);
+                deleted.status.id == self.id || is_above && deleted.number > self.id.0
+            }))
+        };
+        match look.await {
+            Ok(false) => Ok(()),
+            // A user with rights to a part of the tree cannot follow a file out of that part.
+            Ok(true) | Err(Error::Refused(Refusal::NotFound) | Error::Denied(_)) => {
+                Err(Error::Deleted)
+            }
+            Err(error) => Err(Error::Unknown(format!("the file was written, but then {error}"))),
+        }
+    }
+
+    /// Whether `status` describes this file.
+    #[must_use]
+    pub fn is(&self, status: &crate::Status) -> bool {
+        status.id == self.id
     }
 
     pub(crate) async fn page(&self, from: u32) -> Result<BTreeMap<u32, Chunk>, Error> {

@@ -27,15 +27,17 @@ mod client;
 mod error;
 mod file;
 mod links;
+mod lost;
 mod read;
 mod retry;
 pub mod wire;
 mod write;
 
-pub use client::{Client, Options};
+pub use client::{Client, Options, check_visible};
 pub use error::Error;
 pub use file::File;
 pub use links::Links;
+pub use lost::LossDetector;
 pub use read::{Reader, Records};
 pub use synod_chunks::Chunk;
 pub use synod_namespace::{

@@ -12,7 +12,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::json;
 use synod_engine::NodeId;
 use synod_files::{Access, Client, Path};
-use synod_node::Caller;
+use synod_node::{Caller, escape_target};
 
 use crate::{Exception, PREFIX, Reply, reply};
 
@@ -90,7 +90,8 @@ impl Call {
 
     /// Sends the client to the second step, at the node with this address or else at this one.
     pub(crate) fn redirect(&self, address: Option<&str>) -> Reply {
-        let (path, query) = (self.uri.path(), self.uri.query().unwrap_or_default());
+        let path = escape_target(self.uri.path());
+        let query = escape_target(self.uri.query().unwrap_or_default());
         let location = match address {
             // Clients do not take a password along to another host.
             _ if self.caller.is_secure() => {
@@ -108,7 +109,8 @@ impl Call {
 
     pub(crate) fn created(&self) -> Reply {
         let scheme = if self.caller.is_secure() { "swebhdfs" } else { "webhdfs" };
-        let location = format!("{scheme}://{}{}", self.host, &self.uri.path()[PREFIX.len()..]);
+        let path = escape_target(&self.uri.path()[PREFIX.len()..]);
+        let location = format!("{scheme}://{}{path}", self.host);
         Ok((StatusCode::CREATED, [(LOCATION, location)]).into_response())
     }
 }

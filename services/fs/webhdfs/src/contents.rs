@@ -1,4 +1,4 @@
-//! Operations on the bytes of a file, and on where they are.
+//! Operations that read the bytes of a file, or say where they are.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -8,19 +8,16 @@ use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::response::IntoResponse;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
-use synod_files::{Chunk, Error, File, Layout, Refusal, Server, Writer};
+use synod_files::{Chunk, Error, File, Refusal, Server};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-use crate::{Call, Exception, Reply, empty, reply};
-
-/// How long an upload may be silent. Hadoop keeps one open while its task computes.
-const SILENCE: Duration = Duration::from_secs(600);
+use crate::{Call, Exception, Reply, reply};
 
 /// Bounds the memory of the process: an upload holds up to 24 MiB, a download 5.
 static TRANSFERS: Semaphore = Semaphore::const_new(128);
 
-async fn begin_transfer() -> Result<SemaphorePermit<'static>, Error> {
+pub(crate) async fn begin_transfer() -> Result<SemaphorePermit<'static>, Error> {
     let permit = timeout(Duration::from_secs(10), TRANSFERS.acquire()).await;
     permit
         .ok()
@@ -37,7 +34,7 @@ struct Block {
 }
 
 impl Call {
-    async fn file(&self) -> Result<File, Exception> {
+    pub(crate) async fn file(&self) -> Result<File, Exception> {
         match self.client.open(&self.path).await {
             Err(Error::Refused(Refusal::IsADirectory)) => Err(Exception::not_a_file()),
             file => Ok(file?),
@@ -76,37 +73,6 @@ impl Call {
             [(CONTENT_TYPE, "application/octet-stream"), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
         let body = Body::from_stream(stream::iter(first.map(Ok)).chain(rest));
         Ok((headers, [(CONTENT_LENGTH, end - start)], body).into_response())
-    }
-
-    pub(crate) async fn create(&self, body: Body) -> Reply {
-        let (access, replace, usual) =
-            (self.access(0o644)?, self.flag("overwrite")?, Layout::default());
-        // Hadoop asks for blocks of 128 MiB unless it is told otherwise.
-        let block_bytes = self.optional("blocksize")?.unwrap_or(u64::MAX);
-        let layout = Layout {
-            copies: self.optional("replication")?.unwrap_or(usual.copies),
-            chunk_bytes: block_bytes.min(usual.chunk_bytes.into()) as u32,
-        };
-        if !self.is_redirected()? {
-            return match self.client.find(&self.path).await? {
-                Some(status) if status.is_directory() || !replace => Err(Refusal::Exists.into()),
-                Some(_) | None => self.redirect(None),
-            };
-        }
-        let _permit = begin_transfer().await?;
-        let file = self.client.create_as(&self.path, layout, access, replace).await?;
-        upload(body, file.extender()).await?;
-        self.created()
-    }
-
-    pub(crate) async fn append(&self, body: Body) -> Reply {
-        let file = self.file().await?;
-        if !self.is_redirected()? {
-            return self.redirect(None);
-        }
-        let _permit = begin_transfer().await?;
-        upload(body, file.extender()).await?;
-        empty(Ok(()))
     }
 
     /// A hash of the contents, whatever their layout.
@@ -195,16 +161,4 @@ impl Call {
 fn host_and_port(server: &Server) -> (&str, u16) {
     let (host, port) = server.address.rsplit_once(':').unwrap_or_default();
     (host, port.parse().unwrap_or_default())
-}
-
-/// No failure here invites a retry, since a part may have been written.
-async fn upload(body: Body, mut writer: Writer) -> Result<(), Exception> {
-    let copy = async {
-        let mut pieces = body.into_data_stream();
-        while let Some(piece) = timeout(SILENCE, pieces.next()).await? {
-            writer.write(piece?).await?;
-        }
-        Ok::<_, axum::BoxError>(writer.finish().await?)
-    };
-    copy.await.map_err(|error| Exception::io(format!("the upload is incomplete: {error}")))
 }

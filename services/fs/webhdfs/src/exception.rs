@@ -70,6 +70,8 @@ impl From<Error> for Exception {
             Error::Refused(refusal) => return refusal.into(),
             // Nothing was changed, so the client may ask another node.
             Error::Unavailable(_) => "org.apache.hadoop.ipc.RetriableException",
+            Error::ReservedName => ILLEGAL,
+            Error::Deleted => NOT_FOUND,
             _ => IO,
         };
         Self { class, message: error.to_string() }

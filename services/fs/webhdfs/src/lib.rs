@@ -1,7 +1,7 @@
 //! WebHDFS, the REST protocol of Hadoop, on a [`Client`] of the file system.
 //!
 //! Every node is both name node and data node, and keeps no state. `call` reads a request, the table
-//! below dispatches it to `tree`, `contents` or `access`, and `exception` words a failure as HDFS does.
+//! below dispatches it to `tree`, `contents`, `upload` or `access`, and `exception` words a failure as HDFS does.
 
 mod access;
 mod call;
@@ -9,6 +9,7 @@ mod contents;
 mod exception;
 mod permit;
 mod tree;
+mod upload;
 
 use axum::Router;
 use axum::body::Body;
@@ -18,7 +19,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use serde_json::{Value, json};
 use synod_engine::NodeId;
-use synod_files::Client;
+use synod_files::{Client, Layout};
 
 use call::Call;
 use exception::Exception;
@@ -60,6 +61,7 @@ impl Call {
             ("GET", "GETTRASHROOT") => {
                 reply(&json!({ "Path": format!("/user/{}/.Trash", self.user()) }))
             }
+            ("GET", "GETSERVERDEFAULTS") => server_defaults(),
             ("GET", "GETDELEGATIONTOKEN") => reply(&json!({ "Token": null })),
             ("PUT", "CREATE") => self.create(body).await,
             ("PUT", "MKDIRS") => self.make_directories().await,
@@ -85,6 +87,23 @@ impl Call {
             ))),
         }
     }
+}
+
+/// Hadoop asks for these before `hadoop fs -rm` and `FileContext.create`.
+fn server_defaults() -> Reply {
+    let Layout { copies, chunk_bytes } = Layout::default();
+    reply(&json!({ "FsServerDefaults": {
+        "blockSize": chunk_bytes,
+        "replication": copies,
+        // Nothing empties `.Trash`, so clients should delete at once. Synod has its own trash.
+        "trashInterval": 0,
+        "encryptDataTransfer": false,
+        // Clients require the rest, which has no effect over WebHDFS. These are the defaults of HDFS.
+        "bytesPerChecksum": 512,
+        "checksumType": 2,
+        "writePacketSize": 65_536,
+        "fileBufferSize": 4_096,
+    } }))
 }
 
 fn reply(value: &Value) -> Reply {

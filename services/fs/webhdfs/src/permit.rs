@@ -15,7 +15,10 @@ impl Call {
         };
         let writes = self.caller.has(Kind::Write.on("fs", Names::One(name(&self.path).as_bytes())));
         match (method, operation) {
-            ("GET", "GETHOMEDIRECTORY" | "GETTRASHROOT" | "GETDELEGATIONTOKEN") => Ok(()),
+            (
+                "GET",
+                "GETHOMEDIRECTORY" | "GETTRASHROOT" | "GETSERVERDEFAULTS" | "GETDELEGATIONTOKEN",
+            ) => Ok(()),
             ("GET", "GETFILESTATUS") if writes => Ok(()),
             ("GET", _) => may(Kind::Read, &self.path),
             // Either shows the contents under another name.

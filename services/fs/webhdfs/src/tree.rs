@@ -7,7 +7,9 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
-use synod_files::{Attribute, Change, Error, Layout, Path, Refusal, SNAPSHOTS, Status};
+use synod_files::{
+    Attribute, Change, Error, Layout, Path, Refusal, SNAPSHOTS, Status, check_visible,
+};
 
 use crate::{Call, Exception, Reply, empty, reply};
 
@@ -109,11 +111,15 @@ impl Call {
     }
 
     pub(crate) async fn make_directories(&self) -> Reply {
+        check_visible(&self.path)?;
         boolean(self.change(Change::MakeDirectory(self.access(0o755)?)).await, &[])
     }
 
     pub(crate) async fn rename(&self) -> Reply {
         let mut to: Path = self.required("destination")?;
+        if check_visible(&self.path).is_ok() {
+            check_visible(&to)?;
+        }
         if let Some(options) = self.text("renameoptions") {
             let replace = options.split(',').any(|it| it.eq_ignore_ascii_case("overwrite"));
             return empty(self.change(Change::Rename { to, replace }).await);

@@ -78,7 +78,8 @@ async fn other_master(front: &Front) -> Answer<Option<String>> {
 
 /// Without a scheme, as Mesos does it.
 fn moved(address: &str, path: &str) -> Response {
-    (StatusCode::TEMPORARY_REDIRECT, [(LOCATION, format!("//{address}{path}"))]).into_response()
+    let location = format!("//{address}{}", synod_node::escape_target(path));
+    (StatusCode::TEMPORARY_REDIRECT, [(LOCATION, location)]).into_response()
 }
 
 pub(crate) async fn redirect(State(front): State<Arc<Front>>) -> Answer {

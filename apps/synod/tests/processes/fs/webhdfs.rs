@@ -4,9 +4,10 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use serde_json::Value;
+use synod_files::{Change, Client};
 
 use super::{ALL, path, read, start};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, until};
 
 /// The status and the body, after a redirect if there is one.
 fn follow(method: &str, url: &str, body: &str) -> (u16, String) {
@@ -23,6 +24,7 @@ fn follow(method: &str, url: &str, body: &str) -> (u16, String) {
     let (head, answer) = page.split_once("\r\n\r\n").unwrap();
     match head[9..12].parse().unwrap() {
         307 => {
+            assert!(head.is_ascii(), "Java reads headers as Latin-1: {head}");
             follow(method, head.lines().find_map(|it| it.strip_prefix("location: ")).unwrap(), body)
         }
         status => (status, answer.into()),
@@ -63,6 +65,12 @@ async fn operations_and_their_failures_look_as_in_hdfs() {
         ("PUT", "/d?op=RENAME&destination=/d/e", "", 200, "false"),
         ("PUT", "/d/f?op=RENAME&destination=/1%25+a%2Bb%0A", "", 200, "true"),
         ("GET", "/1%25%20a+b%0A?op=OPEN", "", 200, "hello, world"),
+        ("PUT", "/city=München?op=CREATE&user.name=jörg", "rows", 201, ""),
+        ("GET", "/city=M%C3%BCnchen?op=GETFILESTATUS", "", 200, "jörg"),
+        ("GET", "/city=München?op=OPEN&noredirect=true", "", 200, "M%C3%BCnchen"),
+        ("GET", "/?op=GETSERVERDEFAULTS", "", 200, "\"trashInterval\":0"),
+        ("PUT", "/d/.snapshot/f?op=CREATE", "", 400, "reserved"),
+        ("PUT", "/e/.snapshot?op=MKDIRS", "", 400, "reserved"),
         ("PUT", "/blocks?op=CREATE&blocksize=65536&replication=1", &"x".repeat(300_000), 201, ""),
     ] {
         let answer = call(&cluster, method, rest, body);
@@ -79,4 +87,49 @@ async fn operations_and_their_failures_look_as_in_hdfs() {
         assert_eq!(block["offset"], offset);
         assert!(cluster.path(&format!("node{node}/chunks/{}.chunk", chunk.handle)).exists());
     }
+}
+
+/// Sends the first four of eight bytes, and waits until the new file exists.
+async fn begin_upload(cluster: &Cluster, client: &Client, name: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(&cluster.https[0]).unwrap();
+    let target = format!("/webhdfs/v1{name}?op=CREATE&overwrite=true&data=true");
+    write!(stream, "PUT {target} HTTP/1.0\r\nhost: synod\r\ncontent-length: 8\r\n\r\nhalf")
+        .unwrap();
+    let exists = async || client.status(&path(name)).await.ok().filter(|file| file.size == 0);
+    until("the upload has begun", exists).await;
+    stream
+}
+
+#[tokio::test]
+async fn an_upload_fails_if_its_file_is_deleted_but_not_if_it_is_moved() {
+    let (cluster, client) = start(1, "").await;
+    let delete = || Change::Delete { recursive: true };
+    for (changes, status) in [
+        (vec![delete()], " 404 "),
+        (vec![delete(), Change::Purge], " 403 "),
+        (vec![Change::Rename { to: path("/moved"), replace: false }], " 201 "),
+    ] {
+        let (mut stream, mut page) = (begin_upload(&cluster, &client, "/d/f").await, String::new());
+        for change in changes {
+            client.change(&path("/d"), change).await.unwrap();
+        }
+        stream.write_all(b"done").unwrap();
+        stream.read_to_string(&mut page).unwrap();
+        assert!(page.contains(status), "{page}");
+    }
+    assert_eq!(read(&client, "/moved/f").await.unwrap(), b"halfdone");
+}
+
+#[tokio::test]
+async fn an_upload_that_breaks_off_leaves_no_file_and_brings_back_the_replaced_one() {
+    let (cluster, client) = start(1, "").await;
+    assert_eq!(call(&cluster, "PUT", "/old?op=CREATE", "precious").0, 201);
+    for name in ["/new", "/old"] {
+        drop(begin_upload(&cluster, &client, name).await);
+    }
+    let is_undone = async || {
+        let names = client.list(&path("/")).await.ok()?;
+        (names.len() == 1 && read(&client, "/old").await.ok()? == b"precious").then_some(())
+    };
+    until("both uploads are undone", is_undone).await;
 }
