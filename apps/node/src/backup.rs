@@ -13,37 +13,71 @@ use synod_consensus::{Epoch, Index, Membership, RestoreError, Snapshot};
 use synod_engine::NodeId;
 use synod_engines::{EngineName, Restorable, with_engine};
 use synod_node::backup::Sources;
+use synod_node::backup::external::ExternalData;
 use synod_node::backup::format::{Held, LeftOut};
 use synod_runtime::restore::{Restored, restore};
 use synod_runtime::{AnyNode, Frozen, HostedState, NodeConfig, StartError};
 
-use crate::Service;
+use crate::{SERVICES, Service};
 
 /// The chunks of one service.
 pub type Chunks<'a> = &'a mut dyn Iterator<Item = Bytes>;
 
+/// What people want to know of a state, such as how many keys it has.
+pub(crate) type Facts = Map<String, Value>;
+
 /// What a backup holds of a service.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Backup {
-    /// Its state, which this reads back.
-    State(fn(Chunks<'_>, Beginning) -> Result<Frozen, RestoreError>),
-    /// Nothing, since its log names data that lies elsewhere. This says how to save it.
+    /// Its replicated state.
+    State(StateBackup),
+    /// A copy of its data outside the log. The replicated state only refers to that data, and is left out.
     #[allow(dead_code, reason = "the services that say so are features")]
-    LeftOut(&'static str),
+    External(ExternalData),
+}
+
+/// How a service's replicated state is read back and described.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StateBackup {
+    pub(crate) load: fn(Chunks<'_>, Beginning<'_>) -> Result<Frozen, RestoreError>,
+    /// Returns `None` for the state of another service.
+    pub(crate) facts: fn(&Frozen) -> Option<Facts>,
+    /// A line that `synod restore` prints. `{synod}` stands for the program.
+    pub(crate) hint: Option<&'static str>,
+}
+
+impl StateBackup {
+    /// Restores the state as it was saved.
+    pub(crate) const fn unchanged<S: HostedState + Default>() -> Self {
+        Self { load: |chunks, at| load::<S>(chunks, at, |_, _| ()), facts: |_| None, hint: None }
+    }
+}
+
+impl Service {
+    /// How the service's data outside the log is saved and written back, if it has any.
+    #[must_use]
+    pub fn external_data(&self) -> Option<ExternalData> {
+        match self.backup {
+            Backup::State(_) => None,
+            Backup::External(data) => Some(data),
+        }
+    }
 }
 
 /// Where the log of a restored service begins.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Beginning {
+pub(crate) struct Beginning<'a> {
     index: Index,
     epoch: Epoch,
+    /// The services whose data is written back in a second step.
+    pub(crate) unrestored: &'a [String],
 }
 
 /// Reads a state back. `resume` is given a number beyond all that the old cluster has given to clients.
 pub(crate) fn load<S: HostedState + Default>(
     chunks: Chunks<'_>,
-    Beginning { index, epoch }: Beginning,
-    resume: fn(&mut S, u64),
+    Beginning { index, epoch, .. }: Beginning<'_>,
+    resume: impl FnOnce(&mut S, u64),
 ) -> Result<Frozen, RestoreError> {
     let mut state = S::default().restore(chunks)?;
     resume(&mut state, index.0);
@@ -57,8 +91,10 @@ pub fn sources(node: &AnyNode, engine: EngineName, services: &[Service]) -> Sour
     for &Service { name, group, backup, .. } in services {
         match backup {
             Backup::State(_) => held.extend(node.freezer(group).map(|freezer| (name, freezer))),
-            Backup::LeftOut(instead) => {
-                left_out.push(LeftOut { name: name.into(), instead: instead.into() });
+            Backup::External(ExternalData { items, .. }) => {
+                let instead =
+                    format!("`synod backup` copies its {items}, unless it is told not to");
+                left_out.push(LeftOut { name: name.into(), instead });
             }
         }
     }
@@ -68,20 +104,11 @@ pub fn sources(node: &AnyNode, engine: EngineName, services: &[Service]) -> Sour
 /// What people want to know of a state.
 #[must_use]
 pub fn facts(frozen: &Frozen) -> Map<String, Value> {
-    #[cfg(feature = "tasks")]
-    if let Some((.., registry)) =
-        frozen.state::<<synod_tasks::Replicated as synod_consensus::StateMachine>::Frozen>()
-    {
-        let apps = registry.apps.iter().filter(|(_, app)| !app.is_over());
-        let apps = apps.map(|(name, app)| (name.to_string(), app.instances));
-        return Map::from_iter([("instances".to_owned(), apps.collect())]);
-    }
-    let facts = match (frozen.state::<synod_kv::Store>(), frozen.state::<synod_queue::Queue>()) {
-        (Some(store), _) => vec![("keys", store.keys() as u64), ("revision", store.revision())],
-        (_, Some(queue)) => vec![("tasks", (queue.waiting() + queue.taken()) as u64)],
-        (None, None) => Vec::new(),
-    };
-    facts.into_iter().map(|(name, count)| (name.to_owned(), count.into())).collect()
+    let facts = SERVICES.iter().find_map(|service| match service.backup {
+        Backup::State(state) => (state.facts)(frozen),
+        Backup::External(_) => None,
+    });
+    facts.unwrap_or_default()
 }
 
 /// A service of a backup, read into memory.
@@ -101,14 +128,36 @@ impl Loaded {
     /// # Errors
     /// Why this program cannot make a state of them.
     pub fn read(held: &Held, chunks: Chunks<'_>, now_us: u64) -> Result<Self, String> {
+        Self::read_awaiting(held, chunks, now_us, &[])
+    }
+
+    /// Like [`read`](Self::read), for a cluster that must still get the data of the `unrestored` services.
+    ///
+    /// # Errors
+    /// Why this program cannot make a state of the chunks.
+    pub fn read_awaiting(
+        held: &Held,
+        chunks: Chunks<'_>,
+        now_us: u64,
+        unrestored: &[String],
+    ) -> Result<Self, String> {
         let name = &held.name;
-        let Some(service @ Service { backup: Backup::State(load), .. }) = Service::named(name)
+        let Some(service @ Service { backup: Backup::State(backup), .. }) = Service::named(name)
         else {
             return Err(format!("it holds the service {name}, which this program cannot restore"));
         };
         let (index, epoch) = (Index(now_us.max(held.index + 1)), Epoch(held.epoch.max(1)));
-        let state = load(chunks, Beginning { index, epoch });
+        let state = (backup.load)(chunks, Beginning { index, epoch, unrestored });
         Ok(Self { service, state: state.map_err(|error| format!("{name}: {error}"))? })
+    }
+
+    /// A line for the operator who restores the service. `{synod}` stands for the program.
+    #[must_use]
+    pub fn hint(&self) -> Option<&'static str> {
+        match self.service.backup {
+            Backup::State(state) => state.hint,
+            Backup::External(_) => None,
+        }
     }
 
     /// Whether it can go on under this engine. The epochs of Multi-Paxos are large numbers, and those of ZAB small.

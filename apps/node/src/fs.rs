@@ -14,7 +14,7 @@ pub(crate) const SERVICE: Service = Service {
     seed,
     shown: None,
     offline: Offline::of::<FileLifecycle>(),
-    backup: Backup::LeftOut("`synod backup` copies its files, unless it is told not to"),
+    backup: Backup::External(synod_fs::EXTERNAL_DATA),
     tries: &[],
     hints: &[
         "echo hello | {synod} fs put - /hello.txt{cluster}",

@@ -11,6 +11,7 @@ pub mod backup;
 mod front;
 #[cfg(feature = "fs")]
 mod fs;
+mod kv;
 mod offline;
 mod queue;
 #[cfg(feature = "store")]
@@ -33,7 +34,7 @@ use synod_runtime::{
 };
 use tokio::sync::watch;
 
-use backup::{Backup, load};
+use backup::{Backup, StateBackup};
 pub use front::{Front, Fronts};
 use offline::Offline;
 pub use offline::adopt_identity;
@@ -42,7 +43,7 @@ pub use offline::adopt_identity;
 pub const SERVICES: &[Service] = &[
     Service {
         seed: |base, service| Ok(vec![base.store(service)]),
-        backup: Backup::State(|chunks, at| load(chunks, at, <synod_kv::Store>::resume_beyond)),
+        backup: Backup::State(kv::BACKUP),
         ..Service::new::<Watched, ReplyTo, ()>("kv", 0)
     },
     Service {
@@ -51,7 +52,7 @@ pub const SERVICES: &[Service] = &[
             ("queue/push", r#"{"work": "resize cat.jpg"}"#),
             ("queue/take", r#"{"silence_ms": 30000}"#),
         ],
-        backup: Backup::State(|chunks, at| load(chunks, at, Queue::resume_beyond)),
+        backup: Backup::State(queue::BACKUP),
         ..Service::new::<Queue, Oneshot<Queue>, Watch>("queue", 1)
     },
     #[cfg(feature = "store")]
@@ -98,7 +99,7 @@ impl Service {
         let seed = |base: &mut Base<'_>, service: &Self| {
             Ok(vec![base.seed::<S, R, D>(service, S::default())])
         };
-        let backup = Backup::State(|chunks, at| load::<S>(chunks, at, |_, _| ()));
+        let backup = Backup::State(StateBackup::unchanged::<S>());
         let offline = Offline::of::<Neutral>();
         Self {
             name,

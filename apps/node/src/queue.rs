@@ -18,6 +18,17 @@ use synod_node::{Awaited, Calls, Needs, Small};
 use synod_queue::{Answer, Command, Query, Queue, Response, Take};
 use synod_runtime::{Handle, Oneshot};
 
+use crate::backup::{Facts, StateBackup, load};
+
+pub(crate) const BACKUP: StateBackup = StateBackup {
+    load: |chunks, at| load(chunks, at, Queue::resume_beyond),
+    facts: |frozen| {
+        let queue = frozen.state::<Queue>()?;
+        Some(Facts::from_iter([("tasks".to_owned(), (queue.waiting() + queue.taken()).into())]))
+    },
+    hint: None,
+};
+
 /// For a worker that does not say how long it waits.
 const WAIT_MS: u64 = 10_000;
 

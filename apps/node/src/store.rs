@@ -19,7 +19,7 @@ pub(crate) const SERVICE: Service = Service {
         Ok(vec![rings, engine])
     },
     offline: Offline::of::<StoreLifecycle>(),
-    backup: Backup::LeftOut("`synod backup` copies its rows, unless it is told not to"),
+    backup: Backup::External(synod_store_server::EXTERNAL_DATA),
     hints: &[
         "{synod} store put cart milk --w 2{cluster}",
         "curl http://{http}/store/keys/default/cart",

@@ -12,7 +12,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use crate::{Backup, Base, Front, Offline, Service, load};
+use crate::backup::{Facts, StateBackup, load};
+use crate::{Backup, Base, Front, Offline, Service};
 
 /// Pause before the next attempt to take the agent's directory.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
@@ -23,12 +24,24 @@ pub(crate) const SERVICE: Service = Service {
     seed,
     shown: None,
     offline: Offline::of::<TasksLifecycle>(),
-    backup: Backup::State(|chunks, at| load(chunks, at, <Replicated>::resume_beyond)),
+    backup: Backup::State(BACKUP),
     tries: &[],
     hints: &[
         "{synod} tasks run --name hello --wait{cluster} -- echo hello",
         "curl -L http://{http}/state    # frameworks of Mesos take {http}; the page is http://{http}/tasks/",
     ],
+};
+
+const BACKUP: StateBackup = StateBackup {
+    load: |chunks, at| load(chunks, at, <Replicated>::resume_beyond),
+    facts: |frozen| {
+        let (.., registry) =
+            frozen.state::<<Replicated as synod_consensus::StateMachine>::Frozen>()?;
+        let apps = registry.apps.iter().filter(|(_, app)| !app.is_over());
+        let apps = apps.map(|(name, app)| (name.to_string(), app.instances));
+        Some(Facts::from_iter([("instances".to_owned(), apps.collect())]))
+    },
+    hint: Some("Apps are stopped: `{synod} tasks scale NAME N` starts one"),
 };
 
 fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {

@@ -1,12 +1,15 @@
 //! What can be typed.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand, value_parser};
 use synod_cli::exit::Result;
 use synod_cli::place::{ClusterArgs, Target};
 use synod_engines::EngineName;
+
+use crate::external::ServiceCopy;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -45,13 +48,13 @@ pub struct NodesArgs {
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub struct BackupArgs {
-    /// Where it goes; - is standard output. An older backup there is replaced once the new one is whole
+    /// Where it goes; - is standard output. An older backup there is replaced only by a complete one
     pub(crate) file: PathBuf,
     /// Take none: read FILE as a restore would, and say what it holds
     #[arg(long)]
     pub(crate) verify: bool,
-    /// Leave out the rows of the tunable store, or the files
-    #[arg(long, value_name = "SERVICE", value_parser = ["store", "fs"], value_delimiter = ',', conflicts_with = "verify")]
+    /// Leave out the data that this service keeps outside the log, such as rows or files
+    #[arg(long, value_name = "SERVICE", value_parser = PossibleValuesParser::new(ServiceCopy::names()), value_delimiter = ',', conflicts_with = "verify")]
     pub(crate) without: Vec<String>,
     /// Take it from this node [default: a follower, else the leader]
     #[arg(long, value_name = "ID", conflicts_with = "verify")]
@@ -65,17 +68,21 @@ pub struct BackupArgs {
 #[command(after_help = EXAMPLES)]
 pub struct RestoreArgs {
     /// What `synod backup` wrote; - is standard input
-    pub(crate) file: PathBuf,
+    #[arg(required_unless_present = "abandon")]
+    file: Option<PathBuf>,
     /// Where the new cluster keeps its data: missing or empty
-    #[arg(long, required_unless_present = "into")]
+    #[arg(long, required_unless_present_any = ["into", "abandon"])]
     pub(crate) dir: Option<PathBuf>,
-    /// Make none: write the rows of store and the files of fs to a running cluster, named by its cluster.toml or HTTP addresses
+    /// Make none: write the rows and files to a running cluster, named by its cluster.toml or HTTP addresses
     #[arg(long, value_name = "FILE|ADDRESSES", conflicts_with_all = ["dir", "nodes", "engine", "port"])]
     pub(crate) into: Option<String>,
     /// With --into: write though the cluster has rows or files, in place of those with the same names
     #[arg(long, conflicts_with = "dir")]
     pub(crate) overwrite: bool,
-    /// With --into: how long the cluster may be silent, in milliseconds
+    /// Give up the unfinished restore of this running cluster: it keeps the data that it has, and allows backups again
+    #[arg(long, value_name = "FILE|ADDRESSES", conflicts_with_all = ["file", "dir", "into", "overwrite", "nodes", "engine", "port"])]
+    pub(crate) abandon: Option<String>,
+    /// With --into or --abandon: how long the cluster may be silent, in milliseconds
     #[arg(long, default_value_t = 30_000, value_parser = value_parser!(u32).range(1..))]
     timeout_ms: u32,
     /// How many nodes [default: as many as voted in the old cluster]
@@ -100,6 +107,10 @@ impl NodesArgs {
 }
 
 impl RestoreArgs {
+    pub(crate) fn file(&self) -> &Path {
+        self.file.as_deref().expect("only --abandon goes without a file")
+    }
+
     pub(crate) fn target(&self, cluster: &str) -> Result<Target> {
         NodesArgs { cluster: Some(cluster.into()), timeout_ms: self.timeout_ms, json: self.json }
             .target()

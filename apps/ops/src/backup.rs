@@ -1,27 +1,26 @@
 //! `synod backup`: fetches a backup from a node, and checks every byte on its way.
 //!
 //! Any node's backup holds all that was acknowledged, so the choice of one is only about load: a follower has least to
-//! do. If the node fails, the next is asked. The services that the node leaves out are then [copied](crate::outside) behind it.
+//! do. If the node fails, the next is asked. The services that the node leaves out are then [copied](crate::external) behind it.
 
-use std::fmt::Display;
-use std::fs::File;
-use std::io::{self, IsTerminal, Read, Seek, Write};
-use std::os::fd::AsFd;
+use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use hyper::StatusCode;
 use indicatif::{ProgressBar, ProgressStyle};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::note;
 use synod_cli::place::Target;
-use synod_node::backup::format::{Decoder, Encoder, MAGIC, Manifest};
+use synod_node::backup::external::{Sink, Transfer};
+use synod_node::backup::format::{Decoder, Encoder, Manifest, Missing};
 use synod_tls::DENIED;
-use tempfile::NamedTempFile;
 
 use crate::args::{BackupArgs, patience};
-use crate::http::get;
-use crate::outside::{Clients, Outside, Snapshot};
+use crate::destination::Destination;
+use crate::external::ServiceCopy;
+use crate::http::request;
 use crate::saved::{self, Saved};
 use crate::survey::{Node, Survey};
 
@@ -46,51 +45,99 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
             None => std::future::pending().await,
         }
     };
-    let mut out = Out::open(path, is_piped).map_err(|error| unwritten(path, &error))?;
-    let mut snapshot = None;
+    let mut out = Destination::open(path, is_piped).map_err(|error| unwritten(path, &error))?;
+    let mut transfers = Vec::new();
     let saved = tokio::select! {
-        saved = save(args, &mut out, &mut snapshot) => saved,
+        saved = save(args, &mut out, &mut transfers) => saved,
         () = asked => Err(not_taken("it was interrupted")),
     };
-    if let Some(snapshot) = snapshot {
-        snapshot.release().await;
+    for transfer in transfers {
+        transfer.release().await.unwrap_or_else(|why| note!("{why}"));
     }
     let saved = saved?;
-    out.keep(path).map_err(|error| unwritten(path, &error))?;
+    let is_complete = saved.missing.is_empty();
+    let name = out.keep(path, is_complete).map_err(|error| unwritten(path, &error))?;
+    let word = if is_complete { "saved" } else { "INCOMPLETE" };
     match is_piped {
-        true => saved.lines("saved").iter().for_each(|line| note!("{line}")),
-        false => saved.tell("saved", json),
+        true => saved.lines(word).iter().for_each(|line| note!("{line}")),
+        false => saved.tell(word, json),
     }
-    Ok(Exit::Done)
+    if name != path {
+        note!("{} is unchanged; the incomplete backup is in {}", path.display(), name.display());
+    }
+    Ok(if is_complete { Exit::Done } else { Exit::Unknown })
 }
 
 pub(crate) fn verify(args: &BackupArgs) -> Result<Exit> {
-    saved::read(&args.file, drop)?.tell("whole", args.nodes.json);
-    Ok(Exit::Done)
+    let saved = saved::read(&args.file, drop)?;
+    let (word, exit) =
+        if saved.missing.is_empty() { ("whole", Exit::Done) } else { ("INCOMPLETE", Exit::No) };
+    saved.tell(word, args.nodes.json);
+    Ok(exit)
 }
 
-/// Writes all of a backup: what a node sends, then the copies, then the end.
-async fn save(args: &BackupArgs, out: &mut Out, snapshot: &mut Option<Snapshot>) -> Result<Saved> {
+/// Writes all of a backup: what a node sends, then the copies, then the end. The caller releases the
+/// `transfers`, also if this is cancelled.
+async fn save(
+    args: &BackupArgs,
+    out: &mut Destination,
+    transfers: &mut Vec<Box<dyn Transfer>>,
+) -> Result<Saved> {
     let target = args.nodes.target()?;
-    let (mut draft, clients) = insist(args, &target, out).await?;
-    let manifest = draft.manifest.clone();
-    let outside = manifest.copied.iter().filter_map(|name| Outside::named(name));
-    let mut copies = Vec::new();
-    for (place, service) in (manifest.services.len()..).zip(outside) {
-        let mut counts = service.nothing();
-        let mut sink = |chunk: &[u8]| {
-            service.count(chunk, &mut counts).map_err(|why| not_copied(service.name(), why))?;
-            draft.add(place, chunk, out).map_err(|error| unwritten(&args.file, &error))
-        };
-        service.save(&clients, snapshot, &mut sink).await?;
-        copies.push((service, counts));
+    let (mut draft, survey) = insist(args, &target, out).await?;
+    let (manifest, mut missing) = (draft.manifest.clone(), Vec::new());
+    let mut copies: Vec<_> =
+        manifest.copied.iter().filter_map(|name| ServiceCopy::named(name)).collect();
+    for (place, copy) in (manifest.services.len()..).zip(&mut copies) {
+        transfers.push(copy.connect(&target, &survey));
+        let (name, transfer) = (copy.name, transfers.last().expect("one was just added"));
+        let mut sink =
+            CopySink { draft: &mut draft, out, place, copy, missing: &mut missing, failure: None };
+        let saved = transfer.save(&mut sink).await;
+        if let Some(error) = sink.failure {
+            return Err(unwritten(&args.file, &error));
+        }
+        saved
+            .map_err(|why| not_taken(&format!("{name}: {why} (--without {name} leaves it out)")))?;
     }
     let size_bytes = draft.end(out).map_err(|error| unwritten(&args.file, &error))?;
-    Ok(Saved { manifest, copies, size_bytes })
+    Ok(Saved { manifest, copies, missing, size_bytes })
+}
+
+/// Adds one service's copy to a backup.
+struct CopySink<'a> {
+    draft: &'a mut Draft,
+    out: &'a mut Destination,
+    /// The service's place in the manifest.
+    place: usize,
+    copy: &'a mut ServiceCopy,
+    missing: &'a mut Vec<Missing>,
+    /// Set if the destination failed, rather than the service.
+    failure: Option<io::Error>,
+}
+
+impl Sink for CopySink<'_> {
+    fn chunk(&mut self, chunk: &[u8]) -> std::result::Result<(), String> {
+        self.copy.count(chunk)?;
+        let added = self.draft.add(self.place, chunk, self.out);
+        added.map_err(|error| self.failure.insert(error).to_string())
+    }
+
+    fn missing(&mut self, name: &str, why: &str) -> std::result::Result<(), String> {
+        let missing = Missing::new(self.copy.name, name, why);
+        let frame = self.draft.encoder.missing(&missing);
+        self.missing.push(missing);
+        let written = write(&frame, self.out, &self.draft.progress);
+        written.map_err(|error| self.failure.insert(error).to_string())
+    }
 }
 
 /// Asks one node after the other until one has sent all, or none has sent anything for too long.
-async fn insist(args: &BackupArgs, target: &Target, out: &mut Out) -> Result<(Draft, Clients)> {
+async fn insist(
+    args: &BackupArgs,
+    target: &Target,
+    out: &mut Destination,
+) -> Result<(Draft, Survey)> {
     let (mut deadline, mut broken) = (Instant::now() + patience(target), 0);
     loop {
         let survey = Survey::of(target).await?;
@@ -100,24 +147,23 @@ async fn insist(args: &BackupArgs, target: &Target, out: &mut Out) -> Result<(Dr
             let why = match fetch(target, node, &args.without, &mut decoder, out).await {
                 Ok(draft) => match survey.services().iter().copied().find(|it| !draft.names(it)) {
                     Some(service) => format!("its backup lacks the service {service}"),
-                    None => return Ok((draft, Clients::of(target, &survey))),
+                    None => return Ok((draft, survey)),
                 },
                 Err(Broken::Node(why)) if why.starts_with(&format!("{DENIED}:")) => {
                     return Err(Failure::new(Exit::NotDone, why));
                 }
                 Err(Broken::Node(why)) => why,
+                Err(Broken::Refused(why)) => return Err(not_taken(&why)),
                 Err(Broken::Out(error)) => return Err(unwritten(&args.file, &error)),
             };
             let why = format!("node {}: {why}", node.status.node);
             if decoder.size_bytes() > 0 {
                 (deadline, broken) = (Instant::now() + patience(target), broken + 1);
-                let Out::File(file) = out else { return Err(not_taken(&why)) };
-                if broken == MAX_BROKEN {
+                let is_cleared = out.clear().map_err(|error| unwritten(&args.file, &error))?;
+                if !is_cleared || broken == MAX_BROKEN {
                     return Err(not_taken(&why));
                 }
                 note!("{why}; beginning anew");
-                let emptied = file.as_file().set_len(0).and_then(|()| file.rewind());
-                emptied.map_err(|error| unwritten(&args.file, &error))?;
             }
             whys.push(why);
         }
@@ -148,6 +194,8 @@ fn candidates(survey: &Survey, wanted: Option<u64>) -> Result<Vec<&Node>> {
 /// Which side of a transfer failed.
 enum Broken {
     Node(String),
+    /// The cluster must not be backed up now. Every node would say the same.
+    Refused(String),
     Out(io::Error),
 }
 
@@ -156,10 +204,19 @@ async fn fetch(
     node: &Node,
     without: &[String],
     decoder: &mut Decoder,
-    out: &mut Out,
+    out: &mut Destination,
 ) -> std::result::Result<Draft, Broken> {
     let flawed = |flaw| Broken::Node(format!("what it sent: {flaw}"));
-    let mut answer = get(target, &node.address, "/backup").await.map_err(Broken::Node)?;
+    let (status, mut answer) =
+        request(target, &node.address, "/backup").await.map_err(Broken::Node)?;
+    if !status.is_success() {
+        let why = answer.refusal("/backup", status).await;
+        return Err(if status == StatusCode::CONFLICT {
+            Broken::Refused(why)
+        } else {
+            Broken::Node(why)
+        });
+    }
     let mut draft = None;
     while let Some(bytes) = answer.next().await.map_err(Broken::Node)? {
         decoder.feed(&bytes);
@@ -185,15 +242,19 @@ struct Draft {
 
 impl Draft {
     /// Begins with the manifest of a node, and takes on what that leaves out.
-    fn begin(mut manifest: Manifest, without: &[String], out: &mut Out) -> io::Result<Self> {
-        let copied = manifest
-            .left_out
-            .extract_if(.., |it| Outside::named(&it.name).is_some() && !without.contains(&it.name));
+    fn begin(
+        mut manifest: Manifest,
+        without: &[String],
+        out: &mut Destination,
+    ) -> io::Result<Self> {
+        let copied = manifest.left_out.extract_if(.., |it| {
+            ServiceCopy::named(&it.name).is_some() && !without.contains(&it.name)
+        });
         manifest.copied = copied.map(|it| it.name).collect();
         let (encoder, head) = Encoder::new(&manifest);
         let style = ProgressStyle::with_template("{bytes} at {bytes_per_sec}");
         let progress = ProgressBar::no_length().with_style(style.expect("the template is right"));
-        out.write(&head, &progress)?;
+        write(&head, out, &progress)?;
         Ok(Self { manifest, encoder, progress })
     }
 
@@ -204,69 +265,19 @@ impl Draft {
         names.chain(copied).any(|name| name == service)
     }
 
-    fn add(&mut self, service: usize, chunk: &[u8], out: &mut Out) -> io::Result<()> {
-        out.write(&self.encoder.chunk(service as u32, chunk), &self.progress)
+    fn add(&mut self, service: usize, chunk: &[u8], out: &mut Destination) -> io::Result<()> {
+        write(&self.encoder.chunk(service as u32, chunk), out, &self.progress)
     }
 
     /// How many bytes it has in all.
-    fn end(self, out: &mut Out) -> io::Result<u64> {
-        out.write(&self.encoder.end(), &self.progress).map(|()| self.progress.position())
+    fn end(self, out: &mut Destination) -> io::Result<u64> {
+        write(&self.encoder.end(), out, &self.progress).map(|()| self.progress.position())
     }
 }
 
-/// Where a backup goes.
-enum Out {
-    /// A file that only its owner may read. It gets its name when it is whole, and is removed otherwise.
-    File(NamedTempFile),
-    /// Standard output, without a buffer that looks for lines.
-    Piped(File),
-}
-
-impl Out {
-    fn open(path: &Path, is_piped: bool) -> io::Result<Self> {
-        if is_piped {
-            return Ok(Self::Piped(io::stdout().as_fd().try_clone_to_owned()?.into()));
-        }
-        if path.exists() && !is_replaceable(path)? {
-            return Err(io::Error::other("it is there, and is no backup"));
-        }
-        let mut file = tempfile::Builder::new();
-        file.prefix(".synod-backup-").tempfile_in(folder(path)).map(Self::File)
-    }
-
-    fn write(&mut self, bytes: &[u8], progress: &ProgressBar) -> io::Result<()> {
-        progress.inc(bytes.len() as u64);
-        match self {
-            Self::File(file) => file.write_all(bytes),
-            Self::Piped(pipe) => pipe.write_all(bytes),
-        }
-    }
-
-    /// The backup is whole; a file is durable when this returns.
-    fn keep(self, path: &Path) -> io::Result<()> {
-        let Self::File(file) = self else { return Ok(()) };
-        file.as_file().sync_all()?;
-        file.persist(path)?;
-        File::open(folder(path))?.sync_all()
-    }
-}
-
-/// Whether what is there is an older backup, or an empty file.
-fn is_replaceable(path: &Path) -> io::Result<bool> {
-    if !path.symlink_metadata()?.is_file() {
-        return Ok(false);
-    }
-    let mut begin = Vec::new();
-    File::open(path)?.take(MAGIC.len() as u64).read_to_end(&mut begin)?;
-    Ok(begin.is_empty() || begin == MAGIC)
-}
-
-fn folder(path: &Path) -> &Path {
-    path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
-
-pub(crate) fn not_copied(service: &str, why: impl Display) -> Failure {
-    not_taken(&format!("{service}: {why} (--without {service} leaves it out)"))
+fn write(bytes: &[u8], out: &mut Destination, progress: &ProgressBar) -> io::Result<()> {
+    progress.inc(bytes.len() as u64);
+    out.write(bytes)
 }
 
 fn not_taken(why: &str) -> Failure {

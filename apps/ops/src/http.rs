@@ -1,4 +1,4 @@
-//! Requests to nodes. Every one is made by [`get`].
+//! Requests to nodes. Every one is made by [`request`].
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::handshake;
-use hyper::{Request, header};
+use hyper::{Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -30,6 +30,16 @@ pub(crate) struct Answer {
 
 /// Asks the node of `target` that speaks HTTP at `address`. An error says why there is no answer, or none but a refusal.
 pub(crate) async fn get(target: &Target, address: &str, path: &str) -> Result<Answer, String> {
+    let (status, answer) = request(target, address, path).await?;
+    if status.is_success() { Ok(answer) } else { Err(answer.refusal(path, status).await) }
+}
+
+/// Like [`get`], but returns an answer of any status.
+pub(crate) async fn request(
+    target: &Target,
+    address: &str,
+    path: &str,
+) -> Result<(StatusCode, Answer), String> {
     let patience = patience(target);
     let (connector, mut request) =
         (Connector::current(), Request::get(path).header(header::HOST, address));
@@ -48,18 +58,19 @@ pub(crate) async fn get(target: &Target, address: &str, path: &str) -> Result<An
     tokio::spawn(connection);
     let response = timeout(patience, sender.send_request(request)).await;
     let (head, body) = response.map_err(|_| SILENT)?.map_err(foreign)?.into_parts();
-    let answer = Answer { body, patience };
-    if head.status.is_success() {
-        return Ok(answer);
-    }
-    let said: Value = answer.json().await.unwrap_or_default();
-    Err(match said["error"].as_str() {
-        Some(why) => why.replace(char::is_control, " "),
-        None => format!("{path}: {} (is this a node of an older version?)", head.status),
-    })
+    Ok((head.status, Answer { body, patience }))
 }
 
 impl Answer {
+    /// The reason that an answer with an error status gives.
+    pub(crate) async fn refusal(self, path: &str, status: StatusCode) -> String {
+        let said: Value = self.json().await.unwrap_or_default();
+        match said["error"].as_str() {
+            Some(why) => why.replace(char::is_control, " "),
+            None => format!("{path}: {status} (is this a node of an older version?)"),
+        }
+    }
+
     /// Its next bytes; `None` at its end.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, String> {
         let frame = timeout(self.patience, self.body.frame()).await.map_err(|_| SILENT)?;

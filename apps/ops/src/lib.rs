@@ -3,18 +3,19 @@
 //! | module | what it does |
 //! |---|---|
 //! | `args` | what can be typed |
-//! | `backup`, `restore` | take a backup, and make a cluster of one; `saved` reads one and tells of it |
-//! | `outside`, `refill` | copy the services whose data is not in their log, and write that back |
+//! | `backup`, `restore` | take a backup, and make a cluster of one; `destination` stores one, `saved` reads and describes one |
+//! | `external`, `refill` | copy the services whose data is not in their log, and write that back |
 //! | `doctor`, `check` | look at a running cluster, and at a node's file; both report `finding`s |
 //! | `survey`, `http` | find the nodes of a cluster, and ask them |
 
 mod args;
 mod backup;
 mod check;
+mod destination;
 mod doctor;
+mod external;
 mod finding;
 mod http;
-mod outside;
 mod refill;
 mod restore;
 mod saved;
@@ -31,11 +32,11 @@ pub fn run(command: Command) -> Result<Exit> {
     let (json, ended) = match command {
         Command::Backup(args) if args.verify => (args.nodes.json, backup::verify(&args)),
         Command::Backup(args) => (args.nodes.json, block_on(backup::take(&args))),
-        Command::Restore(args) => match (&args.dir, &args.into) {
-            (Some(dir), _) => (args.json, restore::run(&args, dir)),
-            (None, into) => {
-                (args.json, block_on(refill::run(&args, into.as_ref().expect("one is required"))))
-            }
+        Command::Restore(args) => match (&args.dir, &args.into, &args.abandon) {
+            (Some(dir), ..) => (args.json, restore::run(&args, dir)),
+            (_, Some(cluster), _) => (args.json, block_on(refill::run(&args, cluster))),
+            (.., Some(cluster)) => (args.json, block_on(refill::abandon(&args, cluster))),
+            (None, None, None) => unreachable!("the parser requires one of them"),
         },
         Command::Doctor(args) => (args.json, block_on(doctor::run(&args))),
     };

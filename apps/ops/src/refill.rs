@@ -1,59 +1,67 @@
-//! `synod restore --into`: writes the rows and files of a backup to a running cluster.
+//! The second step of a restore. `--into` writes the data that is outside the log to a running cluster,
+//! and `--abandon` gives that up.
 //!
-//! The backup is read twice, so that nothing is written of one that is not whole.
+//! The backup is read twice, so that nothing of a damaged one is written.
 
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use serde_json::json;
+use synod_clerk::Operator;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::tell;
-use synod_cli::say;
+use synod_cli::place::Target;
+use synod_cli::{note, say};
+use synod_lifecycle::ClusterCommand;
+use synod_node::backup::external::Source;
 
-use crate::args::RestoreArgs;
-use crate::outside::{Clients, Refusals};
-use crate::saved::{self, Reader};
+use crate::args::{RestoreArgs, patience};
+use crate::saved::{self, Reader, Saved};
 use crate::survey::Survey;
 
+/// Maximum number of refused items that are named.
+const MAX_NAMED: u64 = 100;
+
 pub(crate) async fn run(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
-    let (file, refused) = (&*args.file, |why| format!("{why}; nothing was changed"));
-    if file.as_os_str() == "-" || file.metadata().is_ok_and(|it| !it.is_file()) {
-        return Err(Failure::usage(refused("--into reads FILE twice, so it takes no pipe".into())));
+    let (file, refused) = (args.file(), |why: &str| format!("{why}; nothing was changed"));
+    if file.as_os_str() == "-" || file.metadata().is_ok_and(|found| !found.is_file()) {
+        return Err(Failure::usage(refused("--into reads FILE twice, so it takes no pipe")));
     }
     let saved = saved::read(file, drop)?;
     if saved.copies.is_empty() {
-        let why = "this backup has neither store nor fs, and all else is restored with --dir";
-        return Err(Failure::usage(refused(why.into())));
+        let why = "this backup has no data outside the log, and all else is restored with --dir";
+        return Err(Failure::usage(refused(why)));
     }
     let target = args.target(cluster)?;
     let survey = Survey::of(&target).await?;
-    let clients = Clients::of(&target, &survey);
-    for (service, _) in &saved.copies {
-        let name = service.name();
+    for copy in &saved.copies {
+        let name = copy.name;
         let why = if !survey.services().contains(name) {
             format!("this cluster has no {name}")
         } else if args.overwrite {
             continue;
         } else {
-            match service.is_empty(&clients).await {
+            match copy.connect(&target, &survey).is_empty().await {
                 Ok(true) => continue,
                 Ok(false) => format!("{name} is not empty, and only --overwrite writes there"),
                 Err(why) => format!("{name}: {why}"),
             }
         };
-        return Err(Failure::new(Exit::NotDone, refused(why)));
+        return Err(Failure::new(Exit::NotDone, refused(&why)));
     }
-    let in_part = |why| {
-        let what = format!("{why}; a part may be written: do it again, with --overwrite");
-        Failure::new(Exit::Unknown, what)
-    };
-    let (mut reader, refusals) = (Reader::open(file)?, Refusals::default());
-    for (place, (service, _)) in (saved.manifest.services.len()..).zip(&saved.copies) {
-        let written = service.write(&clients, &mut reader.chunks_of(place), &refusals).await;
-        written.map_err(|why| in_part(format!("{}: {why}", service.name())))?;
-    }
-    reader.end().map_err(|why| in_part(format!("{}: {why}", file.display())))?;
-    if let count @ 1.. = refusals.0.get() {
-        return Err(Failure::new(
-            Exit::Unknown,
-            format!("all is written, but for {count} refused"),
-        ));
+    write_back(args, &saved, &target, &survey).await?;
+    let written = saved.copies.iter().map(|copy| copy.name);
+    let unrestored = unrestored(&survey);
+    for name in written.filter(|name| unrestored.contains(name)) {
+        finish(&target, &survey, name).await.map_err(|failure| {
+            let what = format!(
+                "all data is written, but the cluster still counts {name} as unrestored: {}; \
+                 `synod restore --abandon {cluster}` clears that and keeps the data",
+                failure.what
+            );
+            Failure::new(Exit::Unknown, what)
+        })?;
     }
     match args.json {
         true => tell(&saved.as_json()),
@@ -62,5 +70,78 @@ pub(crate) async fn run(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
             saved.copied().for_each(|line| say!("{line}"));
         }
     }
+    saved.missing_lines().for_each(|line| note!("{line}"));
+    Ok(if saved.missing.is_empty() { Exit::Done } else { Exit::Unknown })
+}
+
+async fn write_back(
+    args: &RestoreArgs,
+    saved: &Saved,
+    target: &Target,
+    survey: &Survey,
+) -> Result<()> {
+    let in_part = |why| {
+        let what = format!("{why}; a part may be written: do it again, with --overwrite");
+        Failure::new(Exit::Unknown, what)
+    };
+    let (mut reader, refusals) = (Reader::open(args.file())?, Cell::new(0));
+    let refused = |name: &str, why: &str| {
+        if refusals.replace(refusals.get() + 1) < MAX_NAMED {
+            note!("{name:?} is refused: {why}");
+        }
+    };
+    for (place, copy) in (saved.manifest.services.len()..).zip(&saved.copies) {
+        let missing = saved.missing.iter().filter(|missing| missing.service == copy.name);
+        let missing = missing.map(|missing| missing.name.as_str()).collect();
+        let source = Source { chunks: &mut reader.chunks_of(place), missing, refused: &refused };
+        let written = copy.connect(target, survey).write_back(source).await;
+        written.map_err(|why| in_part(format!("{}: {why}", copy.name)))?;
+    }
+    reader.end().map_err(|why| in_part(format!("{}: {why}", args.file().display())))?;
+    let advice = match unrestored(survey).is_empty() {
+        true => "",
+        false => "; the restore stays unfinished until --overwrite succeeds, or --abandon ends it",
+    };
+    match refusals.get() {
+        0 => Ok(()),
+        count => Err(Failure::new(
+            Exit::Unknown,
+            format!("all is written, but for {count} refused{advice}"),
+        )),
+    }
+}
+
+/// Ends an unfinished restore without writing or deleting any data.
+pub(crate) async fn abandon(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
+    let target = args.target(cluster)?;
+    let survey = Survey::of(&target).await?;
+    let names = Vec::from_iter(unrestored(&survey));
+    for name in &names {
+        finish(&target, &survey, name).await?;
+    }
+    if args.json {
+        tell(&json!({ "abandoned": names }));
+    } else if names.is_empty() {
+        say!("no restore is unfinished; nothing was changed");
+    } else {
+        say!("abandoned the restore of {}", names.join(" and "));
+        note!("Backups work again. Keep the old one apart: a new one lacks what was not restored.");
+    }
     Ok(Exit::Done)
+}
+
+/// The services that any node counts as unrestored.
+fn unrestored(survey: &Survey) -> BTreeSet<&str> {
+    survey.nodes.iter().flat_map(|node| &node.status.unrestored).map(String::as_str).collect()
+}
+
+async fn finish(target: &Target, survey: &Survey, service: &str) -> Result<()> {
+    let addresses: Vec<_> = match target.cluster {
+        Some(_) => target.addresses.clone(),
+        // The typed addresses are those of HTTP.
+        None => survey.members.iter().filter_map(|member| member.client.clone()).collect(),
+    };
+    let operator = Operator::new(addresses, target.options.clone());
+    let operator = operator.until(Instant::now() + patience(target));
+    Ok(operator.change_cluster(ClusterCommand::FinishRestore(service.into())).await?)
 }

@@ -31,7 +31,7 @@ const UNFINISHED: &str = "unfinished-restore";
 pub(crate) fn run(args: &RestoreArgs, dir: &Path) -> Result<Exit> {
     is_empty(dir).map_err(|error| unusable(dir, &error))?;
     let mut loaded = Vec::new();
-    let saved = saved::read(&args.file, |service| loaded.push(service))?;
+    let saved = saved::read(args.file(), |service| loaded.push(service))?;
     let cluster = make(dir, &wish(args, &saved.manifest, &loaded)?, &loaded)?;
     let (id, nodes, engine) = (cluster.cluster, cluster.nodes.len(), cluster.engine);
     let revision = loaded.iter().find_map(|it| facts(&it.state).remove("revision"));
@@ -51,12 +51,12 @@ pub(crate) fn run(args: &RestoreArgs, dir: &Path) -> Result<Exit> {
         );
         say!("Start it: {} up --dir {}", program(), word(dir));
     }
-    if loaded.iter().any(|it| it.service.name == "tasks") {
-        note!("Apps are stopped: `{} tasks scale NAME N` starts one", program());
+    for hint in loaded.iter().filter_map(Loaded::hint) {
+        note!("{}", hint.replace("{synod}", program()));
     }
     if !saved.copies.is_empty() {
         // That step reads no pipe.
-        let file = if args.file.is_file() { word(&args.file) } else { "FILE".into() };
+        let file = if args.file().is_file() { word(args.file()) } else { "FILE".into() };
         let cluster = word(&dir.join(CLUSTER_FILE));
         let names = saved.manifest.copied.join(" and ");
         note!(
@@ -67,6 +67,7 @@ pub(crate) fn run(args: &RestoreArgs, dir: &Path) -> Result<Exit> {
     for left_out in &saved.manifest.left_out {
         note!("NOT in this backup: {}, which begins empty", left_out.name);
     }
+    saved.missing_lines().for_each(|line| note!("{line}"));
     Ok(Exit::Done)
 }
 

@@ -11,18 +11,20 @@ use serde_json::{Map, Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{as_text, tell};
 use synod_cli::{note, say};
-use synod_node::backup::format::{Decoder, Held, LeftOut, Manifest};
+use synod_node::backup::format::{Decoder, Held, LeftOut, Manifest, Missing};
 use synod_serve::backup::Loaded;
 
-use crate::outside::{Counts, Outside};
+use crate::external::ServiceCopy;
 
 const READ_BYTES: usize = 256 << 10;
 
-/// A backup that is whole.
+/// A backup whose file is intact.
 pub(crate) struct Saved {
     pub(crate) manifest: Manifest,
     /// What it holds of the services that it has copied.
-    pub(crate) copies: Vec<(Outside, Counts)>,
+    pub(crate) copies: Vec<ServiceCopy>,
+    /// The items that could not be read when the backup was taken.
+    pub(crate) missing: Vec<Missing>,
     pub(crate) size_bytes: u64,
 }
 
@@ -44,8 +46,8 @@ impl Saved {
     pub(crate) fn as_json(&self) -> Value {
         let mut told = json!(self.manifest);
         told["size_bytes"] = self.size_bytes.into();
-        told["copied"] =
-            self.copies.iter().map(|(it, counts)| (it.name(), facts(counts))).collect();
+        told["copied"] = self.copies.iter().map(|copy| (copy.name, copy.facts())).collect();
+        told["missing"] = json!(self.missing);
         told
     }
 
@@ -66,18 +68,21 @@ impl Saved {
     }
 
     pub(crate) fn copied(&self) -> impl Iterator<Item = String> {
-        self.copies.iter().map(|(service, counts)| line(service.name(), &facts(counts)))
+        self.copies.iter().map(|copy| line(copy.name, &copy.facts()))
     }
 
     fn lacks(&self) -> impl Iterator<Item = String> {
         let line =
             |LeftOut { name, instead }: &LeftOut| format!("NOT in this backup: {name}; {instead}");
-        self.manifest.left_out.iter().map(line)
+        self.manifest.left_out.iter().map(line).chain(self.missing_lines())
     }
-}
 
-fn facts(counts: &Counts) -> Map<String, Value> {
-    counts.iter().map(|&(name, count)| (name.to_owned(), count.into())).collect()
+    pub(crate) fn missing_lines(&self) -> impl Iterator<Item = String> {
+        self.missing.iter().map(|Missing { service, name, why, .. }| {
+            format!("MISSING from this backup: {service} {name:?}: {why}")
+                .replace(char::is_control, " ")
+        })
+    }
 }
 
 fn line(service: &str, facts: &Map<String, Value>) -> String {
@@ -91,11 +96,23 @@ pub(crate) fn read(path: &Path, each: impl FnMut(Loaded)) -> Result<Saved> {
     let manifest = reader.decoder.manifest().cloned().unwrap_or_default();
     let copies = reader.load(&manifest, each).and_then(|()| reader.count(&manifest));
     // Damage explains why a service could not be read, so it is told first.
-    let saved =
-        reader.end().and_then(|size| Ok(Saved { manifest, copies: copies?, size_bytes: size }));
+    let saved = reader.end().and_then(|size_bytes| {
+        Ok(Saved {
+            manifest,
+            copies: copies?,
+            missing: reader.decoder.missing().into(),
+            size_bytes,
+        })
+    });
     saved.map_err(|why| {
         Failure::new(Exit::Data, format!("{}: {why}; nothing was changed", path.display()))
     })
+}
+
+/// Whether the file is an intact backup that marks items as missing.
+pub(crate) fn is_incomplete(path: &Path) -> bool {
+    Reader::open(path)
+        .is_ok_and(|mut reader| reader.end().is_ok() && !reader.decoder.missing().is_empty())
 }
 
 /// The chunks of a backup, one service after the other.
@@ -132,22 +149,23 @@ impl Reader {
         // The clock of this machine may be wrong.
         let now_us = now_us.max(manifest.taken_ms * 1_000);
         for (place, held) in manifest.services.iter().enumerate() {
-            each(Loaded::read(held, &mut self.chunks_of(place), now_us)?);
+            each(Loaded::read_awaiting(
+                held,
+                &mut self.chunks_of(place),
+                now_us,
+                &manifest.copied,
+            )?);
         }
         Ok(())
     }
 
-    fn count(
-        &mut self,
-        manifest: &Manifest,
-    ) -> std::result::Result<Vec<(Outside, Counts)>, String> {
+    fn count(&mut self, manifest: &Manifest) -> std::result::Result<Vec<ServiceCopy>, String> {
         let count = |(place, name): (usize, &String)| {
             let unknown =
                 || format!("it holds the service {name}, which this program cannot restore");
-            let service = Outside::named(name).ok_or_else(unknown)?;
-            let mut counts = service.nothing();
-            let counted = self.chunks_of(place).try_for_each(|it| service.count(&it, &mut counts));
-            counted.map(|()| (service, counts)).map_err(|why| format!("{name}: {why}"))
+            let mut copy = ServiceCopy::named(name).ok_or_else(unknown)?;
+            let counted = self.chunks_of(place).try_for_each(|chunk| copy.count(&chunk));
+            counted.map(|()| copy).map_err(|why| format!("{name}: {why}"))
         };
         (manifest.services.len()..).zip(&manifest.copied).map(count).collect()
     }
@@ -165,9 +183,9 @@ impl Reader {
     }
 
     /// Reads the rest; how many bytes the backup has, if it is whole.
-    pub(crate) fn end(mut self) -> std::result::Result<u64, String> {
+    pub(crate) fn end(&mut self) -> std::result::Result<u64, String> {
         self.chunks_of(usize::MAX).for_each(drop);
-        self.failure.map_or(Ok(()), Err)?;
+        self.failure.take().map_or(Ok(()), Err)?;
         self.decoder.end().map(|_| self.decoder.size_bytes()).map_err(|flaw| flaw.to_string())
     }
 

@@ -26,6 +26,9 @@ pub(crate) struct Status {
     #[serde(default)]
     pub(crate) services: BTreeMap<String, Service>,
     pub(crate) tls: Option<Tls>,
+    /// Services whose data a restore has not written back yet.
+    #[serde(default)]
+    pub(crate) unrestored: Vec<String>,
 }
 
 /// How its certificates are.
@@ -60,6 +63,7 @@ pub(crate) struct Peer {
 pub(crate) struct Member {
     pub(crate) node: u64,
     pub(crate) seat: String,
+    pub(crate) client: Option<String>,
     pub(crate) http: Option<String>,
     pub(crate) incarnation: Option<String>,
 }

@@ -3,6 +3,7 @@
 //! All services are [frozen](Freezer::freeze) first, which takes no time that grows with them; then a thread of its own
 //! makes bytes of them as fast as the client takes them. [`mod@format`] says which bytes.
 
+pub mod external;
 pub mod format;
 
 use std::convert::Infallible;
@@ -72,6 +73,15 @@ impl Sources {
         }
         if states.is_empty() {
             return Err("this node has no data: it is an arbiter, or no member yet".into());
+        }
+        // The node has caught up by now, so this state is current.
+        let unrestored = Vec::from_iter(server.cluster().unrestored).join(" and ");
+        if !unrestored.is_empty() {
+            let why = format!(
+                "the restore of {unrestored} is unfinished; finish it with `synod restore BACKUP \
+                 --into CLUSTER`, or give it up with `synod restore --abandon CLUSTER`"
+            );
+            return Ok(refuse(StatusCode::CONFLICT, why));
         }
         let (pieces, body) = mpsc::channel(AHEAD);
         let write = move || {

@@ -137,7 +137,7 @@ impl HttpServer {
             problems.push(Problem::error(
                 "restore_unfinished",
                 format!("a restore is unfinished: the data of {services} is still missing"),
-                "finish it with `synod restore BACKUP --into CLUSTER.toml`; backups are refused until then",
+                "finish it with `synod restore BACKUP --into CLUSTER.toml`, or give it up with `synod restore --abandon CLUSTER.toml`; backups are refused until then",
             ));
         }
         let draining = cluster.draining.iter().filter(|node| status.log.members.contains(**node));

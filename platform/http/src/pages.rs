@@ -100,6 +100,9 @@ struct Document {
     state: Map<String, Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tls: Option<Value>,
+    /// Services whose data a restore has not written back yet.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unrestored: Vec<String>,
     pid: u32,
     version: &'static str,
     uptime_ms: u64,
@@ -204,6 +207,7 @@ async fn status(State(server): State<HttpServer>) -> Response {
             .collect(),
         state: first.state(),
         tls: server.security().state(),
+        unrestored: Vec::from_iter(server.cluster().unrestored),
         pid: std::process::id(),
         version: env!("CARGO_PKG_VERSION"),
         uptime_ms: server.common.started.elapsed().as_millis() as u64,

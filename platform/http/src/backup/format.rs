@@ -7,6 +7,9 @@
 //! After the first twelve bytes all are [frames](synod_codec::frame), each with its own checksum. The manifest is JSON.
 //! A chunk is one that a state machine made, or a part of a copy; its group is the place of that service in the manifest. The end holds a
 //! hash of all frames before it, so that none can be missing, doubled or out of place.
+//!
+//! An incomplete backup has one more frame for each item that could not be read. Readers that do not know that
+//! frame refuse the file, so none of them takes a part of a file for the whole.
 
 use std::fmt;
 
@@ -25,6 +28,7 @@ const PREFIX_BYTES: usize = 12;
 const MANIFEST: u8 = 0;
 const CHUNK: u8 = 1;
 const END: u8 = 2;
+const MISSING: u8 = 3;
 
 const MAX_MANIFEST_BYTES: usize = 1 << 20;
 /// As in a snapshot.
@@ -80,6 +84,26 @@ pub struct LeftOut {
     pub instead: String,
 }
 
+/// An item that could not be read in full when the backup was taken.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Missing {
+    /// The service that it belongs to.
+    pub service: String,
+    /// The file or keyspace.
+    pub name: String,
+    /// The error that reading it gave.
+    pub why: String,
+}
+
+impl Missing {
+    /// The item `name` of `service`.
+    #[must_use]
+    pub fn new(service: &str, name: &str, why: &str) -> Self {
+        Self { service: service.into(), name: name.into(), why: why.into() }
+    }
+}
+
 /// Writes a backup, piece by piece.
 pub struct Encoder(Hash);
 
@@ -96,6 +120,11 @@ impl Encoder {
     /// The next chunk of the service that has this place in the manifest.
     pub fn chunk(&mut self, service: u32, chunk: &[u8]) -> Vec<u8> {
         self.frame(CHUNK, service, chunk)
+    }
+
+    /// The frame that marks an item as missing.
+    pub fn missing(&mut self, missing: &Missing) -> Vec<u8> {
+        self.frame(MISSING, 0, &serde_json::to_vec(missing).expect("three strings are JSON"))
     }
 
     /// Its last bytes.
@@ -155,6 +184,7 @@ pub struct Decoder {
     size: u64,
     hash: Hash,
     manifest: Option<Manifest>,
+    missing: Vec<Missing>,
     /// The service whose chunks are being read.
     service: u32,
     has_begun: bool,
@@ -178,6 +208,12 @@ impl Decoder {
     #[must_use]
     pub fn manifest(&self) -> Option<&Manifest> {
         self.manifest.as_ref()
+    }
+
+    /// The items that the frames so far mark as missing.
+    #[must_use]
+    pub fn missing(&self) -> &[Missing] {
+        &self.missing
     }
 
     /// The next chunk, with the place of its service in the manifest; `None` if the bytes so far hold no more.
@@ -232,6 +268,10 @@ impl Decoder {
             (MANIFEST, None) => self.manifest = Some(Manifest::read(&payload)?),
             (CHUNK, Some(it)) if group >= self.service && it.has(group) => {
                 self.service = group;
+            }
+            (MISSING, Some(_)) => {
+                self.missing
+                    .push(serde_json::from_slice(&payload).map_err(|error| error.to_string())?);
             }
             (END, Some(_)) if payload[..] == self.hash.finish().to_le_bytes() => {
                 self.has_ended = true;

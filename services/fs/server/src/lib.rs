@@ -13,8 +13,10 @@
 //! | `store`, `owner`, `space` | chunk files; whose they are; the disk reserve |
 //! | `chores`, `audit` | heartbeats and the scrub; garbage collection and adoption |
 //! | `lifecycle`, `scan` | answers to operator commands |
+//! | `backup` | saves the files through a client, and writes them back |
 
 mod audit;
+mod backup;
 mod chores;
 mod config;
 mod connection;
@@ -29,6 +31,7 @@ mod server;
 mod space;
 mod store;
 
+pub use backup::EXTERNAL_DATA;
 pub use config::Config;
 pub use lifecycle::FileLifecycle;
 pub use server::FileServer;

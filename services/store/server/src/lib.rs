@@ -10,6 +10,7 @@
 //! A node hosts two groups for it: a replicated log of [`Ring`](synod_store::Ring)s, and the engine that [`seed`] makes,
 //! which has the same members.
 
+mod backup;
 mod http;
 mod lifecycle;
 mod metrics;
@@ -20,5 +21,6 @@ mod steward;
 mod tables;
 mod worker;
 
+pub use backup::EXTERNAL_DATA;
 pub use lifecycle::StoreLifecycle;
 pub use server::{Dormant, seed};

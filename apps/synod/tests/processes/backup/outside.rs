@@ -10,6 +10,7 @@ use synod_store_client::{Conflicts, Keyspace, View};
 
 use super::{PATIENCE, told, words};
 use crate::cluster::{Cluster, Ran, until};
+use crate::serving::get;
 use crate::store::surely;
 
 /// Far enough that nobody could copy the zeros before it.
@@ -184,4 +185,101 @@ async fn apps_come_back_stopped_and_run_when_they_are_scaled() {
     tasks(&cluster, "scale web 1");
     until("it runs", async || cluster.path("ran").exists().then_some(())).await;
     tasks(&cluster, "stop web");
+}
+
+/// A cluster of one node that was restored with `--dir` only, from the backup `saved` of a row and a file.
+async fn half_restored() -> Both {
+    let mut both = Both::start(1).await;
+    surely(async || both.store.put("cart", "milk").await).await;
+    assert_eq!(both.synod("fs put cluster.toml /file").await.code, Some(0));
+    told(&both.synod("backup saved --json").await);
+    both.cluster.kill_all();
+    let restored = told(&both.synod("restore saved --dir new --port 0 --json").await);
+    super::move_in(&mut both.cluster, &restored).await;
+    both
+}
+
+#[tokio::test]
+async fn a_half_restored_cluster_refuses_backups_until_its_data_is_written_back() {
+    let mut both = half_restored().await;
+    both.cluster.kill_all();
+    both.cluster.run(1);
+    both.cluster.ready().await;
+    let good = fs::read(both.cluster.path("saved")).unwrap();
+    for command in ["backup saved", "backup saved --without store,fs"] {
+        let refused = both.synod(command).await;
+        let is_explained = refused.err.contains("the restore of fs and store is unfinished");
+        assert!(refused.code == Some(3) && is_explained, "{refused:?}");
+    }
+    assert!(fs::read(both.cluster.path("saved")).unwrap() == good);
+    let http = &both.cluster.https[0];
+    assert!(get(http, "/backup").starts_with("HTTP/1.1 409"));
+    assert!(get(http, "/health/services").contains("restore_unfinished"));
+
+    told(&both.synod(&format!("restore saved --into {http} --json")).await);
+    assert!(!get(http, "/health/services").contains("restore_unfinished"));
+    let copied = &told(&both.synod("backup saved --json").await)["copied"];
+    assert_eq!([&copied["store"]["keys"], &copied["fs"]["files"]], [1, 1]);
+}
+
+#[tokio::test]
+async fn a_restore_can_be_abandoned() {
+    let both = half_restored().await;
+    for names in [json!(["fs", "store"]), json!([])] {
+        let abandoned = told(&both.synod("restore --abandon cluster.toml --json").await);
+        assert_eq!(abandoned["abandoned"], names);
+    }
+    assert_eq!(told(&both.synod("backup later --json").await)["copied"]["fs"]["files"], 0);
+}
+
+#[tokio::test]
+async fn a_backup_goes_past_a_lost_file_and_keeps_the_complete_backup() {
+    let mut both = Both::start(1).await;
+    let layout = Layout { copies: 1, chunk_bytes: 64 << 10 };
+    for name in ["/a", "/lost", "/z/after"] {
+        let file = both.files.create(&path(name), layout).await.unwrap();
+        file.write(0, vec![7; 150_000]).await.unwrap();
+    }
+    told(&both.synod("backup nightly --json").await);
+    let complete = fs::read(both.cluster.path("nightly")).unwrap();
+    let lost = both.files.open(&path("/lost")).await.unwrap();
+    let middle = lost.chunks(0..u64::MAX).await.unwrap()[1].1.handle;
+    both.cluster.kill_all();
+    fs::remove_file(both.cluster.path(&format!("node1/chunks/{middle}.chunk"))).unwrap();
+    both.cluster.run(1);
+    both.cluster.ready().await;
+
+    let names_it = async |command: &str, code| {
+        let ran = both.synod(command).await;
+        let is_named = ran.err.matches("MISSING").count() == 1 && ran.err.contains("fs \"/lost\"");
+        assert!(ran.code == Some(code) && is_named, "{command}: {ran:?}");
+        ran.out
+    };
+    for _ in 0..2 {
+        assert!(names_it("backup nightly", 4).await.contains("files 2"));
+    }
+    assert!(fs::read(both.cluster.path("nightly")).unwrap() == complete);
+    assert!(!both.cluster.path("nightly.incomplete.incomplete").exists());
+    names_it("backup nightly.incomplete --verify", 1).await;
+
+    for name in ["/a", "/lost", "/z"] {
+        both.files.change(&path(name), Change::Delete { recursive: true }).await.unwrap();
+    }
+    names_it("restore nightly.incomplete --into cluster.toml", 4).await;
+    let tree = both.tree().await;
+    assert_eq!(Vec::from_iter(tree.keys().map(Path::as_str)), ["/a", "/z", "/z/after"]);
+    assert!(tree[&path("/z/after")].1 == [7; 150_000]);
+}
+
+#[tokio::test]
+async fn a_backup_goes_past_a_keyspace_without_a_quorum() {
+    let mut both = Both::start(3).await;
+    let single = Keyspace { name: "single".into(), n: 1, conflicts: Conflicts::Siblings };
+    surely(async || both.store.create(&single).await).await;
+    surely(async || both.store.put("cart", "milk").await).await;
+    both.store.until(View::is_settled).await.unwrap();
+    both.cluster.kill(3);
+    let ran = both.cluster.synod_aside(&words("backup saved --without fs --timeout-ms 5000")).await;
+    let is_named = ran.err.contains("MISSING from this backup: store \"keyspace single\"");
+    assert!(ran.code == Some(4) && is_named && ran.out.contains("keys 1"), "{ran:?}");
 }

@@ -1,0 +1,76 @@
+//! The file or pipe that a backup is written to.
+
+use std::fs::File;
+use std::io::{self, Read, Seek, Write};
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+
+use synod_node::backup::format::MAGIC;
+use tempfile::NamedTempFile;
+
+use crate::saved;
+
+/// Where a backup goes.
+pub(crate) enum Destination {
+    /// A file that only its owner may read. It gets its name at the end, and is removed on failure.
+    File(NamedTempFile),
+    /// Standard output, without line buffering.
+    Pipe(File),
+}
+
+impl Destination {
+    pub(crate) fn open(path: &Path, is_piped: bool) -> io::Result<Self> {
+        if is_piped {
+            return Ok(Self::Pipe(io::stdout().as_fd().try_clone_to_owned()?.into()));
+        }
+        if path.exists() && !is_backup_or_empty(path)? {
+            return Err(io::Error::other("it is there, and is no backup"));
+        }
+        let mut file = tempfile::Builder::new();
+        file.prefix(".synod-backup-").tempfile_in(folder(path)).map(Self::File)
+    }
+
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match self {
+            Self::File(file) => file.write_all(bytes),
+            Self::Pipe(pipe) => pipe.write_all(bytes),
+        }
+    }
+
+    /// Discards what was written. Returns `false` for a pipe, where that is impossible.
+    pub(crate) fn clear(&mut self) -> io::Result<bool> {
+        let Self::File(file) = self else { return Ok(false) };
+        file.as_file().set_len(0).and_then(|()| file.rewind()).map(|()| true)
+    }
+
+    /// Makes the file durable, and returns its name.
+    ///
+    /// An incomplete backup never replaces the backup at `path`, which may hold the last copy of
+    /// what is missing. It gets the suffix `.incomplete`, and replaces only an incomplete backup there.
+    pub(crate) fn keep(self, path: &Path, is_complete: bool) -> io::Result<PathBuf> {
+        let mut name = path.to_owned();
+        let Self::File(file) = self else { return Ok(name) };
+        file.as_file().sync_all()?;
+        if !is_complete && path.metadata().is_ok_and(|old| old.len() > 0) {
+            name.as_mut_os_string().push(".incomplete");
+            while name.exists() && !(name.is_file() && saved::is_incomplete(&name)) {
+                name.as_mut_os_string().push(".incomplete");
+            }
+        }
+        file.persist(&name)?;
+        File::open(folder(path))?.sync_all().map(|()| name)
+    }
+}
+
+fn is_backup_or_empty(path: &Path) -> io::Result<bool> {
+    if !path.symlink_metadata()?.is_file() {
+        return Ok(false);
+    }
+    let mut begin = Vec::new();
+    File::open(path)?.take(MAGIC.len() as u64).read_to_end(&mut begin)?;
+    Ok(begin.is_empty() || begin == MAGIC)
+}
+
+fn folder(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}

@@ -1,0 +1,49 @@
+//! A backup's copy of a service whose data is outside the replicated log.
+
+use serde_json::{Map, Value};
+use synod_cli::place::Target;
+use synod_node::backup::external::{ExternalData, Transfer};
+use synod_serve::{SERVICES, Service};
+
+use crate::args::patience;
+use crate::survey::Survey;
+
+/// One service's copy, and how much it holds.
+pub(crate) struct ServiceCopy {
+    pub(crate) name: &'static str,
+    data: ExternalData,
+    items: u64,
+    bytes: u64,
+}
+
+impl ServiceCopy {
+    /// An empty copy, if this program has such a service.
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        let service = Service::named(name)?;
+        Some(Self { name: service.name, data: service.external_data()?, items: 0, bytes: 0 })
+    }
+
+    /// The names of all services that have a copy.
+    pub(crate) fn names() -> Vec<&'static str> {
+        let external = SERVICES.iter().filter(|service| service.external_data().is_some());
+        external.map(|service| service.name).collect()
+    }
+
+    pub(crate) fn connect(&self, target: &Target, survey: &Survey) -> Box<dyn Transfer> {
+        let nodes: Vec<_> = survey.nodes.iter().map(|node| node.address.clone()).collect();
+        (self.data.connect)(&nodes, patience(target))
+    }
+
+    /// Adds a chunk to the counts. Fails if the chunk cannot be written back.
+    pub(crate) fn count(&mut self, chunk: &[u8]) -> Result<(), String> {
+        let (items, bytes) = (self.data.count)(chunk)?;
+        self.items += items;
+        self.bytes += bytes;
+        Ok(())
+    }
+
+    pub(crate) fn facts(&self) -> Map<String, Value> {
+        let counts = [(self.data.items, self.items), ("bytes", self.bytes)];
+        counts.into_iter().map(|(name, count)| (name.to_owned(), count.into())).collect()
+    }
+}
