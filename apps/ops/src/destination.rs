@@ -10,7 +10,7 @@ use tempfile::NamedTempFile;
 
 use crate::saved;
 
-/// Where a backup goes.
+/// The open destination of a backup.
 pub(crate) enum Destination {
     /// A file that only its owner may read. It gets its name at the end, and is removed on failure.
     File(NamedTempFile),

@@ -17,7 +17,7 @@ use socket2::{SockRef, Socket};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// How long the reader of a download may pause.
+/// Maximum pause of the reader of a download.
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 
 /// A response of up to this size fits into the client's receive buffer.

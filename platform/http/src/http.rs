@@ -46,7 +46,7 @@ const MAX_BUFFER_BYTES: usize = 64 << 10;
 
 /// How long a connection has to say what it wants before it may have to give way, in milliseconds.
 const MIN_REST_MS: u64 = 20;
-/// How long a client's host may be silent before it counts as gone, in milliseconds.
+/// Silence after which a client's host counts as gone.
 pub(crate) const SILENCE_MS: u64 = if cfg!(test) { 1_000 } else { 15_000 };
 /// How long one that must give way may take for an answer that every node has.
 const PARTING: Duration = Duration::from_secs(1);

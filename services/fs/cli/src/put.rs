@@ -22,7 +22,7 @@ use crate::show::one_line;
 use crate::stream::upload;
 use crate::{About, inside};
 
-/// How long a failed `put` may take to remove an unfinished file.
+/// Timeout for removing an unfinished file after a failure.
 const CLEANUP: Duration = Duration::from_secs(5);
 
 pub(crate) async fn put(

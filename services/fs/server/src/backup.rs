@@ -33,7 +33,7 @@ const PIECE_BYTES: u64 = 4 << 20;
 const PARALLEL: usize = 16;
 /// Snapshots are named so, then by the second in which they were made.
 const PREFIX: &str = "backup-";
-/// One that is older was left by a backup that was killed.
+/// Age at which a snapshot counts as left behind by a killed backup.
 const ABANDONED: Duration = Duration::from_hours(72);
 
 type Done<T = ()> = Result<T, Error>;

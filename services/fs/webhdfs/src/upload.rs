@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::contents::begin_transfer;
 use crate::{Call, Exception, Reply, empty};
 
-/// How long an upload may be silent. Hadoop keeps one open while its task computes.
+/// Maximum pause within an upload. Hadoop keeps an upload open while its task computes.
 const SILENCE: Duration = Duration::from_secs(600);
 
 impl Call {

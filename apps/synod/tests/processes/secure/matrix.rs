@@ -81,6 +81,7 @@ const ROWS: &[(&str, &str)] = &[
     ("PUT /webhdfs/v1/w/f?op=CREATE&data=true bytes", "write fs /w/"),
     ("POST /webhdfs/v1/w/f?op=APPEND&data=true bytes", "write fs /w/"),
     ("GET /webhdfs/v1/w/f?op=OPEN&data=true", "read fs /w/"),
+    ("GET /webhdfs/v1/?op=GETSERVERDEFAULTS", ""),
     ("GET /webhdfs/v1/w?op=LISTSTATUS", "read fs /w/"),
     ("GET /webhdfs/v1/w?op=LISTSTATUS_BATCH", "read fs /w/"),
     ("GET /webhdfs/v1/w?op=GETCONTENTSUMMARY", "read fs /w/"),
@@ -236,7 +237,12 @@ impl Ann {
             "mkdir" => files.make_directory(&b).await,
             "create" => files.create(&file, Layout::default()).await.map(drop),
             "write" => files.open(&file).await?.write(0, vec![7; 100_000]).await,
-            "append" => files.open(&file).await?.append(&["record"]).await.map(drop),
+            "append" => {
+                let log = "/a/log".parse()?;
+                files.create(&log, Layout::default()).await?.append(&["first"]).await?;
+                // Without the right to read, the client cannot check that the file holds records.
+                files.open(&log).await?.append(&["second"]).await.map(drop)
+            }
             "read" => {
                 files.open(&file).await?.read(0..9).await.map(|bytes| assert_eq!(bytes, [7; 9]))
             }
