@@ -26,17 +26,7 @@ pub type Chunks<'a> = &'a mut dyn Iterator<Item = Bytes>;
 /// What people want to know of a state, such as how many keys it has.
 pub(crate) type Facts = Map<String, Value>;
 
-/// What a backup holds of a service.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Backup {
-    /// Its replicated state.
-    State(StateBackup),
-    /// A copy of its data outside the log. The replicated state only refers to that data, and is left out.
-    #[allow(dead_code, reason = "the services that say so are features")]
-    External(ExternalData),
-}
-
-/// How a service's replicated state is read back and described.
+/// The functions that read back and describe a service's replicated state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StateBackup {
     pub(crate) load: fn(Chunks<'_>, Beginning<'_>) -> Result<Frozen, RestoreError>,
@@ -50,17 +40,6 @@ impl StateBackup {
     /// Restores the state as it was saved.
     pub(crate) const fn unchanged<S: HostedState + Default>() -> Self {
         Self { load: |chunks, at| load::<S>(chunks, at, |_, _| ()), facts: |_| None, hint: None }
-    }
-}
-
-impl Service {
-    /// How the service's data outside the log is saved and written back, if it has any.
-    #[must_use]
-    pub fn external_data(&self) -> Option<ExternalData> {
-        match self.backup {
-            Backup::State(_) => None,
-            Backup::External(data) => Some(data),
-        }
     }
 }
 
@@ -88,10 +67,10 @@ pub(crate) fn load<S: HostedState + Default>(
 #[must_use]
 pub fn sources(node: &AnyNode, engine: EngineName, services: &[Service]) -> Sources {
     let (mut held, mut left_out) = (Vec::new(), Vec::new());
-    for &Service { name, group, backup, .. } in services {
-        match backup {
-            Backup::State(_) => held.extend(node.freezer(group).map(|freezer| (name, freezer))),
-            Backup::External(ExternalData { items, .. }) => {
+    for service @ &Service { name, group, .. } in services {
+        match service.external_data() {
+            None => held.extend(node.freezer(group).map(|freezer| (name, freezer))),
+            Some(ExternalData { items, .. }) => {
                 let instead =
                     format!("`synod backup` copies its {items}, unless it is told not to");
                 left_out.push(LeftOut { name: name.into(), instead });
@@ -104,11 +83,7 @@ pub fn sources(node: &AnyNode, engine: EngineName, services: &[Service]) -> Sour
 /// What people want to know of a state.
 #[must_use]
 pub fn facts(frozen: &Frozen) -> Map<String, Value> {
-    let facts = SERVICES.iter().find_map(|service| match service.backup {
-        Backup::State(state) => (state.facts)(frozen),
-        Backup::External(_) => None,
-    });
-    facts.unwrap_or_default()
+    SERVICES.iter().find_map(|service| (service.backup.facts)(frozen)).unwrap_or_default()
 }
 
 /// A service of a backup, read into memory.
@@ -142,22 +117,20 @@ impl Loaded {
         unrestored: &[String],
     ) -> Result<Self, String> {
         let name = &held.name;
-        let Some(service @ Service { backup: Backup::State(backup), .. }) = Service::named(name)
+        let Some(service) =
+            Service::named(name).filter(|service| service.external_data().is_none())
         else {
             return Err(format!("it holds the service {name}, which this program cannot restore"));
         };
         let (index, epoch) = (Index(now_us.max(held.index + 1)), Epoch(held.epoch.max(1)));
-        let state = (backup.load)(chunks, Beginning { index, epoch, unrestored });
+        let state = (service.backup.load)(chunks, Beginning { index, epoch, unrestored });
         Ok(Self { service, state: state.map_err(|error| format!("{name}: {error}"))? })
     }
 
     /// A line for the operator who restores the service. `{synod}` stands for the program.
     #[must_use]
     pub fn hint(&self) -> Option<&'static str> {
-        match self.service.backup {
-            Backup::State(state) => state.hint,
-            Backup::External(_) => None,
-        }
+        self.service.backup.hint
     }
 
     /// Whether it can go on under this engine. The epochs of Multi-Paxos are large numbers, and those of ZAB small.

@@ -6,7 +6,8 @@ use synod_namespace::{Namespace, Steward};
 use synod_node::{Hosted, Needs};
 use synod_runtime::{AnySeed, Oneshot};
 
-use crate::{Backup, Base, Front, Offline, Service};
+use crate::backup::StateBackup;
+use crate::{Base, Front, Offline, Service};
 
 pub(crate) const SERVICE: Service = Service {
     name: "fs",
@@ -14,7 +15,7 @@ pub(crate) const SERVICE: Service = Service {
     seed,
     shown: None,
     offline: Offline::of::<FileLifecycle>(),
-    backup: Backup::External(synod_fs::EXTERNAL_DATA),
+    backup: StateBackup::unchanged::<Namespace>(),
     tries: &[],
     hints: &[
         "echo hello | {synod} fs put - /hello.txt{cluster}",

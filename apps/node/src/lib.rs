@@ -34,7 +34,7 @@ use synod_runtime::{
 };
 use tokio::sync::watch;
 
-use backup::{Backup, StateBackup};
+use backup::StateBackup;
 pub use front::{Front, Fronts};
 use offline::Offline;
 pub use offline::adopt_identity;
@@ -43,7 +43,7 @@ pub use offline::adopt_identity;
 pub const SERVICES: &[Service] = &[
     Service {
         seed: |base, service| Ok(vec![base.store(service)]),
-        backup: Backup::State(kv::BACKUP),
+        backup: kv::BACKUP,
         ..Service::new::<Watched, ReplyTo, ()>("kv", 0)
     },
     Service {
@@ -52,7 +52,7 @@ pub const SERVICES: &[Service] = &[
             ("queue/push", r#"{"work": "resize cat.jpg"}"#),
             ("queue/take", r#"{"silence_ms": 30000}"#),
         ],
-        backup: Backup::State(queue::BACKUP),
+        backup: queue::BACKUP,
         ..Service::new::<Queue, Oneshot<Queue>, Watch>("queue", 1)
     },
     #[cfg(feature = "store")]
@@ -78,8 +78,8 @@ pub struct Service {
     shown: Option<fn(&AnyNode, GroupId) -> Option<Hosted>>,
     /// The part of its lifecycle that needs no running node.
     offline: Offline,
-    /// What a backup holds of it: its state, unless it says otherwise.
-    backup: Backup,
+    /// Reads its state back from a backup. Unused if its lifecycle has [external data](Self::external_data).
+    backup: StateBackup,
     /// Requests over HTTP with which people try it: the path, and the body.
     pub tries: &'static [(&'static str, &'static str)],
     /// More lines that `synod up` prints: `{synod}` is the program, `{cluster}` the flag that names the
@@ -99,7 +99,7 @@ impl Service {
         let seed = |base: &mut Base<'_>, service: &Self| {
             Ok(vec![base.seed::<S, R, D>(service, S::default())])
         };
-        let backup = Backup::State(StateBackup::unchanged::<S>());
+        let backup = StateBackup::unchanged::<S>();
         let offline = Offline::of::<Neutral>();
         Self {
             name,

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use synod_cluster::config::Node;
 use synod_engine::{ClusterId, NodeId};
+use synod_node::backup::external::ExternalData;
 use synod_node::{Lifecycle, Setup};
 use synod_runtime::Identity;
 
@@ -14,15 +15,22 @@ use crate::{SERVICES, Service};
 pub(crate) struct Offline {
     check: fn(&Setup<'_>) -> Result<(), String>,
     adopt_identity: fn(&Path, ClusterId, NodeId) -> Result<(), String>,
+    external_data: fn() -> Option<ExternalData>,
 }
 
 impl Offline {
     pub(crate) const fn of<L: Lifecycle>() -> Self {
-        Self { check: L::check, adopt_identity: L::adopt_identity }
+        Self { check: L::check, adopt_identity: L::adopt_identity, external_data: L::external_data }
     }
 }
 
 impl Service {
+    /// The way to save and write back the service's data outside the log, if it has any.
+    #[must_use]
+    pub fn external_data(&self) -> Option<ExternalData> {
+        (self.offline.external_data)()
+    }
+
     /// Validates the service's configuration on the node with this file. Changes nothing.
     ///
     /// # Errors

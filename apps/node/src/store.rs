@@ -5,7 +5,7 @@ use synod_runtime::Oneshot;
 use synod_store::Ring;
 use synod_store_server::StoreLifecycle;
 
-use crate::{Backup, Front, Offline, Service};
+use crate::{Front, Offline, Service};
 
 /// It has no name, since it leaves nothing in the node's log.
 const ENGINE: GroupId = GroupId(5);
@@ -19,7 +19,6 @@ pub(crate) const SERVICE: Service = Service {
         Ok(vec![rings, engine])
     },
     offline: Offline::of::<StoreLifecycle>(),
-    backup: Backup::External(synod_store_server::EXTERNAL_DATA),
     hints: &[
         "{synod} store put cart milk --w 2{cluster}",
         "curl http://{http}/store/keys/default/cart",

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::backup::{Facts, StateBackup, load};
-use crate::{Backup, Base, Front, Offline, Service};
+use crate::{Base, Front, Offline, Service};
 
 /// Pause before the next attempt to take the agent's directory.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
@@ -24,7 +24,7 @@ pub(crate) const SERVICE: Service = Service {
     seed,
     shown: None,
     offline: Offline::of::<TasksLifecycle>(),
-    backup: Backup::State(BACKUP),
+    backup: BACKUP,
     tries: &[],
     hints: &[
         "{synod} tasks run --name hello --wait{cluster} -- echo hello",

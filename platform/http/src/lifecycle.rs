@@ -6,12 +6,14 @@ use std::pin::Pin;
 use synod_engine::{ClusterId, NodeId};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health};
 
+use crate::backup::external::ExternalData;
+
 /// A service's part in operating a cluster.
 ///
 /// The trait has no default methods, so a new service has to answer every question. [`Neutral`] is
 /// the implementation for services whose whole state is in the replicated log.
 ///
-/// The associated functions run on a stopped node. The methods run on a running node, possibly at
+/// The associated functions need no running node. The methods run on a running node, possibly at
 /// the same time, and must not block its thread. Their futures may be dropped after a timeout.
 pub trait Lifecycle: Send + Sync + 'static {
     /// Validates the service's configuration without changing anything. `synod node --check` and
@@ -27,6 +29,11 @@ pub trait Lifecycle: Send + Sync + 'static {
     /// # Errors
     /// A message for the operator.
     fn adopt_identity(dir: &Path, cluster: ClusterId, node: NodeId) -> Result<(), String>;
+
+    /// Describes how `synod backup` saves the service's data outside the log, and how `synod restore`
+    /// writes it back. That copy takes the place of the replicated state, which begins empty after a
+    /// restore. Returns `None` if the replicated state is all that needs saving.
+    fn external_data() -> Option<ExternalData>;
 
     /// Reports the problems of this node. The service's leader adds those of the whole service.
     /// Every scrape of `/metrics` calls it, and waits for two seconds at most.
@@ -85,6 +92,10 @@ impl Lifecycle for Neutral {
 
     fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
         Ok(())
+    }
+
+    fn external_data() -> Option<ExternalData> {
+        None
     }
 
     async fn health(&self) -> Health {

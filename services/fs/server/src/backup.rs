@@ -19,7 +19,7 @@ use synod_files::{
 use synod_node::backup::external::{ExternalData, Sink, Source, Step, Transfer};
 
 /// How files are saved and written back.
-pub const EXTERNAL_DATA: ExternalData = ExternalData {
+pub(crate) const EXTERNAL_DATA: ExternalData = ExternalData {
     items: "files",
     count: |chunk| {
         let piece = Piece::decode(chunk)?;

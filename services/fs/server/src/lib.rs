@@ -31,7 +31,6 @@ mod server;
 mod space;
 mod store;
 
-pub use backup::EXTERNAL_DATA;
 pub use config::Config;
 pub use lifecycle::FileLifecycle;
 pub use server::FileServer;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use synod_engine::{ClusterId, NodeId};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
 use synod_namespace::{Affected, Drain, Survey};
+use synod_node::backup::external::ExternalData;
 use synod_node::{Lifecycle, Setup};
 use synod_runtime::DiskReserve;
 use tokio::task::spawn_blocking;
@@ -34,6 +35,10 @@ impl Lifecycle for FileLifecycle {
             None => Ok(()),
         };
         adopt().map_err(|error| format!("{}: {error}", chunks.display()))
+    }
+
+    fn external_data() -> Option<ExternalData> {
+        Some(crate::backup::EXTERNAL_DATA)
     }
 
     async fn health(&self) -> Health {

@@ -12,7 +12,7 @@ use synod_store_client::{Client, Error, Keyspace};
 use synod_tls::DENIED;
 
 /// How rows are saved and written back.
-pub const EXTERNAL_DATA: ExternalData = ExternalData {
+pub(crate) const EXTERNAL_DATA: ExternalData = ExternalData {
     items: "keys",
     count: |chunk| {
         let Page { rows, .. } = Page::decode(chunk)?;

@@ -21,6 +21,5 @@ mod steward;
 mod tables;
 mod worker;
 
-pub use backup::EXTERNAL_DATA;
 pub use lifecycle::StoreLifecycle;
 pub use server::{Dormant, seed};

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use synod_consensus::Role;
 use synod_engine::{ClusterId, NodeId};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health};
+use synod_node::backup::external::ExternalData;
 use synod_node::{Lifecycle, Setup};
 use synod_runtime::Outcome;
 use synod_store::{NodeView, View};
@@ -95,6 +96,10 @@ impl Lifecycle for StoreLifecycle {
     /// gives up the other nodes.
     fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
         Ok(())
+    }
+
+    fn external_data() -> Option<ExternalData> {
+        Some(crate::backup::EXTERNAL_DATA)
     }
 
     async fn health(&self) -> Health {

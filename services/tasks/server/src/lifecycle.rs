@@ -7,6 +7,7 @@ use std::time::Duration;
 use synod_agent::{Config, Failures};
 use synod_engine::{ClusterId, NodeId};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
+use synod_node::backup::external::ExternalData;
 use synod_node::{Lifecycle, Setup};
 use synod_tasks::Cluster;
 use synod_tasks::master::{Input, Output};
@@ -76,6 +77,11 @@ impl Lifecycle for TasksLifecycle {
     /// lost nodes because these are no members any more.
     fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
         Ok(())
+    }
+
+    /// Sandboxes are scratch space, and are not saved.
+    fn external_data() -> Option<ExternalData> {
+        None
     }
 
     async fn health(&self) -> Health {
