@@ -3,6 +3,8 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use synod_engine::NodeId;
+
 use super::*;
 use crate::cluster::{run, synod};
 
@@ -34,6 +36,29 @@ fn disk_bytes(path: &Path) -> u64 {
         Ok(entries) => entries.flatten().map(|entry| disk_bytes(&entry.path())).sum(),
         Err(_) => path.metadata().map_or(0, |file| 512 * file.blocks()),
     }
+}
+
+#[tokio::test]
+async fn last_copies_keep_a_dead_node_from_removal_and_a_drain_moves_them() {
+    let (mut cluster, store) = start().await;
+    let single = fill_single(&store, 1).await;
+    cluster.kill(3);
+    reported(&cluster, &[1, 2], &["keys_unavailable", "repair_blocked", "single"]).await;
+    let refused = cluster.patiently(&["members", "remove", "3"]);
+    assert!(refused.code == Some(3) && refused.err.contains("keyspaces: single"), "{refused:?}");
+    cluster.run(3);
+    cluster.ready().await;
+    store.until(View::is_settled).await.unwrap();
+    let drain =
+        async || (cluster.patiently(&["members", "drain", "3"]).code == Some(0)).then_some(());
+    until("node 3 is drained", drain).await;
+    let members = cluster.status(3).await.unwrap().log.members;
+    assert_eq!(members.member(NodeId(3)).unwrap().seat, synod_consensus::Seat::Voter);
+    cluster.kill(3);
+    assert_eq!(single.scan("", 0).await.unwrap().entries.len(), KEYS);
+    cluster.run(3);
+    says(&cluster, "members drain 3 --cancel --timeout-ms 60000", 0, "").await;
+    store.until(|view| view.is_settled() && view.ring.nodes.len() == 3).await.unwrap();
 }
 
 #[tokio::test]
