@@ -1,7 +1,7 @@
 //! Divides the free disk space among values, deletions and compactions.
 //!
-//! Values and hints stay above the node's disk reserve. Deletions and compactions, which lead to
-//! free space, may borrow the upper half of the reserve.
+//! Values and hints stay above the node's disk reserve, and so do the flushes and compactions that
+//! they cause. Deletions and the rewrite that frees their space may borrow half of the reserve.
 
 use std::path::PathBuf;
 
@@ -10,6 +10,10 @@ use synod_store::Space;
 
 /// The output of a compaction of fjall's first two levels, at their usual size.
 const COMPACTION_BYTES: u64 = 320 << 20;
+
+/// Copies of a value that may be on disk at once: in the journal, in a table, and in the output of
+/// a compaction.
+const COPIES: u64 = 3;
 
 /// The file system of a node.
 pub(crate) struct Volume {
@@ -23,7 +27,7 @@ pub(crate) struct Volume {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Allowance {
     pub(crate) space: Space,
-    /// Room for the output of a compaction, which frees its input afterwards.
+    /// Room for the output of a rewrite, which frees its input afterwards.
     pub(crate) scratch_bytes: u64,
 }
 
@@ -41,7 +45,8 @@ impl Volume {
     /// The allowance of a store with tables and unflushed changes of these sizes.
     pub(crate) fn allowance(&self, table_bytes: u64, buffered_bytes: u64) -> Allowance {
         let free_bytes = self.whole.available(&self.dir).unwrap_or(0);
-        let background_bytes = table_bytes.min(COMPACTION_BYTES) + buffered_bytes;
+        let background_bytes =
+            (table_bytes + buffered_bytes).min(COMPACTION_BYTES) + buffered_bytes;
         Allowance::new(free_bytes, self.reserve_bytes, background_bytes)
     }
 }
@@ -50,9 +55,7 @@ impl Allowance {
     /// `background_bytes` is what flushes and compactions may write without asking.
     pub(crate) fn new(free_bytes: u64, reserve_bytes: u64, background_bytes: u64) -> Self {
         let scratch_bytes = free_bytes - reserve_bytes.min(free_bytes) / 2;
-        let room_bytes = free_bytes
-            .saturating_sub(reserve_bytes)
-            .min(scratch_bytes.saturating_sub(background_bytes));
+        let room_bytes = free_bytes.saturating_sub(reserve_bytes + background_bytes) / COPIES;
         Self { space: Space::new(room_bytes, free_bytes > reserve_bytes / 2), scratch_bytes }
     }
 }
@@ -64,8 +67,8 @@ mod tests {
     #[test]
     fn values_stay_above_the_reserve_and_deletions_above_half_of_it() {
         let space = |free, background| Allowance::new(free, 100, background).space;
-        assert_eq!(space(300, 0), Space::new(200, true));
-        assert_eq!(space(300, 150), Space::new(100, true), "room is kept for a compaction");
+        assert_eq!(space(400, 0), Space::new(100, true));
+        assert_eq!(space(400, 150), Space::new(50, true), "room is kept for a compaction");
         assert_eq!(space(90, 0), Space::new(0, true));
         assert_eq!(space(50, 0), Space::new(0, false));
     }

@@ -84,7 +84,7 @@ impl Tables {
         &self.handles.as_ref().expect("tables are not used after a fault").1
     }
 
-    /// Size of the table files.
+    /// Size of the current tables.
     pub(crate) fn table_bytes(&self) -> u64 {
         self.rows().disk_space()
     }

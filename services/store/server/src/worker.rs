@@ -42,14 +42,12 @@ pub(crate) struct Worker {
     /// The time from which a missing replica is opened; `None` after a lasting failure.
     open_at: Option<Instant>,
     reclaimer: Reclaimer,
-    /// Size of the tables at the last maintenance.
-    table_bytes: u64,
 }
 
 impl Worker {
     pub(crate) fn new(config: Config, volume: Volume, mail: Mail) -> Self {
         let (open_at, reclaimer) = (Some(Instant::now()), Reclaimer::default());
-        Self { config, volume, mail, replica: None, open_at, reclaimer, table_bytes: 0 }
+        Self { config, volume, mail, replica: None, open_at, reclaimer }
     }
 
     /// Works until the engine is gone. A failing disk takes only this node's copies out of service:
@@ -86,9 +84,10 @@ impl Worker {
     }
 
     fn allowance(&mut self) -> Allowance {
-        let buffered_bytes =
-            self.replica.as_mut().map_or(0, |replica| replica.disk_mut().buffered_bytes());
-        self.volume.allowance(self.table_bytes, buffered_bytes)
+        match self.replica.as_mut().map(Replica::disk_mut) {
+            Some(tables) => self.volume.allowance(tables.table_bytes(), tables.buffered_bytes()),
+            None => self.volume.allowance(0, 0),
+        }
     }
 
     fn maintain(&mut self) -> Result<(), Fault> {
@@ -98,7 +97,6 @@ impl Worker {
         if let Some(live_bytes) = live_bytes {
             self.reclaimer.step(tables, live_bytes, allowance)?;
         }
-        self.table_bytes = tables.table_bytes();
         let garbage_bytes = live_bytes.map_or(0, |live| self.reclaimer.garbage_bytes(tables, live));
         let condition = Condition {
             failure: None,
@@ -112,8 +110,7 @@ impl Worker {
 
     fn fail(&mut self, fault: &Fault) {
         // A failure in the background does not say that the disk was full.
-        let allowance = self.volume.allowance(self.table_bytes, 0);
-        let is_full = *fault == Fault::Full || allowance.space.room_bytes == 0;
+        let is_full = *fault == Fault::Full || self.volume.allowance(0, 0).space.room_bytes == 0;
         let advice = if is_full { FULL_ADVICE } else { BROKEN_ADVICE };
         let what = format!("cannot use {}: {fault}", self.volume.store_dir().display());
         tracing::error!("the store {what}; {advice}");

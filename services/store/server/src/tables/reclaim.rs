@@ -1,8 +1,9 @@
 //! Gives back the disk space of deleted and replaced rows.
 //!
-//! fjall compacts only as new tables arrive, and keeps a journal until it has 64 MB. Reclaiming
-//! therefore rewrites all tables on a thread of its own, and then empties the journal. Flushes wait
-//! for the rewrite, so it begins only while little is written.
+//! fjall compacts only as new tables arrive, deletes replaced tables only at the next rotation, and
+//! keeps a journal until it has 64 MB. Reclaiming therefore rewrites all tables on a thread of its
+//! own, if they hold enough garbage, and then reopens the database with an empty journal. Flushes
+//! wait for the rewrite, so it begins only while little is written.
 
 use std::fs::File;
 use std::io;
@@ -43,13 +44,13 @@ enum Phase {
     Idle,
     Rewriting(JoinHandle<fjall::Result<()>>),
     /// The journal is still to be emptied.
-    Rewritten,
+    Reopening,
 }
 
 impl Reclaimer {
     /// An estimate of the space that reclaiming would free.
     pub(crate) fn garbage_bytes(&self, tables: &Tables, live_bytes: u64) -> u64 {
-        tables.used_bytes().saturating_sub(live_bytes + self.overhead_bytes.min(live_bytes))
+        tables.used_bytes().saturating_sub(self.kept_bytes(live_bytes))
     }
 
     /// Takes the next step, if one is due. Call it about twice a second.
@@ -62,8 +63,8 @@ impl Reclaimer {
         let written_before = std::mem::replace(&mut self.written_bytes, tables.written_bytes);
         let is_quiet = tables.written_bytes - written_before < QUIET_BYTES;
         match &self.phase {
-            Phase::Idle if is_quiet && self.is_due(tables, live_bytes, allowance) => {
-                self.phase = Phase::Rewriting(tables.rewrite()?);
+            Phase::Idle if is_quiet && self.ended_at.is_none_or(|at| at.elapsed() >= PAUSE) => {
+                self.phase = self.begin(tables, live_bytes, allowance)?;
             }
             Phase::Rewriting(thread) if thread.is_finished() => {
                 if self.finish_rewrite() {
@@ -71,29 +72,46 @@ impl Reclaimer {
                     let overhead_bytes = tables.table_bytes().saturating_sub(live_bytes);
                     self.overhead_bytes = overhead_bytes.min(live_bytes / 8);
                 }
-                self.phase = Phase::Rewritten;
+                self.phase = Phase::Reopening;
             }
-            Phase::Rewritten if is_quiet => {
+            Phase::Reopening if is_quiet => {
                 if tables.empty_journal()? {
                     (self.phase, self.ended_at) = (Phase::Idle, Some(Instant::now()));
                 }
             }
-            Phase::Idle | Phase::Rewriting(_) | Phase::Rewritten => {}
+            Phase::Idle | Phase::Rewriting(_) | Phase::Reopening => {}
         }
         Ok(())
     }
 
-    /// The garbage must be a fixed share of the whole, so that rewriting costs no more than a
-    /// multiple of what was deleted.
-    fn is_due(&self, tables: &Tables, live_bytes: u64, allowance: Allowance) -> bool {
+    /// The first phase of the work that is due. Garbage must be a fixed share of the whole, so that
+    /// rewriting costs no more than a multiple of what was deleted.
+    fn begin(
+        &self,
+        tables: &Tables,
+        live_bytes: u64,
+        allowance: Allowance,
+    ) -> Result<Phase, Fault> {
+        let used_bytes = tables.used_bytes();
         let threshold_bytes = match allowance.space.room_bytes {
-            0 => (tables.used_bytes() / 16).max(MIN_GARBAGE_BYTES / 4),
-            _ => (tables.used_bytes() / 4).max(MIN_GARBAGE_BYTES),
+            0 => (used_bytes / 16).max(MIN_GARBAGE_BYTES / 4),
+            _ => (used_bytes / 4).max(MIN_GARBAGE_BYTES),
         };
-        let needed_bytes = live_bytes + self.overhead_bytes + tables.buffered_bytes();
-        self.ended_at.is_none_or(|at| at.elapsed() >= PAUSE)
-            && self.garbage_bytes(tables, live_bytes) >= threshold_bytes
-            && needed_bytes <= allowance.scratch_bytes
+        let (kept_bytes, buffered_bytes) = (self.kept_bytes(live_bytes), tables.buffered_bytes());
+        let row_bytes = tables.table_bytes() + buffered_bytes;
+        let fits = |bytes| bytes <= allowance.scratch_bytes;
+        Ok(if row_bytes >= kept_bytes + threshold_bytes && fits(kept_bytes + buffered_bytes) {
+            Phase::Rewriting(tables.rewrite()?)
+        } else if used_bytes >= row_bytes + threshold_bytes && fits(buffered_bytes) {
+            Phase::Reopening
+        } else {
+            Phase::Idle
+        })
+    }
+
+    /// The space that a rewrite would leave.
+    fn kept_bytes(&self, live_bytes: u64) -> u64 {
+        live_bytes + self.overhead_bytes.min(live_bytes / 8)
     }
 
     /// Waits for a running rewrite, which holds the database's lock. Returns whether one succeeded.
@@ -108,12 +126,13 @@ impl Reclaimer {
 }
 
 impl Tables {
-    /// Size of the tables and the journals.
+    /// Size of the journals and of all table files, including replaced ones.
     pub(crate) fn used_bytes(&self) -> u64 {
+        let tables = std::fs::read_dir(self.rows().path().join("tables")).into_iter().flatten();
+        let journals = journals(&self.dir).unwrap_or_default();
+        let paths = tables.flatten().map(|entry| entry.path()).chain(journals);
         // A journal is a sparse file, so its length says nothing.
-        let journals = journals(&self.dir).unwrap_or_default().into_iter();
-        let blocks: u64 = journals.flat_map(std::fs::metadata).map(|file| file.blocks()).sum();
-        self.table_bytes() + 512 * blocks
+        paths.flat_map(std::fs::metadata).map(|file| 512 * file.blocks()).sum()
     }
 
     /// Starts to merge all tables, which drops deleted and replaced entries.
@@ -128,7 +147,7 @@ impl Tables {
     }
 
     /// Flushes every change and reopens the database with an empty journal, which also deletes the
-    /// tables that a rewrite has replaced. Returns `false` if fjall's worker is busy.
+    /// tables that compactions have replaced. Returns `false` if fjall's worker is busy.
     fn empty_journal(&mut self) -> Result<bool, Fault> {
         let is_idle = || {
             self.rows().sealed_memtable_count() == 0 && self.database().active_compactions() == 0

@@ -80,3 +80,23 @@ fn deleted_rows_give_their_space_back_and_the_others_survive_restarts() {
     let tables = Tables::open(dir.path()).unwrap();
     assert_eq!((value(&tables, &[0]), value(&tables, &[1])), (Some(b"new".into()), None));
 }
+
+#[test]
+fn tables_that_a_compaction_replaced_are_counted_and_deleted() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut tables = Tables::open(dir.path()).unwrap();
+    (0..8).for_each(|key| tables.set(&[key], Some(&vec![key; 1 << 20])).unwrap());
+    tables.sync().unwrap();
+    tables.rows().rotate_memtable_and_wait().unwrap();
+    tables.rows().major_compact().unwrap();
+    assert!(tables.used_bytes() > 23 << 20, "the journal, the old table and the new one");
+    let (mut reclaimer, deadline) = (Reclaimer::default(), Instant::now() + MINUTE);
+    // There is no room for a rewrite.
+    let full = Allowance::new(1 << 20, 1 << 30, 0);
+    while tables.used_bytes() > 9 << 20 {
+        assert!(Instant::now() < deadline, "{} bytes are still used", tables.used_bytes());
+        reclaimer.step(&mut tables, 8 << 20, full).unwrap();
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    assert_eq!(value(&tables, &[7]).unwrap().len(), 1 << 20);
+}
