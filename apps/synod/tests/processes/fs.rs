@@ -2,6 +2,7 @@
 
 mod commands;
 mod faults;
+mod full_disk;
 mod lifecycle;
 mod webhdfs;
 

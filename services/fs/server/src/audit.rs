@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_chunks::{Chunk, Fault, Handle};
+use synod_chunks::{Chunk, Handle};
 use synod_files::wire::{PATIENCE, Request};
 use synod_namespace::{Command, Holdings, Namespace, PAGE, Response};
 use tokio::time::{sleep, timeout};
@@ -80,9 +80,10 @@ impl Node {
             for (handle, chunk) in chunks {
                 match chunk {
                     None => garbage.push(handle),
+                    Some(chunk) if chunk.holders.contains(&self.id) => {}
                     Some(chunk) if is_first_pass && may_offer || !is_reachable => kept.push(chunk),
-                    Some(chunk) => match self.read_elsewhere(&chunk).await {
-                        Ok(()) => garbage.push(handle),
+                    Some(chunk) => match self.client.links().read(&chunk, 0..1).await {
+                        Ok(_) => garbage.push(handle),
                         Err(fault) => {
                             is_reachable = fault.needs_copy();
                             kept.push(chunk);
@@ -96,13 +97,6 @@ impl Node {
             }
         }
         Some(())
-    }
-
-    /// Reads the first block of a chunk from any holder but this server.
-    async fn read_elsewhere(&self, chunk: &Chunk) -> Result<(), Fault> {
-        let mut chunk = chunk.clone();
-        chunk.holders.retain(|holder| *holder != self.id);
-        self.client.links().read(&chunk, 0..1).await.map(drop)
     }
 
     /// Makes this server a holder of those chunks of which it has the current state.

@@ -1,11 +1,13 @@
 //! The file system's answers to operator commands.
 
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use synod_engine::{ClusterId, NodeId};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
-use synod_namespace::{Affected, Drain, Survey};
+use synod_namespace::{Affected, Drain, Namespace, Survey};
 use synod_node::backup::external::ExternalData;
 use synod_node::{Lifecycle, Setup};
 use synod_runtime::DiskReserve;
@@ -15,8 +17,15 @@ use crate::owner::Owner;
 use crate::server::Node;
 use crate::{Config, Store, locked};
 
+/// Time that a drain waits for the first heartbeat of a new member.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The [`Lifecycle`] of a [`FileServer`](crate::FileServer).
-pub struct FileLifecycle(pub(crate) Arc<Node>);
+pub struct FileLifecycle {
+    node: Arc<Node>,
+    /// Members without a chunk server, and the time at which a drain first waited for each.
+    unregistered: Mutex<BTreeMap<NodeId, Instant>>,
+}
 
 impl Lifecycle for FileLifecycle {
     fn check(setup: &Setup<'_>) -> Result<(), String> {
@@ -44,7 +53,7 @@ impl Lifecycle for FileLifecycle {
     async fn health(&self) -> Health {
         let mut health = Health::default();
         health.problems.extend(self.local_problem().await);
-        if let Ok(survey) = self.0.master.survey().await {
+        if let Ok(survey) = self.node.master.survey().await {
             add_chunk_health(&mut health, &survey);
             add_server_health(&mut health, &survey);
         }
@@ -52,37 +61,52 @@ impl Lifecycle for FileLifecycle {
     }
 
     async fn departure(&self, node: NodeId) -> Option<Departure> {
-        let master = &self.0.master;
+        let master = &self.node.master;
         if master.members() == 0 {
             // This node has joined a cluster without a file system, or is still catching up.
             return None;
         }
         let (state, reports) = master.inspect().await.ok()?;
-        // A successor that was added a moment ago must get its share of the chunks.
-        let starting = master.http_members().find(|id| *id != node && !state.has_server(*id));
+        let starting = self.starting_member(&state, node);
         let drain = spawn_blocking(move || state.drain(&reports, node)).await.ok()??;
         Some(departure(node, &drain, starting))
     }
 
     async fn follow(&self, cluster: &ClusterState) {
-        locked(&self.0.cluster_state).clone_from(cluster);
+        locked(&self.node.cluster_state).clone_from(cluster);
     }
 
     async fn disk_usage(&self) -> DiskUsage {
-        self.0.master.disk_usage(self.0.id).await.unwrap_or_default()
+        self.node.master.disk_usage(self.node.id).await.unwrap_or_default()
     }
 
     async fn reclaim(&self) {
-        // The leader shortens the life of the trash when heartbeats report a full disk.
-        self.0.hurry_audit.notify_one();
+        // The leader empties the trash early when heartbeats report a full disk.
+        self.node.hurry_audit.notify_one();
     }
 }
 
 impl FileLifecycle {
+    pub(crate) fn new(node: Arc<Node>) -> Self {
+        Self { node, unregistered: Mutex::default() }
+    }
+
+    /// A member that was added a moment ago, and should get its share of the `leaving` node's chunks.
+    fn starting_member(&self, state: &Namespace, leaving: NodeId) -> Option<NodeId> {
+        let mut since = locked(&self.unregistered);
+        since.retain(|id, _| !state.has_server(*id));
+        let mut members = self.node.master.http_members();
+        members.find(|id| {
+            *id != leaving
+                && !state.has_server(*id)
+                && since.entry(*id).or_insert_with(Instant::now).elapsed() < START_TIMEOUT
+        })
+    }
+
     async fn local_problem(&self) -> Option<Problem> {
-        let (node, dir) = (self.0.id.0, self.0.config.dir.clone());
+        let (node, dir) = (self.node.id.0, self.node.config.dir.clone());
         let place = format!("the chunk directory of node {node}, {},", dir.display());
-        let probe = self.0.on_disk(move |store| {
+        let probe = self.node.on_disk(move |store| {
             store.probe().map(|()| (store.space.is_full(), DiskReserve::lacks_inodes(&dir)))
         });
         match probe.await {

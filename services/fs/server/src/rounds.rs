@@ -126,7 +126,7 @@ impl Node {
         };
         match attempt(None).await {
             Err(fault) if fault.needs_copy() => {
-                // Nothing is fetched that could not be stored.
+                // Check for space first, to save the transfer if the disk is full.
                 let length = u64::from(mutation.base.length);
                 self.on_disk(move |store| store.space.book(length).map(drop)).await?;
                 let _memory = self.fetching.acquire_many(mutation.base.length).await;

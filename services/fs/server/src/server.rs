@@ -103,7 +103,7 @@ impl FileServer {
     /// The server's part in operator commands.
     #[must_use]
     pub fn lifecycle(&self) -> FileLifecycle {
-        FileLifecycle(self.node.clone())
+        FileLifecycle::new(self.node.clone())
     }
 
     /// What the node's HTTP server must show for the file system to work.

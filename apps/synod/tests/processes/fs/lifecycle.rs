@@ -13,7 +13,7 @@ use super::{ALL, QUICK, configure, healthy, noise, path, put, read, start};
 use crate::cluster::{Cluster, run, synod, until};
 use crate::serving::counter_of;
 
-const fn copies(copies: u8) -> Layout {
+pub(super) const fn copies(copies: u8) -> Layout {
     Layout { copies, chunk_bytes: 1 << 16 }
 }
 
@@ -45,7 +45,7 @@ async fn departure(cluster: &Cluster, node: u64) -> Option<Departure> {
     })
 }
 
-async fn problem(cluster: &Cluster, kind: &str) -> Problem {
+pub(super) async fn problem(cluster: &Cluster, kind: &str) -> Problem {
     let find = async || {
         ask_all(cluster, &AdminRequest::Health).await.into_iter().find_map(|reply| {
             let AdminReply::Health(mut node) = reply else { return None };
@@ -76,6 +76,8 @@ async fn a_drained_node_can_be_stopped_and_a_dead_one_names_what_it_takes_along(
     assert!(read(&client, "/single").await.unwrap() == contents);
     healthy(&client, 2).await;
 
+    // Node 3 returns only to vote. It would offer any chunk that it has not deleted yet.
+    fs::remove_dir_all(cluster.path("node3/chunks")).unwrap();
     cluster.run(3);
     cluster.ready().await;
     cluster.kill(2);

@@ -1,0 +1,84 @@
+//! Chunk directories on small file systems of their own. These tests need the right to mount.
+
+use std::process::Command;
+
+use synod_files::{Change, Refusal};
+use tempfile::TempDir;
+
+use super::lifecycle::{copies, problem};
+use super::{QUICK, SMALL, configure, noise, path, put, read, start};
+
+const RESERVE_BYTES: u64 = 4 << 20;
+
+/// A file system of 8 MiB in memory, which is unmounted on drop.
+struct SmallDisk(TempDir);
+
+impl SmallDisk {
+    fn mount(inodes: u32) -> Option<Self> {
+        let (dir, options) = (tempfile::tempdir().unwrap(), format!("size=8m,nr_inodes={inodes}"));
+        let mut mount = Command::new("mount");
+        mount.args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(dir.path());
+        if !mount.output().is_ok_and(|output| output.status.success()) {
+            println!("skipped: no file system could be mounted");
+            return None;
+        }
+        Some(Self(dir))
+    }
+
+    fn settings(&self) -> String {
+        format!("{QUICK}dir = {:?}\nreserve_bytes = {RESERVE_BYTES}", self.0.path())
+    }
+
+    fn free_bytes(&self) -> u64 {
+        let system = rustix::fs::statvfs(self.0.path()).unwrap();
+        system.f_bavail * system.f_frsize
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        Command::new("umount").arg("-l").arg(self.0.path()).status().ok();
+    }
+}
+
+#[tokio::test]
+async fn repair_stops_at_the_reserve() {
+    let Some(disk) = SmallDisk::mount(1_000) else { return };
+    let (mut cluster, client) = start(3, QUICK).await;
+    let contents = noise(1, 12 << 20);
+    put(&client, "/f", SMALL, &contents).await.unwrap();
+    cluster.kill(3);
+    configure(&cluster, 3, &disk.settings());
+    cluster.run(3);
+    problem(&cluster, "chunk_disk_full").await;
+    // The headers of the last chunks are not booked in advance.
+    let free_bytes = disk.free_bytes();
+    assert!(free_bytes.abs_diff(RESERVE_BYTES) < 512 << 10, "{free_bytes}");
+    assert!(read(&client, "/f").await.unwrap() == contents);
+}
+
+#[tokio::test]
+async fn a_write_waits_for_the_space_of_the_trash() {
+    let Some(disk) = SmallDisk::mount(1_000) else { return };
+    let (_cluster, client) = start(1, &disk.settings()).await;
+    put(&client, "/old", SMALL, &noise(1, 3 << 20)).await.unwrap();
+    client.change(&path("/old"), Change::Delete { recursive: false }).await.unwrap();
+    put(&client, "/new", SMALL, &noise(2, 3 << 20)).await.unwrap();
+    assert_eq!(client.trash(&path("/")).await.unwrap(), []);
+}
+
+#[tokio::test]
+async fn a_disk_without_free_inodes_is_full() {
+    let Some(disk) = SmallDisk::mount(70) else { return };
+    let (cluster, client) = start(1, &disk.settings()).await;
+    let mut files = 0;
+    let refusal = loop {
+        match put(&client, &format!("/{files}"), copies(1), b"x").await {
+            Ok(()) => files += 1,
+            Err(refusal) => break refusal,
+        }
+    };
+    assert!(files < 10 && refusal == Refusal::Full.into(), "{files}: {refusal}");
+    assert!(problem(&cluster, "chunk_disk_full").await.what.contains("no free inodes"));
+    problem(&cluster, "no_space").await;
+}
