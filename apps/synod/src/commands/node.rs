@@ -60,10 +60,8 @@ async fn live(config: &Node) -> Result<Exit> {
         .map_err(|why| Failure::new(Exit::Data, why))?;
     let asked = asked_to_stop()?;
     let limits = config.limits.native();
-    // An HTTP connection takes two file descriptors.
-    allow_connections(
-        limits.max_connections.saturating_add(2 * limits.max_http_connections as u32),
-    );
+    let http_files = 2 * limits.max_http_connections as u32; // Two descriptors per connection.
+    allow_connections(limits.max_connections.saturating_add(http_files));
     let Listening { clients, peers, http } = Listening::take(config, &Resolver::default())?;
     let store = Watched::default();
     let (feed, cluster) = (store.feed(), store.cluster());
