@@ -196,7 +196,7 @@ impl Processes {
     /// Asks all to stop, and waits until they have, within bounds.
     ///
     /// They get SIGINT, after which a node leaves no process behind. SIGTERM follows, because a node that inherits an
-    /// ignored SIGINT does not hear it while it starts.
+    /// ignored SIGINT misses it while it starts.
     pub async fn stop(&mut self) {
         self.stop_with(Signal::INT, INTERRUPT_TIMEOUT).await;
         self.stop_with(Signal::TERM, PATIENCE - INTERRUPT_TIMEOUT).await;

@@ -161,7 +161,8 @@ impl Config {
         };
         let scalars = scalars.into_iter().map(|(name, it)| Resource::scalar(name, it));
         let of_node = seat.node.zip(seat.incarnation);
-        let of_node = of_node.map(|(node, life)| node_attributes(NodeId(node), Incarnation(life)));
+        let of_node = of_node
+            .map(|(node, incarnation)| node_attributes(NodeId(node), Incarnation(incarnation)));
         Ok(AgentInfo {
             hostname: hostname.into(),
             resources: scalars.chain([Resource::ports(first.into(), last.into())]).collect(),

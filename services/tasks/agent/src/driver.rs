@@ -275,10 +275,10 @@ impl Driver {
     }
 }
 
-/// The nodes that the agent may connect to: those it was started with, and the members that a master told it.
+/// The nodes that the agent may connect to: those it was started with, and the members that a master reported.
 struct KnownMasters {
     configured: Vec<String>,
-    told: Vec<String>,
+    saved: Vec<String>,
     file: PathBuf,
     masters: Masters,
 }
@@ -287,17 +287,17 @@ impl KnownMasters {
     fn load(seat: &Seat) -> Self {
         let (configured, file) = (seat.masters.clone(), seat.home().join("masters"));
         let text = fs::read_to_string(&file).unwrap_or_default();
-        let told: Vec<_> = text.lines().map(str::to_owned).collect();
-        Self { masters: Masters::new(joined(&configured, &told)), configured, told, file }
+        let saved: Vec<_> = text.lines().map(str::to_owned).collect();
+        Self { masters: Masters::new(joined(&configured, &saved)), configured, saved, file }
     }
 
     fn follow(&mut self, members: Vec<String>) {
         self.masters = Masters::new(joined(&members, &self.configured));
-        let (before, after) = (BTreeSet::from_iter(&self.told), BTreeSet::from_iter(&members));
+        let (before, after) = (BTreeSet::from_iter(&self.saved), BTreeSet::from_iter(&members));
         if before != after {
             let new = self.file.with_extension("new");
             match fs::write(&new, members.join("\n")).and_then(|()| fs::rename(new, &self.file)) {
-                Ok(()) => self.told = members,
+                Ok(()) => self.saved = members,
                 Err(error) => tracing::warn!(%error, "the list of masters cannot be saved"),
             }
         }

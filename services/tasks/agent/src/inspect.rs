@@ -1,4 +1,4 @@
-//! What other processes do with an agent's directory: measure it, and end the tasks of a stopped agent. Both block.
+//! Operations of other processes on an agent's directory: measuring it, and ending a stopped agent's tasks. Both block.
 
 use std::fs::File;
 use std::path::Path;

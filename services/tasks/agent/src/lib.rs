@@ -15,7 +15,7 @@
 //! | there | what |
 //! |---|---|
 //! | `journal` | its id, tasks and updates; synced before anybody hears of them |
-//! | `masters` | the HTTP addresses of the members, as the last master told them |
+//! | `masters` | the HTTP addresses of the members, as the last master reported them |
 //! | `port` | where its executors look for it |
 //! | `pids/ID` | the process of a container, written before that may run |
 //! | `sandboxes/ID/` | where a container runs, with `stdout` and `stderr` |

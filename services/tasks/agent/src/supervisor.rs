@@ -151,7 +151,7 @@ impl Supervisor {
     async fn end(&self, mut child: Child, stop: Stop) {
         let keep_tasks = Config::read(&self.seat.dir).ok().and_then(|file| file.agent.keep_tasks);
         match (stop, keep_tasks) {
-            // An agent may be killed at any time: all that it has told anybody is in its journal.
+            // An agent may be killed at any time: it writes its journal before it sends anything.
             (Stop::Restart, None | Some(true)) => drop(child.kill().await),
             _ => terminate(child).await,
         }

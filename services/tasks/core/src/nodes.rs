@@ -24,7 +24,7 @@ pub fn node_attributes(node: NodeId, incarnation: Incarnation) -> [(Text, Text);
     ]
 }
 
-/// What the master knows of the nodes. Every new master is told again, so none of it is in the registry.
+/// The nodes as the master knows them. Every new master receives them again, so none of it is in the registry.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Nodes {
     /// All members, each with its incarnation if the membership records one. Empty while they are unknown.

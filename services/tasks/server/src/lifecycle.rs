@@ -44,7 +44,7 @@ impl TasksLifecycle {
         }
     }
 
-    /// Where the node's supervisor records why the agent does not run.
+    /// The record in which the node's supervisor notes why the agent does not run.
     #[must_use]
     pub fn failures(&self) -> Failures {
         self.failures.clone()
@@ -97,7 +97,7 @@ impl Lifecycle for TasksLifecycle {
         self.look(move |cluster| cluster.departure(node)).await
     }
 
-    /// The master hears of the new state in its next turn.
+    /// The master receives the new state in its next turn.
     async fn follow(&self, cluster: &ClusterState) {
         locked(&self.front.cluster).clone_from(cluster);
         self.front.update_masters();

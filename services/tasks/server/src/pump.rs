@@ -101,7 +101,7 @@ impl Front {
         self.group.http_address(node).or_else(|| self.addresses.get(&node).cloned())
     }
 
-    /// Tells the agents if the members or their addresses have changed. This node comes last: an agent uses the list
+    /// Notifies the agents if the members or their addresses have changed. This node comes last: an agent uses the list
     /// when it has lost this node.
     pub(crate) fn update_masters(&self) {
         let members = self.group.status().log.members;
@@ -167,12 +167,12 @@ impl Front {
     /// One life of a master: until a turn is not taken.
     async fn lead(&self, inbox: &mut mpsc::Receiver<Input>) {
         let (life, mut is_first, mut inputs) = (random(), true, Vec::new());
-        let mut told_nodes = Arc::default();
+        let mut sent_nodes = Arc::default();
         loop {
             let nodes = self.nodes();
-            if nodes != *told_nodes {
-                told_nodes = Arc::new(nodes);
-                inputs.insert(0, Input::Nodes(told_nodes.clone()));
+            if nodes != *sent_nodes {
+                sent_nodes = Arc::new(nodes);
+                inputs.insert(0, Input::Nodes(sent_nodes.clone()));
                 self.update_masters();
             }
             let turn = Turn { life, is_first, now_ms: now_ms(), inputs };

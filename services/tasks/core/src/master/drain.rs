@@ -38,7 +38,7 @@ impl<R: Rules> Master<R> {
         let draining = self.draining_agents();
         for id in &draining {
             if self.cluster.admission(id).standing == Standing::Unreachable {
-                // Its tasks cannot be stopped, and the operator wants them elsewhere.
+                // The agent's tasks cannot be stopped, and the operator wants them elsewhere.
                 self.mark(id, Standing::Gone);
                 continue;
             }
