@@ -31,6 +31,26 @@ impl Service {
         (self.offline.external_data)()
     }
 
+    /// The services that the node with this file hosts.
+    ///
+    /// # Errors
+    /// If the file names one that this program lacks.
+    pub fn hosted_by(file: &Node) -> Result<Vec<Self>, String> {
+        if file.joins_all_services() {
+            return Ok(SERVICES.to_vec());
+        }
+        let service = |name| {
+            Self::named(name).ok_or_else(|| {
+                let known: Vec<_> = SERVICES.iter().map(|service| service.name).collect();
+                format!(
+                    "there is no service {name:?}, but {}; nothing was changed",
+                    known.join(", ")
+                )
+            })
+        };
+        file.services.names().map(service).collect()
+    }
+
     /// Validates the service's configuration on the node with this file. Changes nothing.
     ///
     /// # Errors

@@ -1,16 +1,17 @@
 //! `synod node --check`: what a start would find wrong on this machine. It changes nothing, and the node may be running.
 //!
-//! What is wrong with the file in itself has been said by whoever read it.
+//! The file itself was validated when it was read. Each check here calls the code that the start calls.
 
-use std::collections::BTreeMap;
+use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 
 use rustix::fs::{Access, access};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cluster::config::Node;
-use synod_runtime::{Identity, NodeConfig, Resolver};
-use synod_serve::{SERVICES, Service};
+use synod_cluster::listening::Listening;
+use synod_runtime::{Resolver, StartError};
+use synod_serve::Service;
 
 use crate::finding::{self, Finding, show};
 
@@ -41,19 +42,17 @@ pub fn check(path: &Path, node: &Node) -> Result<Exit> {
 }
 
 fn services(node: &Node) -> Vec<Finding> {
-    let known: Vec<_> = SERVICES.iter().map(|service| service.name).collect();
-    let advice = format!("this program has {}", known.join(", "));
-    let unknown = node.services.names().filter(|name| Service::named(name).is_none());
-    let unknown = unknown.map(|name| Finding::problem(format!("there is no {name:?}"), &advice));
-    let has_no_port = node.services.names().any(|name| name == "fs") && node.me().http.is_none();
-    let no_port = has_no_port.then(|| {
-        let advice = format!("give the [[node]] with id = {} an `http` address", node.id);
-        Finding::problem("\"fs\" is served on the HTTP port, and there is none", &advice)
-    });
-    unknown.chain(no_port).collect()
+    let services = match Service::hosted_by(node) {
+        Ok(services) => services,
+        Err(why) => return vec![Finding::problem(why, "correct `services`")],
+    };
+    let check = |service: &Service| {
+        let advice = format!("correct the settings of {}", service.name);
+        Some(Finding::problem(service.check(node).err()?, &advice))
+    };
+    services.iter().filter_map(check).collect()
 }
 
-/// The ports themselves are left alone: the node may have them, or be about to take them.
 fn listen(node: &Node) -> Vec<Finding> {
     let (client, peer, http) = node.listen();
     let is_here = |address: &SocketAddr| TcpListener::bind((address.ip(), 0)).is_ok();
@@ -71,7 +70,18 @@ fn listen(node: &Node) -> Vec<Finding> {
         Some(Finding::problem(format!("{key} = {place:?} {why}"), &advice))
     };
     let places = [("client", Some(client)), ("peer", Some(peer)), ("http", http)];
-    places.into_iter().filter_map(check).collect()
+    let findings: Vec<_> = places.into_iter().filter_map(check).collect();
+    if !findings.is_empty() {
+        return findings;
+    }
+    let unusable = Listening::check(node, &Resolver::default()).err().filter(|_| !is_running(node));
+    let advice = "stop the program that has the port, or choose another";
+    Vec::from_iter(unusable.map(|error| Finding::problem(error, advice)))
+}
+
+/// Whether a process holds the node's directory, and so probably its ports.
+fn is_running(node: &Node) -> bool {
+    File::open(node.dir.join("lock")).is_ok_and(|lock| lock.try_lock_shared().is_err())
 }
 
 fn nodes(node: &Node) -> Vec<Finding> {
@@ -101,34 +111,41 @@ fn nodes(node: &Node) -> Vec<Finding> {
 }
 
 fn tls(node: &Node) -> Vec<Finding> {
-    Vec::from_iter(match node.connector() {
-        Ok(connector) => {
-            let warning = connector.tls().and_then(|tls| tls.first_to_expire().warning());
-            warning.map(|warning| Finding::warning(warning, "renew it with `synod certs`"))
+    let connector = match node.connector() {
+        Ok(connector) => connector,
+        Err(error) => {
+            let advice = "`synod certs` makes the files; check as the user who runs the node";
+            return vec![Finding::problem(error, advice)];
         }
-        Err(error) => Some(Finding::problem(
-            error,
-            "`synod certs` makes the files; check as the user who runs the node",
-        )),
-    })
+    };
+    let expiry = connector.tls().and_then(|tls| tls.first_to_expire().warning());
+    let expiry = expiry.map(|warning| (warning, "renew it with `synod certs`".to_owned()));
+    let warnings = expiry.into_iter().chain(node.tls_warnings(&connector));
+    warnings.map(|(what, advice)| Finding::warning(what, &advice)).collect()
 }
 
 fn dir(node: &Node) -> Vec<Finding> {
-    let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let config = NodeConfig {
-        engine: node.engine.written(),
-        ..NodeConfig::new(node.id(), node.cluster(), &node.dir, nowhere, BTreeMap::new())
-    };
-    if let Err(error) = Identity::peek(&config) {
-        let advice =
-            "`dir`, `id`, `cluster` and `engine` must be those that the data was made with";
+    if let Err(error) = node.runtime_config(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).check() {
+        let advice = match error {
+            StartError::Limits(_) => "correct [limits]",
+            _ => "`dir`, `id`, `cluster` and `engine` must be those that the data was made with",
+        };
         return vec![Finding::problem(error, advice)];
     }
     // One that is missing is made in the nearest that is there.
     let there = node.dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("."));
-    let unwritable = access(there, Access::WRITE_OK | Access::EXEC_OK).err().map(|error| {
-        let what = format!("{} cannot be written: {error}", there.display());
-        Finding::problem(what, "give it to the user who runs the node, and check as that user")
+    // A start as another user, such as root, leaves these to that user.
+    let inside = ["lock", "log", "blobs"].map(|name| node.dir.join(name));
+    let paths =
+        [there].into_iter().chain(inside.iter().map(|path| &**path).filter(|path| path.exists()));
+    let unwritable = paths.filter_map(|path| {
+        let needed = if path.is_dir() { Access::EXEC_OK } else { Access::READ_OK };
+        let error = access(path, Access::WRITE_OK | needed).err()?;
+        let what = format!("{} cannot be written: {error}", path.display());
+        Some(Finding::problem(
+            what,
+            "give it to the user who runs the node, and check as that user",
+        ))
     });
-    unwritable.into_iter().collect()
+    unwritable.collect()
 }

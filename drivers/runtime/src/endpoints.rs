@@ -139,7 +139,7 @@ impl Resolver {
 
 impl Default for Resolver {
     fn default() -> Self {
-        Self::of(|place| Ok(place.to_socket_addrs()?.collect()))
+        Self::of(|place| Ok(synod_tls::address::resolvable(place).to_socket_addrs()?.collect()))
     }
 }
 

@@ -210,10 +210,12 @@ impl Lock {
         engine: Option<&str>,
         joins: bool,
     ) -> Result<Identity, IdentityError> {
-        match self.read()? {
+        let identity = match self.read()? {
             Some(identity) => self.accept(identity, cluster, node, engine),
             None => self.create(cluster, node, engine, joins),
-        }
+        }?;
+        crate::private::protect(&self.dir);
+        Ok(identity)
     }
 
     /// The identity that the directory has, if that is who asks.
@@ -236,8 +238,7 @@ impl Lock {
             let (found, expected) = (identity.engine, engine.map(str::to_owned));
             return Err(IdentityError::Engine { dir: self.dir.clone(), found, expected });
         }
-        let met = !identity.is_repaired && !identity.peers.is_empty();
-        if (identity.log_begun || met) && !self.has_log() {
+        if identity.had_log() && !self.has_log() {
             return Err(IdentityError::LogGone { dir: self.dir.join("log") });
         }
         Ok(identity)
@@ -342,6 +343,15 @@ impl Identity {
     #[must_use]
     pub fn is_repaired(&self) -> bool {
         self.is_repaired
+    }
+
+    /// Whether this incarnation has had a log, so that a missing one was lost.
+    pub(crate) fn had_log(&self) -> bool {
+        self.log_begun || self.has_met_peers()
+    }
+
+    pub(crate) fn has_met_peers(&self) -> bool {
+        !self.is_repaired && !self.peers.is_empty()
     }
 
     /// The same node of the same cluster, which knows its peers and has lost everything else.

@@ -59,6 +59,7 @@ mod node;
 mod old_log;
 mod outlets;
 mod plant;
+pub mod private;
 mod publish;
 mod recovery;
 pub mod repair;

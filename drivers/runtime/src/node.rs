@@ -230,15 +230,33 @@ pub fn start_mixed(
     begin(config, lock, identity, seeds, endpoints)
 }
 
+impl NodeConfig {
+    /// Makes the checks with which a start begins: the settings, the directory's identity and its list of groups.
+    /// Nothing is locked or changed and the log is not read, so the node may be running.
+    ///
+    /// # Errors
+    /// [`StartError`], as that start would have it.
+    pub fn check(&self) -> Result<(), StartError> {
+        self.check_settings()?;
+        Identity::peek(self)?;
+        Ok(Kinds::read(&self.dir).map(drop)?)
+    }
+
+    fn check_settings(&self) -> Result<(), StartError> {
+        self.limits.check().map_err(StartError::Limits)?;
+        match PeerVersion::SPOKEN.contains(&self.peer_version) {
+            true => Ok(()),
+            false => Err(StartError::Version(self.peer_version)),
+        }
+    }
+}
+
 /// Takes the addresses and the directory of a node.
 fn enter(
     config: &NodeConfig,
     mut endpoints: Endpoints,
 ) -> Result<(Lock, Identity, Endpoints), StartError> {
-    config.limits.check().map_err(StartError::Limits)?;
-    if !PeerVersion::SPOKEN.contains(&config.peer_version) {
-        return Err(StartError::Version(config.peer_version));
-    }
+    config.check_settings()?;
     if endpoints.listen.is_empty() {
         let taken = |error| StartError::listen(&config.dir, config.listen, error);
         endpoints.listen.push(Reserved::take(config.listen).map_err(taken)?);

@@ -19,7 +19,7 @@ use synod_wal::{Cut, Entry, Log, OpenError};
 use crate::hosted::{HostedLog, HostedWorker};
 use crate::log::{Replay, Replayed, Replaying};
 use crate::solo::mail::Mail;
-use crate::{Identity, IdentityError, Lock, beside, directory, kinds};
+use crate::{Identity, IdentityError, Lock, beside, directory, kinds, marks};
 
 /// What a directory is like.
 #[derive(Debug)]
@@ -120,7 +120,7 @@ pub fn examine_mixed(
     let mut checkup = Checkup { identity, records: 0, torn: None, damage: Vec::new() };
     let recovered = match Log::examine(&log) {
         Ok(Some(recovered)) => recovered,
-        Ok(None) if checkup.identity.log_begun => {
+        Ok(None) if checkup.identity.had_log() => {
             let why = "it is empty or gone, though this node had a log".into();
             checkup.damage.push(Damage { file: log, offset: None, why });
             return Ok(checkup);
@@ -146,6 +146,21 @@ pub fn examine_mixed(
         }
     }
     Ok(checkup)
+}
+
+/// Whether an undamaged directory looks as if it was emptied and then started again: the node takes itself for a
+/// founder and has met peers, but holds no snapshot, knows of no commit, and has hardly more records than founding
+/// writes. Peers that knew the earlier directory refuse such a node. A founder that never saw a leader looks the same.
+#[must_use]
+pub fn looks_emptied(lock: &Lock, Checkup { identity, records, .. }: &Checkup) -> bool {
+    const FOUNDING_RECORDS: usize = 4;
+    let groups = lock.groups().map_or(0, |groups| groups.len()).max(1);
+    let marks = marks::read(lock.dir(), identity.incarnation);
+    !identity.incarnation.is_newcomer()
+        && identity.has_met_peers()
+        && *records <= FOUNDING_RECORDS * groups
+        && marks.values().all(|(committed, _)| committed.0 == 0)
+        && fs::read_dir(lock.dir().join("blobs")).into_iter().flatten().next().is_none()
 }
 
 /// The blobs that the logs need after these records.

@@ -41,6 +41,10 @@ impl Tls {
         match self.0 {}
     }
 
+    pub fn is_for(&self, _: &str) -> bool {
+        match self.0 {}
+    }
+
     pub fn revoked(&self) -> usize {
         match self.0 {}
     }

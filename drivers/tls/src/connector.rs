@@ -14,6 +14,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::address::{host, resolvable};
 use crate::{Blocking, Certificate, Credential, Files, Mode, Stream, Tls};
 
 /// How long one address of a name is waited for before the next is tried beside it, as RFC 8305
@@ -71,7 +72,9 @@ impl Connector {
         let credential = match (text("SYNOD_TOKEN"), text("SYNOD_USER"), text("SYNOD_PASSWORD")) {
             (None, None, None) => None,
             (Some(token), None, None) => Some(Credential::Token(token.trim().into())),
-            (None, Some(user), Some(password)) => Some(Credential::Password(user, password)),
+            (None, Some(user), Some(password)) => {
+                Some(Credential::password(user, Credential::trimmed(&password)))
+            }
             _ => return wrong("set either SYNOD_TOKEN, or both SYNOD_USER and SYNOD_PASSWORD"),
         };
         let own = path("SYNOD_CERT").map(|certificate| {
@@ -160,8 +163,7 @@ impl Connector {
         }
         let socket = dial(address).await?;
         let Some(tls) = &self.tls else { return Ok(socket.into()) };
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let stream = match tls.connect(host.trim_matches(['[', ']']), socket).await {
+        let stream = match tls.connect(host(address), socket).await {
             Err(_) if tls.mode() == Mode::Accept => dial(address).await?.into(),
             session => Stream::secure(session?),
         };
@@ -204,7 +206,7 @@ pub fn refusal_behind<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Er
 
 /// The first connection that one of the addresses of a name takes.
 async fn dial(address: &str) -> io::Result<TcpStream> {
-    let mut addresses = lookup_host(address).await?;
+    let mut addresses = lookup_host(resolvable(address).into_owned()).await?;
     let mut attempts = JoinSet::new();
     let mut last = io::Error::new(ErrorKind::NotFound, "the name stands for no address");
     loop {

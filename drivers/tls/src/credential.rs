@@ -25,6 +25,12 @@ impl Credential {
         Self::Password(user.into(), password.into())
     }
 
+    /// A password from a file or a variable, without the byte order mark and line end that editors add.
+    #[must_use]
+    pub fn trimmed(password: &str) -> &str {
+        password.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n'])
+    }
+
     /// The value of the header `Authorization`.
     #[must_use]
     pub fn to_header(&self) -> String {

@@ -25,6 +25,7 @@ mod absent;
 mod secure;
 
 mod accept;
+pub mod address;
 mod connector;
 mod credential;
 mod files;

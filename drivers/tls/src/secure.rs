@@ -110,6 +110,12 @@ impl Tls {
         self.configs().first_to_expire.clone()
     }
 
+    /// Whether clients accept its own certificate for this host name or IP address.
+    #[must_use]
+    pub fn is_for(&self, host: &str) -> bool {
+        self.configs().is_for(host)
+    }
+
     /// How many certificates its revocation lists name.
     #[must_use]
     pub fn revoked(&self) -> usize {

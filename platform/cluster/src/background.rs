@@ -29,7 +29,7 @@ impl Background {
     pub fn start(dir: &Path, program: &Program, restart: bool) -> io::Result<Self> {
         use std::os::unix::process::CommandExt;
         let log = dir.join(LOG_FILE);
-        let said = File::options().append(true).create(true).open(&log)?;
+        let said = crate::layout::open_log(&log)?;
         let mut events = File::open(&log)?;
         events.seek(SeekFrom::End(0))?;
         let process = Command::new(&program.path)

@@ -194,6 +194,17 @@ pub fn log_file(dir: &Path, node: u64) -> PathBuf {
     dir.join(format!("node{node}.log"))
 }
 
+/// Opens a log for appending. Other users cannot read it: it names keys, files and users.
+pub(crate) fn open_log(path: &Path) -> std::io::Result<File> {
+    use std::os::unix::fs::OpenOptionsExt;
+    let file = File::options().append(true).create(true).mode(0o600).open(path)?;
+    // Earlier releases made readable logs. One that cannot be changed is no reason to stop.
+    for log in [path, &old_log(path)].into_iter().filter(|log| log.is_file()) {
+        synod_runtime::private::restrict(log).ok();
+    }
+    Ok(file)
+}
+
 /// Where a node's log is put aside once it is long.
 #[must_use]
 pub fn old_log(log: &Path) -> PathBuf {

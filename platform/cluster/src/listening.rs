@@ -31,18 +31,31 @@ impl Listening {
     /// # Errors
     /// If one of them is taken, or is none of this host's.
     pub fn take(config: &Node, resolver: &Resolver) -> Result<Self> {
-        let (client, peer, http) = config.listen();
-        let outward = || outward(config, resolver);
-        let take = |place: &str, whom| take(place, whom, resolver, outward);
-        let clients = take(client, "clients")?;
-        let peers = take(peer, "peers")?;
-        let http = http.map_or(Ok(Vec::new()), |http| take(http, "metrics and health"))?;
+        let Self { clients, peers, http } = Self::reserve(config, resolver)?;
         let shown = |taken: &[Reserved]| {
             let shown: Vec<_> = taken.iter().map(|taken| taken.address().to_string()).collect();
             shown.join(" ")
         };
         let (at, from, for_http) = (shown(&clients), shown(&peers), shown(&http));
         tracing::info!(node = config.id, clients = at, peers = from, http = for_http, "listening");
+        Ok(Self { clients, peers, http })
+    }
+
+    /// Takes all addresses as [`take`](Self::take) does, and gives them back at once.
+    ///
+    /// # Errors
+    /// As [`take`](Self::take).
+    pub fn check(config: &Node, resolver: &Resolver) -> Result<()> {
+        Self::reserve(config, resolver).map(drop)
+    }
+
+    fn reserve(config: &Node, resolver: &Resolver) -> Result<Self> {
+        let (client, peer, http) = config.listen();
+        let outward = || outward(config, resolver);
+        let take = |place: &str, whom| take(place, whom, resolver, outward);
+        let clients = take(client, "clients")?;
+        let peers = take(peer, "peers")?;
+        let http = http.map_or(Ok(Vec::new()), |http| take(http, "metrics and health"))?;
         Ok(Self { clients, peers, http })
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fs::OpenOptions;
 use std::io::{self, ErrorKind};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
@@ -114,7 +113,7 @@ impl Processes {
         let cannot = |what: &str, error: io::Error| {
             Error::new(Kind::Data, format!("cannot {what}: {error}; node {node} was not started"))
         };
-        let log = OpenOptions::new().append(true).create(true).open(&log);
+        let log = layout::open_log(&log);
         let log = log.map_err(|error| cannot("write its log", error))?;
         let mut child = Command::new(&self.program.path)
             .args(&self.program.arguments)

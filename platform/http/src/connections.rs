@@ -44,7 +44,12 @@ impl HttpServer {
 }
 
 async fn probe(node: u64, port: &str, address: String) -> Option<Unreachable> {
-    let error = match timeout(CONNECT_TIMEOUT, TcpStream::connect(&address)).await {
+    let error = match timeout(
+        CONNECT_TIMEOUT,
+        TcpStream::connect(&*synod_tls::address::resolvable(&address)),
+    )
+    .await
+    {
         Ok(connected) => connected.err()?.to_string(),
         Err(_) => "the connection timed out".to_owned(),
     };

@@ -17,7 +17,7 @@ use synod_engine::NodeId;
 use synod_native::{ReplyTo, Server, Watched};
 use synod_node::{HttpServer, Located};
 use synod_runtime::{AnyNode, DiskReserve, Identity, PeerVersion, Reserved, Resolver, StopReason};
-use synod_serve::{Fronts, SERVICES, Service, backup};
+use synod_serve::{Fronts, Service, backup};
 use synod_tls::Connector;
 use tokio::task::JoinHandle;
 
@@ -51,13 +51,24 @@ pub(crate) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
     }
 }
 
-async fn live(config: &Node) -> Result<Exit> {
-    config.connector()?.install();
-    let services = services(config)?;
+/// Sets up the process and checks the configuration. Returns the services to host.
+fn prepare(config: &Node) -> Result<Vec<Service>> {
+    synod_runtime::private::restrict_umask();
+    let connector = config.connector()?;
+    for (what, advice) in config.tls_warnings(&connector) {
+        tracing::warn!("{what}; {advice}");
+    }
+    connector.install();
+    let services = Service::hosted_by(config).map_err(Failure::usage)?;
     services
         .iter()
         .try_for_each(|service| service.check(config))
         .map_err(|why| Failure::new(Exit::Data, why))?;
+    Ok(services)
+}
+
+async fn live(config: &Node) -> Result<Exit> {
+    let services = prepare(config)?;
     let asked = asked_to_stop()?;
     let limits = config.limits.native();
     let http_files = 2 * limits.max_http_connections as u32; // Two descriptors per connection.
@@ -170,23 +181,6 @@ async fn begin(node: &AnyNode, config: &Node, services: &[Service]) -> Infallibl
 fn located(Member { id, client, peer, http }: &Member) -> (NodeId, Located) {
     let (client, peer) = (Some(client.clone()), Some(peer.clone()));
     (NodeId(*id), Located { client, peer, http: http.clone() })
-}
-
-/// The services that the node is to host.
-fn services(config: &Node) -> Result<Vec<Service>> {
-    if config.joins_all_services() {
-        return Ok(SERVICES.to_vec());
-    }
-    let service = |name| {
-        Service::named(name).ok_or_else(|| {
-            let there: Vec<_> = SERVICES.iter().map(|service| service.name).collect();
-            let there = there.join(", ");
-            Failure::usage(format!(
-                "there is no service {name:?}, but {there}; nothing was changed"
-            ))
-        })
-    };
-    config.services.names().map(service).collect()
 }
 
 fn start(

@@ -20,6 +20,14 @@ pub(crate) fn run(args: &RepairArgs) -> Result<Exit> {
 
 fn repair(args: &RepairArgs) -> Result<Exit> {
     let failed = |error: RepairError| Failure::new(Exit::Data, error);
+    if args.dir.read_dir().is_ok_and(|mut entries| entries.next().is_none()) {
+        let what = format!(
+            "{} is empty, so there is nothing to repair. If it was a member's, set `join = true` in the node's \
+             file, start it, and run `synod members replace ID ADDRESS`",
+            args.dir.display()
+        );
+        return Err(Failure::new(Exit::Data, what));
+    }
     let lock = Lock::take_existing(&args.dir).map_err(|error| failed(error.into()))?;
     let kinds = Kinds::of(&lock)?;
     let examined = repair::examine_mixed(&lock, &|identity, group| {
@@ -42,8 +50,17 @@ fn repair(args: &RepairArgs) -> Result<Exit> {
         kinds.show();
     }
     if checkup.damage.is_empty() && !args.force {
+        let is_emptied = repair::looks_emptied(&lock, &checkup);
         if args.json {
-            tell(&json!({ "directory": report, "repaired": false }));
+            tell(&json!({ "directory": report, "repaired": false, "emptied": is_emptied }));
+        } else if is_emptied {
+            say!(
+                "The directory holds none of the cluster's data: it was emptied, or has never seen a leader."
+            );
+            say!(
+                "If the node was a member before, the others refuse it as it is. Then run `synod repair --force`"
+            );
+            say!("here, start it, and run `synod members replace`. Nothing was changed.");
         } else {
             say!("Nothing is damaged. Nothing was changed; the node can be started.");
         }

@@ -59,10 +59,30 @@ async fn a_check_says_what_is_wrong_with_a_file_and_where_and_starts_nothing() {
     check(&cluster, ("", ""), 0, "ok       dir");
     assert!(!cluster.path("node1").exists());
     check(&cluster, ("engine", "engin"), 2, "line 3");
-    check(&cluster, ("[[node]]", "services = [\"kv\", \"mail\"]\n[[node]]"), 2, "no \"mail\"");
+    check(
+        &cluster,
+        ("[[node]]", "services = [\"kv\", \"mail\"]\n[[node]]"),
+        2,
+        "no service \"mail\"",
+    );
     // An address for documentation, which no host has; nothing is sent there.
     check(&cluster, ("peer = \"127.0.0.1", "peer = \"192.0.2.1"), 2, "listen: peer = \"192.0.2.1");
     check(&cluster, ("\"node1\"", "\"cluster.toml\""), 2, "PROBLEM  dir");
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    check(
+        &cluster,
+        (&cluster.clients[0], &taken.local_addr().unwrap().to_string()),
+        2,
+        "cannot listen",
+    );
+    let tasks = ("[[node]]", "services = [\"kv\", \"tasks\"]\n[[node]]");
+    fs::create_dir(cluster.path("node1")).unwrap();
+    for (file, words) in [("tasks.toml", "PROBLEM  services"), ("groups.toml", "PROBLEM  dir")] {
+        let file = cluster.path("node1").join(file);
+        fs::write(&file, "nonsense").unwrap();
+        check(&cluster, tasks, 2, words);
+        fs::remove_file(file).unwrap();
+    }
     cluster.run(1);
     cluster.ready().await;
     check(&cluster, ("", ""), 0, "ok       listen");

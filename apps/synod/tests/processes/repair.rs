@@ -254,3 +254,21 @@ async fn a_service_is_added_to_a_cluster_that_runs_and_taken_out_again() {
     std::fs::write(cluster.config(1), file.replace("[\"kv\"]", "[\"kv\", \"tea\"]")).unwrap();
     assert_says(&start(&cluster, 1).await, 2, &["no service \"tea\", but kv, queue"]);
 }
+
+#[tokio::test]
+async fn an_emptied_directory_is_not_called_undamaged() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.caught_up(3).await;
+    cluster.kill(3);
+    std::fs::remove_dir_all(cluster.path("node3")).unwrap();
+    std::fs::create_dir(cluster.path("node3")).unwrap();
+    assert_says(&repair(&cluster, 3, &[]), 6, &["is empty", "join = true"]);
+    cluster.run(3);
+    let has_met_a_peer = async || {
+        let identity = std::fs::read_to_string(cluster.path("node3/identity.toml")).ok()?;
+        identity.split_once("[peers]")?.1.contains('=').then_some(())
+    };
+    until("it has met a peer", has_met_a_peer).await;
+    cluster.kill(3);
+    assert_says(&repair(&cluster, 3, &[]), 1, &["it was emptied", "synod repair --force"]);
+}

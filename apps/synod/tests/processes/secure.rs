@@ -5,6 +5,7 @@ mod connections;
 mod forgery;
 mod lives;
 mod matrix;
+mod setup;
 
 use std::io::Write;
 use std::process::Stdio;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use synod_engine::NodeId;
@@ -22,6 +22,9 @@ use crate::blobs::receive;
 
 /// How many culprits are remembered, so that each complaint about one is logged once.
 const MAX_REMEMBERED: usize = 256;
+/// Maximum number of different complaints about one culprit that are logged in a [`PERIOD`].
+const MAX_COMPLAINTS: usize = 4;
+const PERIOD: Duration = Duration::from_secs(600);
 
 /// Takes connections, for ever.
 pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
@@ -132,29 +135,49 @@ async fn greet(
 /// Who is complained about: an address, and the node it claims to be.
 type Culprit = (Option<IpAddr>, Option<NodeId>);
 
-/// What was last complained about.
+/// The complaints that were logged about each culprit, with the time of the first.
 #[derive(Default)]
-struct Complaints(Mutex<BTreeMap<Culprit, String>>);
+struct Complaints(Mutex<BTreeMap<Culprit, (Instant, Vec<String>)>>);
 
 impl Complaints {
-    /// Logs `what`, unless it is what was logged last of this culprit.
     fn log(&self, culprit: Culprit, what: &str) {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if last.get(&culprit).is_some_and(|last| last == what) {
-            debug!("{what}");
-            return;
+        match (self.admit(Instant::now(), culprit, what), culprit.0) {
+            (false, _) => debug!("{what}"),
+            (true, Some(address)) => warn!(%address, "{what}"),
+            (true, None) => warn!("{what}"),
         }
-        if last.len() >= MAX_REMEMBERED {
-            last.clear();
+    }
+
+    /// Whether to log a complaint. Its text may quote what the caller has sent, so new texts are limited too.
+    fn admit(&self, now: Instant, culprit: Culprit, what: &str) -> bool {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, (since, _)| now < *since + PERIOD);
+        if all.len() >= MAX_REMEMBERED && !all.contains_key(&culprit) {
+            return false;
         }
-        last.insert(culprit, what.to_owned());
-        match culprit.0 {
-            Some(address) => warn!(%address, "{what}"),
-            None => warn!("{what}"),
-        }
+        let (_, logged) = all.entry(culprit).or_insert((now, Vec::new()));
+        let is_new = logged.len() < MAX_COMPLAINTS && !logged.iter().any(|text| text == what);
+        logged.extend(is_new.then(|| what.to_owned()));
+        is_new
     }
 
     fn forget(&self, culprit: Culprit) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&culprit);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn varied_garbage_costs_a_bounded_number_of_lines() {
+        let (complaints, now) = (Complaints::default(), Instant::now());
+        let from = |host: u32| (Some(IpAddr::from(host.to_be_bytes())), None);
+        let varied = (0..1_000).filter(|text| complaints.admit(now, from(0), &text.to_string()));
+        assert_eq!(varied.count(), MAX_COMPLAINTS);
+        let crowd = (1..1_000).filter(|host| complaints.admit(now, from(*host), "garbage"));
+        assert_eq!(crowd.count(), MAX_REMEMBERED - 1);
+        assert!(complaints.admit(now + PERIOD, from(999), "garbage"));
     }
 }

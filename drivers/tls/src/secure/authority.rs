@@ -95,7 +95,9 @@ impl Authority {
             ));
         }
         let _lock = lock(dir)?;
-        let key = KeyPair::from_pem(&String::from_utf8_lossy(&read(&key_path)?));
+        let key = read(&key_path)?;
+        super::config::check_unencrypted(&key_path, &key)?;
+        let key = KeyPair::from_pem(&String::from_utf8_lossy(&key));
         let key = key.map_err(|error| about(&key_path, error))?;
         let roots: Vec<CertificateDer<'_>> = all(&path, &read(&path)?, "certificate")?;
         let public = key.der_bytes();
@@ -259,8 +261,9 @@ fn lock(dir: &Path) -> Result<File, String> {
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
     let new = path.with_added_extension("new");
     let written = || -> io::Result<()> {
-        let mut file =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&new)?;
+        // A file that is left from an interrupted run would keep its mode.
+        fs::remove_file(&new).ok();
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
         fs::rename(&new, path)?;

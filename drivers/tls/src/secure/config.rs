@@ -7,14 +7,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::client::{Resumption, WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, UnixTime,
 };
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
     CertificateError, CipherSuite, ClientConfig, DigitallySignedStruct, Error, RootCertStore,
@@ -75,11 +75,23 @@ pub(super) fn describe(path: &Path, certificate: &[u8]) -> Result<Certificate, S
     der::certificate(certificate).ok_or_else(|| about(path, "a certificate in it is damaged"))
 }
 
+/// Refuses a key that has a passphrase, in the PEM of PKCS #8 or in the older one of OpenSSL.
+pub(super) fn check_unencrypted(path: &Path, key: &[u8]) -> Result<(), String> {
+    let text = String::from_utf8_lossy(key);
+    if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
+        let why = "the key is encrypted, and synod asks for no passphrase; decrypt it with `openssl pkey -in FILE \
+                   -out NEW.key`";
+        return Err(about(path, why));
+    }
+    Ok(())
+}
+
 /// What connections are made with.
 pub(super) struct Configs {
     pub(super) client: Arc<ClientConfig>,
     /// A node's: how it accepts, and what judges certificates of clients and nodes alike.
     pub(super) server: Option<(Arc<ServerConfig>, Arc<dyn ClientCertVerifier>)>,
+    own: Option<CertificateDer<'static>>,
     pub(super) first_to_expire: Certificate,
     pub(super) revoked: usize,
 }
@@ -101,24 +113,35 @@ impl Configs {
         let (servers, clients) = trust
             .verifiers(lists)
             .map_err(|error| about(files.revoked.as_ref().unwrap_or(&files.ca), error))?;
-        let mut own = None;
+        let (mut own, mut leaf) = (None, None);
         if let Some((path, key_path)) = &files.own {
             let chain: Vec<CertificateDer<'_>> = all(path, &texts.certificate, "certificate")?;
             certificates.push(describe(path, &chain[0])?);
+            if der::is_version_1(&chain[0]) {
+                let why = "it is an X.509 version 1 certificate, and version 3 is needed; issue it with an \
+                           extension, such as extendedKeyUsage or subjectAltName";
+                return Err(about(path, why));
+            }
+            leaf = Some(chain[0].clone());
+            check_unencrypted(key_path, &texts.key)?;
             if is_node {
                 trust.check_node(&chain).map_err(|why| about(path, why))?;
             }
             let key: PrivateKeyDer<'_> =
                 all(key_path, &texts.key, "unencrypted private key")?.remove(0);
-            let both =
-                CertifiedKey::from_der(chain, key, &trust.provider).map_err(
-                    |error| match error {
-                        Error::InconsistentKeys(_) => {
-                            about(key_path, format!("it is not the key of {}", path.display()))
-                        }
-                        error => about(key_path, error),
-                    },
-                )?;
+            let key = trust.provider.key_provider.load_private_key(key).map_err(|_| {
+                about(
+                    key_path,
+                    format!("the key is damaged or unsupported; {}", explain::KEY_TYPES),
+                )
+            })?;
+            let both = CertifiedKey::new(chain, key);
+            both.keys_match().map_err(|error| match error {
+                Error::InconsistentKeys(_) => {
+                    about(key_path, format!("it is not the key of {}", path.display()))
+                }
+                error => about(path, explain::words(&error)),
+            })?;
             own = Some(Arc::new(SingleCertAndKey::from(both)));
         }
         let server = match (is_node, &own) {
@@ -131,9 +154,16 @@ impl Configs {
         Ok(Self {
             client,
             server,
+            own: leaf,
             revoked,
             first_to_expire: first_to_expire.expect("there is an authority"),
         })
+    }
+
+    pub(super) fn is_for(&self, host: &str) -> bool {
+        let own = self.own.as_ref().and_then(|own| ParsedCertificate::try_from(own).ok());
+        let both = own.zip(ServerName::try_from(host).ok());
+        both.is_some_and(|(own, host)| verify_server_name(&own, &host).is_ok())
     }
 }
 

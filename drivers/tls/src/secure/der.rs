@@ -36,6 +36,11 @@ fn signed(bytes: &[u8]) -> Option<impl Iterator<Item = (u8, &[u8])>> {
     Some(values(values(values(bytes).next()?.1).next()?.1))
 }
 
+/// Whether a certificate is of X.509 version 1, which has no field for the version.
+pub(super) fn is_version_1(bytes: &[u8]) -> bool {
+    signed(bytes).and_then(|mut fields| fields.next()).is_some_and(|(tag, _)| tag == INTEGER)
+}
+
 pub(super) fn certificate(bytes: &[u8]) -> Option<Certificate> {
     let mut fields = signed(bytes)?.filter(|(tag, _)| *tag != VERSION).map(|(_, value)| value);
     let (serial, validity, subject) = (fields.next()?, fields.nth(2)?, fields.next()?);

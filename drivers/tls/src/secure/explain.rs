@@ -4,6 +4,10 @@ use std::io::{self, ErrorKind};
 
 use rustls::{AlertDescription, CertificateError, Error};
 
+/// The keys that the cryptography library supports.
+pub(super) const KEY_TYPES: &str =
+    "use ECDSA P-256 or P-384 (not P-521), Ed25519, or RSA of 2048 to 4096 bits";
+
 /// The same error in words. What TLS refuses is [`ErrorKind::PermissionDenied`].
 pub(super) fn refusal(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
@@ -54,6 +58,10 @@ fn certificate(error: &CertificateError) -> String {
             "is not for this use: a client's needs clientAuth, a node's serverAuth too".into()
         }
         CertificateError::ApplicationVerificationFailure => "is not that of a node".into(),
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            format!("is signed with SHA-1 or with an unsupported key; {KEY_TYPES}")
+        }
         error => format!("is not valid: {error}"),
     }
 }

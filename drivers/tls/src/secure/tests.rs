@@ -231,3 +231,50 @@ fn files_that_are_of_no_use_are_named() {
         "as Windows saves it"
     );
 }
+
+#[test]
+fn a_node_knows_the_hosts_of_its_certificate() {
+    let node = Cluster::new().node("one");
+    assert!(node.is_for("127.0.0.1") && !node.is_for("127.0.0.2") && !node.is_for("db1"));
+}
+
+#[test]
+fn keys_and_certificates_that_are_not_supported_are_refused_by_name() {
+    let cluster = Cluster::new();
+    let openssl = |words: &str| {
+        let mut command = std::process::Command::new("openssl");
+        let ran = command.args(words.split(' ')).current_dir(cluster.dir.path()).output().ok()?;
+        assert!(ran.status.success(), "{words}: {ran:?}");
+        String::from_utf8(ran.stdout).ok()
+    };
+    if openssl("version").is_none() {
+        return println!("skipped: openssl is not installed");
+    }
+    let refusal = |certificate: &str, key: &str| {
+        let own = Some((cluster.path(certificate), cluster.path(key)));
+        Tls::client(Files { own, ..cluster.files("ann") }).unwrap_err().to_string()
+    };
+    for (make, words) in [
+        ("pkey -in ann.key -aes128 -passout pass:secret -out bad.key", "the key is encrypted"),
+        ("ec -in ann.key -aes128 -passout pass:secret -out bad.key", "the key is encrypted"),
+        ("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-521 -out bad.key", "not P-521"),
+    ] {
+        openssl(make);
+        assert!(refusal("ann.pem", "bad.key").contains(words), "{make}");
+    }
+
+    openssl("req -x509 -key bad.key -subj /CN=other -out p521.pem");
+    openssl("req -new -key one.key -subj /CN=node -out one.csr");
+    std::fs::write(cluster.path("v3"), "subjectAltName=DNS:db1").unwrap();
+    let sign = "x509 -req -in one.csr -set_serial 1 -out one.pem";
+    openssl(&format!("{sign} -CA p521.pem -CAkey bad.key -extfile v3"));
+    let files = Files { ca: cluster.path("p521.pem"), revoked: None, ..cluster.files("one") };
+    let why = Tls::node(files, Mode::Require).unwrap_err().to_string();
+    assert!(why.contains("not P-521"), "{why}");
+
+    openssl(&format!("{sign} -CA ca.pem -CAkey ca.key"));
+    if !openssl("x509 -in one.pem -text").unwrap().contains("Version: 1") {
+        return println!("skipped: this openssl makes no certificates of version 1");
+    }
+    assert!(refusal("one.pem", "one.key").contains("X.509 version 1"));
+}

@@ -1,6 +1,7 @@
 //! What the runtime is told of a node.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use synod_log::Part;
 use synod_runtime::{Endpoints, Identity, NodeConfig, Reserved};
@@ -18,15 +19,20 @@ impl Node {
             .advertise(&me.peer, &me.client)
             .advertise_http(me.http.as_deref().unwrap_or_default())
             .on_round_trip(move |peer, round_trip| distance.hear(peer, round_trip));
-        let listen = peers[0].address();
-        let node = NodeConfig {
+        let node = self.runtime_config(peers[0].address());
+        (node, peers.into_iter().fold(endpoints, Endpoints::listen))
+    }
+
+    /// The runtime's configuration for this node, which listens for peers at `listen`.
+    #[must_use]
+    pub fn runtime_config(&self, listen: SocketAddr) -> NodeConfig {
+        NodeConfig {
             limits: self.limits.runtime(),
             peer_version: self.limits.peer_version(),
             engine: self.engine.written(),
             joins: self.join,
             ..NodeConfig::new(self.id(), self.cluster(), &self.dir, listen, BTreeMap::new())
-        };
-        (node, peers.into_iter().fold(endpoints, Endpoints::listen))
+        }
     }
 
     /// How it takes part as the life that its directory has now.

@@ -1,8 +1,11 @@
 //! The section `[tls]` of a node's file and of `cluster.toml`.
 
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use synod_tls::address::host;
 use synod_tls::{Connector, Files, Mode, Tls};
 
 use super::{AUTH, Cluster, Node};
@@ -76,6 +79,30 @@ impl Node {
     #[must_use]
     pub fn has_users(&self) -> bool {
         self.services.names().any(|name| name == AUTH)
+    }
+
+    /// Faults of its TLS files that do not keep it from starting, each with advice.
+    #[must_use]
+    pub fn tls_warnings(&self, connector: &Connector) -> Vec<(String, String)> {
+        let own = self.tls.as_ref().and_then(|knobs| knobs.files().own);
+        let Some((tls, (certificate, key))) = connector.tls().zip(own) else { return Vec::new() };
+        let addresses = [&self.me().client].into_iter().chain(&self.me().http);
+        let hosts: BTreeSet<_> = addresses.map(|address| host(address)).collect();
+        let lacking = hosts.into_iter().filter(|host| !tls.is_for(host)).map(|host| {
+            let certificate = certificate.display();
+            (
+                format!(
+                    "{certificate} is not for {host}, so clients refuse this node at that address"
+                ),
+                format!("issue it again with all hosts: `synod certs node NAME {host}`"),
+            )
+        });
+        let is_public = key.metadata().is_ok_and(|file| file.mode() & 0o004 != 0);
+        let public = is_public.then(|| {
+            let key = key.display();
+            (format!("the mode of {key} lets every user read it"), format!("run `chmod 600 {key}`"))
+        });
+        lacking.chain(public).collect()
     }
 
     /// How it connects to other nodes, with the TLS that it also accepts by, if it has any.

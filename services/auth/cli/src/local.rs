@@ -10,6 +10,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cluster::Wish;
 use synod_cluster::config::{Cluster, Node};
 use synod_cluster::layout::{CLUSTER_FILE, node_file, prepare};
+use synod_tls::address::host;
 use synod_tls::authority::{Authority, CA, REVOKED, Subject};
 
 const CERTS: &str = "certs";
@@ -42,10 +43,8 @@ pub fn secure(dir: &Path, wish: &Wish, is_asked: bool) -> Result<()> {
         if Node::read(&file)?.tls.is_some() {
             continue;
         }
-        let hosts =
-            [&member.client].into_iter().chain(&member.http).filter_map(|it| it.rsplit_once(':'));
-        let mut hosts: Vec<String> =
-            hosts.map(|(host, _)| host.trim_matches(['[', ']']).into()).collect();
+        let addresses = [&member.client].into_iter().chain(&member.http);
+        let mut hosts: Vec<String> = addresses.map(|address| host(address).into()).collect();
         hosts.push("localhost".into());
         hosts.dedup();
         authority.issue(&name, Subject::Node(&hosts), YEAR).map_err(failed)?;

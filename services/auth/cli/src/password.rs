@@ -7,6 +7,7 @@ use synod_auth::Password;
 use synod_cli::exit::{Failure, Result};
 use synod_cli::note;
 use synod_guard::secrets::keep;
+use synod_tls::Credential;
 
 const MIN_LETTERS: usize = 8;
 const MAX_BYTES: usize = 1_024;
@@ -28,7 +29,7 @@ pub(crate) fn read() -> Result<Password> {
 fn line() -> io::Result<String> {
     let mut line = String::new();
     io::stdin().lock().take(2 * MAX_BYTES as u64).read_line(&mut line)?;
-    Ok(line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).into())
+    Ok(Credential::trimmed(&line).into())
 }
 
 fn unseen() -> io::Result<String> {

@@ -46,7 +46,8 @@ enum What {
     },
     /// Remove a user, with password and tokens
     Remove { user: String },
-    /// Set a user's password, from the terminal or standard input; who is connected by the old one is denied
+    /// Set a user's password, from the terminal or standard input; who is connected by the old one is denied. Users
+    /// who log in with their password may change it themselves
     Password {
         user: String,
         /// Remove the password instead

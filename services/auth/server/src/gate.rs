@@ -1,9 +1,10 @@
 //! Finds out whose password or token a caller shows.
 //!
 //! A password is slow to check on purpose. One is checked at a time, on a thread that may block, so that wrong ones cost
-//! a node one core and 19 MiB at most; one that was right is recognised from then on by a quick keyed hash.
+//! a node one core and 19 MiB at most; one that was right is recognised from then on by a quick keyed hash. So are the
+//! latest wrong ones: a client of a busy node gives up before the check ends, and must get the verdict when it asks again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ring::hmac::{self, HMAC_SHA256, Key, Tag};
@@ -17,6 +18,8 @@ use crate::secrets::{digest_of, is_password, random};
 
 /// So many passwords are recognised: one for each user that there can be.
 const MAX_KNOWN: usize = 10_000;
+/// Number of wrong passwords that are recognised.
+const MAX_WRONG: usize = 256;
 
 pub(crate) struct Guard {
     rights: watch::Receiver<Option<Rights>>,
@@ -24,11 +27,13 @@ pub(crate) struct Guard {
     turn: Arc<Semaphore>,
 }
 
-/// Passwords that were right.
+/// The verdicts of earlier checks.
 struct Known {
     /// Of this process alone.
     key: Key,
     tags: Mutex<BTreeMap<String, (Password, Tag)>>,
+    /// Keyed hashes of the latest wrong attempts, the newest first.
+    wrong: Mutex<VecDeque<Tag>>,
 }
 
 impl Known {
@@ -43,6 +48,35 @@ impl Known {
         })
     }
 
+    /// The verdict on this attempt, if it was made before. `kept` is `None` for a user without a password.
+    fn verdict(&self, user: &str, kept: Option<Password>, password: &str) -> Option<bool> {
+        if kept.is_some_and(|kept| self.has(user, kept, password)) {
+            return Some(true);
+        }
+        let attempt = self.attempt(user, kept, password);
+        let wrong = self.wrong.lock().unwrap_or_else(PoisonError::into_inner);
+        wrong.iter().any(|tag| tag.as_ref() == attempt.as_ref()).then_some(false)
+    }
+
+    /// Makes the slow check, and remembers its verdict.
+    fn check(&self, user: &str, kept: Option<Password>, password: &str) -> bool {
+        // The check for an unknown user takes as long, and so tells nobody which users there are.
+        let against = kept.unwrap_or_else(|| Password::Argon2id { salt: random(), hash: random() });
+        let is_right = is_password(against, password);
+        if is_right {
+            self.add(user.into(), against, password);
+        } else {
+            let mut wrong = self.wrong.lock().unwrap_or_else(PoisonError::into_inner);
+            wrong.truncate(MAX_WRONG - 1);
+            wrong.push_front(self.attempt(user, kept, password));
+        }
+        is_right
+    }
+
+    fn attempt(&self, user: &str, kept: Option<Password>, password: &str) -> Tag {
+        hmac::sign(&self.key, format!("{:?}", (user, kept, password)).as_bytes())
+    }
+
     fn add(&self, user: String, kept: Password, password: &str) {
         let mut tags = self.tags();
         if tags.len() >= MAX_KNOWN {
@@ -54,26 +88,27 @@ impl Known {
 
 impl Guard {
     pub(crate) fn new(rights: watch::Receiver<Option<Rights>>) -> Self {
-        let known = Known { key: Key::new(HMAC_SHA256, &random::<32>()), tags: Mutex::default() };
+        let key = Key::new(HMAC_SHA256, &random::<32>());
+        let known = Known { key, tags: Mutex::default(), wrong: Mutex::default() };
         Self { rights, known: Arc::new(known), turn: Arc::new(Semaphore::new(1)) }
     }
 
     async fn password(&self, user: String, password: String) -> Option<(String, Proof)> {
-        // For a user that there is not it takes as long, and so tells nobody which there are.
-        let nobodys = || Password::Argon2id { salt: random(), hash: random() };
-        let kept = self.rights.borrow().as_ref()?.password(&user).unwrap_or_else(nobodys);
-        if !self.known.has(&user, kept, &password) {
+        let kept = self.rights.borrow().as_ref()?.password(&user);
+        let is_right = if let Some(is_right) = self.known.verdict(&user, kept, &password) {
+            is_right
+        } else {
             let (turn, known, user) =
                 (self.turn.clone().acquire_owned().await, self.known.clone(), user.clone());
             // It goes on if the caller gives up, whose next attempt is then a quick one.
             let check = spawn_blocking(move || {
                 let _turn = turn;
-                let is_right = known.has(&user, kept, &password) || is_password(kept, &password);
-                is_right.then(|| known.add(user, kept, &password))
+                let verdict = known.verdict(&user, kept, &password);
+                verdict.unwrap_or_else(|| known.check(&user, kept, &password))
             });
-            check.await.ok()??;
-        }
-        Some((user, Proof::Password(kept)))
+            check.await.ok()?
+        };
+        Some((user, Proof::Password(kept.filter(|_| is_right)?)))
     }
 
     fn token(&self, token: &str) -> Option<(String, Proof)> {
@@ -99,5 +134,36 @@ impl Gate for Guard {
     fn keyed_hash(&self, key: &Digest, bytes: &[u8]) -> u32 {
         let tag = hmac::sign(&Key::new(HMAC_SHA256, key), bytes);
         u32::from_le_bytes(*tag.as_ref().first_chunk().expect("it has 32 bytes"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Poll, Waker};
+
+    use synod_auth::{Command, ROOT};
+    use synod_consensus::{Index, StateMachine};
+
+    use super::*;
+    use crate::secrets::keep;
+
+    #[tokio::test]
+    async fn a_repeated_wrong_password_is_refused_without_waiting_until_it_becomes_right() {
+        let (sender, rights) = watch::channel(Some(Rights::default()));
+        let guard = Guard::new(rights);
+        let verify = |user| guard.verify(Credential::password(user, "a guess"));
+        for user in [ROOT, "nobody"] {
+            assert!(verify(user).await.is_none());
+            let _busy = guard.turn.acquire().await.unwrap();
+            let again = verify(user).as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            assert_eq!(again, Poll::Ready(None));
+        }
+        let mut command = Vec::new();
+        synod_codec::encode(
+            &Command::SetPassword(ROOT.into(), Some(keep("a guess"))),
+            &mut command,
+        );
+        sender.send_modify(|rights| rights.as_mut().unwrap().apply(Index(1), &command).unwrap());
+        assert!(verify(ROOT).await.is_some());
     }
 }

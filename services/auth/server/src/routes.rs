@@ -6,20 +6,21 @@ use std::time::Duration;
 use axum::Extension;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
-use axum::middleware::{Next, from_fn};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::{HeaderMap, StatusCode};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use serde_json::json;
-use synod_auth::{AUTH, Command, Kind, Rights};
+use synod_auth::{AUTH, Command, Kind, Names, Rights};
 use synod_node::{Caller, Calls, Hosted, Needs, Small, refuse};
 use synod_runtime::{Handle, Oneshot, Outcome};
+use synod_tls::Credential;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::Published;
 use crate::gate::Guard;
+use crate::{Published, grants};
 
 /// More than the longest command that makes sense.
 const MAX_BYTES: usize = 256 << 10;
@@ -27,18 +28,37 @@ const MAX_BYTES: usize = 256 << 10;
 const AGAIN: Duration = Duration::from_millis(50);
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// The names of the program's services, if they are known.
+type Services = Option<Arc<[&'static str]>>;
 type Group = Handle<Published, Oneshot<Published>>;
 
 /// What a node shows of the group whose rights are [shown](Published::shown) by `rights`. Call it within a runtime.
 #[must_use]
 pub fn shown(group: Group, rights: watch::Receiver<Option<Rights>>) -> Hosted {
+    routes(group, rights, None)
+}
+
+/// As [`shown`], for a program that has only these services. Grants on any other are refused.
+#[must_use]
+pub fn shown_for(
+    group: Group,
+    rights: watch::Receiver<Option<Rights>>,
+    services: &[&'static str],
+) -> Hosted {
+    routes(group, rights, Some(services.into()))
+}
+
+fn routes(group: Group, rights: watch::Receiver<Option<Rights>>, services: Services) -> Hosted {
     tokio::spawn(open(group.clone()));
     let calls = Calls::new(group.clone());
     let service = Small::new(AUTH, group.clone(), ())
-        .route("/change", calls.write(|command: Command| command).layer(from_fn(audit)))
+        .route(
+            "/change",
+            calls.write(|command: Command| command).layer(from_fn_with_state(services, change)),
+        )
         .route("/list", calls.read(|(): ()| ()))
         .route("/me", post(me).with_state(group))
-        .needs("/auth/change", Needs::Right(Kind::Admin))
+        .needs("/auth/change", Needs::User)
         .needs("/auth/list", Needs::Right(Kind::Read))
         .needs("/auth/me", Needs::User);
     Hosted::new(service.gate(Arc::new(Guard::new(rights))))
@@ -75,8 +95,24 @@ async fn me(State(group): State<Group>, Extension(mut caller): Extension<Caller>
     ([(CONTENT_TYPE, "application/json")], format!("{me}\n")).into_response()
 }
 
-/// Leaves a line at the node that was asked, which knows by whom. The leader knows only that a node hands it on.
-async fn audit(Extension(caller): Extension<Caller>, request: Request, next: Next) -> Response {
+/// Whether a user replaces the password that this very request shows. A token or a certificate is not enough: a
+/// password that was set with one would outlast its expiry or revocation.
+fn changes_own_password(caller: &Caller, headers: &HeaderMap, command: &Command) -> bool {
+    let Command::SetPassword(user, Some(_)) = command else { return false };
+    let shown = headers.get(AUTHORIZATION).and_then(|it| Credential::from_header(it.as_bytes()));
+    caller.is_restricted()
+        && caller.name() == Some(user)
+        && matches!(shown, Some(Credential::Password(..)))
+}
+
+/// Checks a change, and leaves a line in the audit log of the node that was asked. The leader knows only that a node
+/// hands it on.
+async fn change(
+    State(services): State<Services>,
+    Extension(caller): Extension<Caller>,
+    request: Request,
+    next: Next,
+) -> Response {
     let (head, body) = request.into_parts();
     let Ok(body) = to_bytes(body, MAX_BYTES).await else {
         return refuse(
@@ -84,8 +120,20 @@ async fn audit(Extension(caller): Extension<Caller>, request: Request, next: Nex
             "the change is too long, or was cut off; nothing was changed",
         );
     };
+    let command = serde_json::from_slice::<Command>(&body).ok();
+    if !command.as_ref().is_some_and(|it| changes_own_password(&caller, &head.headers, it))
+        && let Err(denial) = caller.may(Kind::Admin.on(AUTH, Names::All))
+    {
+        return denial.into_response();
+    }
+    if let Some(Command::Grant(_, permissions)) = &command
+        && let Err(why) = grants::check(permissions, services.as_deref())
+    {
+        let refusal = format!("{}\n", json!({ "Err": why }));
+        return ([(CONTENT_TYPE, "application/json")], refusal).into_response();
+    }
     let is_handed_on = caller.is_trusted_as_node() && head.headers.contains_key("synod-forwarded");
-    let command = serde_json::from_slice::<Command>(&body).ok().filter(|_| !is_handed_on);
+    let command = command.filter(|_| !is_handed_on);
     let request = Request::from_parts(head, Body::from(body));
     let Some(command) = command else { return next.run(request).await };
     // A task of its own, so that a caller who hangs up leaves a line all the same.

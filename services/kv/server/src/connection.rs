@@ -68,8 +68,15 @@ pub(crate) async fn run(shared: &Arc<Shared>, socket: TcpStream, place: &Place) 
             shared.metrics.stalled.inc();
         }
         End::Part(goodbye) => {
-            if matches!(goodbye, Goodbye::Malformed(_)) {
+            if let Goodbye::Malformed(why) = &goodbye {
                 shared.metrics.garbled.inc();
+                // Denials are in the audit log. This text never varies, so the log folds its repeats.
+                if let (false, Ok(from)) = (why.starts_with(DENIED), stream.socket().peer_addr()) {
+                    tracing::warn!(
+                        address = %from.ip(),
+                        "a caller at the client port does not speak its protocol; HTTP has a port of its own"
+                    );
+                }
                 tracing::debug!(%goodbye, "closing a client's connection");
             }
             part(stream, &goodbye).await;

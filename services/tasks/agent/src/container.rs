@@ -5,6 +5,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
@@ -91,7 +92,8 @@ impl Life {
         let Container { id, framework, executor, .. } = &*self.container;
         let sandbox = sandbox::path(home, *id);
         fs::create_dir_all(&sandbox)?;
-        let log = |name| File::options().create(true).append(true).open(sandbox.join(name));
+        let log =
+            |name| File::options().create(true).append(true).mode(0o600).open(sandbox.join(name));
         let mut child = Command::new(program)
             .args(["tasks", "executor"])
             .current_dir(&sandbox)

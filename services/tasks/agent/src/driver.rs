@@ -70,6 +70,9 @@ pub async fn serve(seat: Seat, stop: impl Future<Output = ()>) -> io::Result<()>
     let cgroups = Cgroups::open(config.agent.cgroups.as_deref())?;
     let (journal, records) = Journal::open(&home)?;
     fs::create_dir_all(home.join("pids"))?;
+    if let Some(umask) = seat.umask {
+        rustix::process::umask(rustix::fs::Mode::from_raw_mode(umask as _));
+    }
     let info = Arc::new(config.info(&seat, &cgroups.describe())?);
     let agent = Agent::new(Sound, info.clone(), records, random(), now_ms());
     tracing::info!(agent = %agent.id(), pid = std::process::id(), resources = %info.resources, enforces = &*info.isolation, "the agent runs");

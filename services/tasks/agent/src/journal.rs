@@ -4,7 +4,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ impl Journal {
         let lock = File::create(home.join("journal.lock"))?;
         lock.lock()?;
         let path = home.join("journal");
-        let file = File::options().create(true).truncate(false).write(true).open(&path)?;
+        let file = private_file(&path, false)?;
         let (bytes, mut records, mut length) = (fs::read(&path)?, Vec::new(), 0);
         while let Some((payload, size)) = frame_at(&bytes[length..]) {
             records.extend(decode::<Vec<Record>>(payload).map_err(io::Error::other)?);
@@ -93,7 +93,7 @@ impl Journal {
 
     fn rewrite(&mut self, bytes: &[u8]) -> io::Result<()> {
         let path = self.home.join("journal.new");
-        match File::create(&path)
+        match private_file(&path, true)
             .and_then(|mut it| it.write_all(bytes).and(it.sync_data()).and(Ok(it)))
         {
             Ok(file) => {
@@ -107,6 +107,11 @@ impl Journal {
             }
         }
     }
+}
+
+/// The journal holds the commands and environments of tasks, so only its owner may read it.
+fn private_file(path: &Path, truncate: bool) -> io::Result<File> {
+    File::options().create(true).truncate(truncate).write(true).mode(0o600).open(path)
 }
 
 fn framed(records: &[Record]) -> Vec<u8> {

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
+use synod_runtime::private;
 use synod_tasks_client::random;
 use synod_tls::Connector;
 use tokio::process::{Child, Command};
@@ -41,13 +42,16 @@ pub struct Seat {
     pub incarnation: Option<u64>,
     /// The disk space that the services of that node leave free.
     pub reserve_bytes: Option<u64>,
+    /// The umask of tasks, if it is not that of the supervisor.
+    pub umask: Option<u32>,
 }
 
 impl Seat {
     /// The seat of an agent on a machine that is no node.
     #[must_use]
     pub fn new(dir: PathBuf, masters: Vec<String>) -> Self {
-        Self { dir, masters, node: None, host: None, incarnation: None, reserve_bytes: None }
+        let umask = private::original_umask();
+        Self { dir, masters, node: None, host: None, incarnation: None, reserve_bytes: None, umask }
     }
 
     pub(crate) fn home(&self) -> PathBuf {
@@ -109,6 +113,9 @@ impl Supervisor {
         fs::create_dir_all(seat.home())?;
         let lock = File::create(seat.home().join(LOCK))?;
         lock.try_lock().map_err(|_| io::Error::other("another agent uses this directory"))?;
+        if let Err(error) = protect(&seat) {
+            tracing::warn!(%error, "the modes of the agent's directories cannot be set");
+        }
         let listener = listen(&seat.home().join("port")).await?;
         Ok(Self { seat, program: std::env::current_exe()?, listener, _lock: lock })
     }
@@ -171,6 +178,23 @@ impl Supervisor {
             .process_group(0)
             .spawn()
     }
+}
+
+/// Closes the agent's files to other users. The tasks of a root agent may change their user, so the path to the
+/// sandboxes stays passable, though not listable. A sandbox is then hidden by its random name only.
+fn protect(seat: &Seat) -> io::Result<()> {
+    let (home, sandboxes) = (seat.home(), seat.home().join("sandboxes"));
+    fs::create_dir_all(&sandboxes)?;
+    fs::create_dir_all(home.join("pids"))?;
+    if !rustix::process::geteuid().is_root() {
+        return private::restrict(&home);
+    }
+    private::allow_passage(&sandboxes)?;
+    let node_dir = seat.node.map(|_| &seat.dir);
+    [&home].into_iter().chain(node_dir).try_for_each(|dir| {
+        private::restrict_entries(dir)?;
+        private::allow_passage(dir)
+    })
 }
 
 async fn terminate(mut child: Child) {

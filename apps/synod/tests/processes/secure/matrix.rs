@@ -270,11 +270,18 @@ fn permission(need: &str) -> (Value, Vec<Value>) {
     let others = ["read", "write", "watch"]
         .into_iter()
         .filter(|it| *it != kind && (kind != "see" || *it == "watch"));
-    let near = others.map(|other| of(other, service, prefix));
-    let near = near.chain([
-        of("admin", service, &format!("{prefix}deeper/")),
-        of("admin", if service == "cluster" { "kv" } else { "cluster" }, ""),
-    ]);
+    // Grants that can never apply are refused.
+    let others = others.filter(|other| match *other {
+        "write" => !["cluster", "auth"].contains(&service),
+        "watch" => ["kv", "*"].contains(&service),
+        _ => true,
+    });
+    let root = if service == "fs" && prefix.is_empty() { "/" } else { "" };
+    let deeper = of("admin", service, &format!("{root}{prefix}deeper/"));
+    let near = others
+        .map(|other| of(other, service, prefix))
+        .chain(["kv", "store", "fs", "*"].contains(&service).then_some(deeper))
+        .chain([of("admin", if service == "cluster" { "kv" } else { "cluster" }, "")]);
     (of(if kind == "see" { "read" } else { kind }, service, prefix), near.collect())
 }
 

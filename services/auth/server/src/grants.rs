@@ -1,0 +1,77 @@
+//! Refuses grants that can never apply.
+//!
+//! The node that is asked checks them, not the state machine: logs of earlier releases may hold such grants, and every
+//! node must apply those alike.
+
+use synod_auth::{AUTH, CLUSTER, Kind, Permission};
+
+/// Built-in services whose requests name no key or path, and so always need a right to the whole service.
+const WITHOUT_NAMES: [&str; 4] = ["queue", "tasks", CLUSTER, AUTH];
+
+/// Checks the permissions of one grant. `services` are the names that this program has, if they are known.
+pub(crate) fn check(permissions: &[Permission], services: Option<&[&str]>) -> Result<(), String> {
+    for Permission { service, prefix, kind } in permissions {
+        let service = service.as_str();
+        if let Some(services) = services.filter(|_| ![CLUSTER, "*"].contains(&service))
+            && !services.contains(&service)
+        {
+            let known = services.join(", ");
+            return Err(format!("there is no service {service:?}, but {known}, {CLUSTER} and *"));
+        }
+        if !prefix.is_empty() && WITHOUT_NAMES.contains(&service) {
+            return Err(format!("rights on {service} cover all of it; leave out the prefix"));
+        }
+        if service == "fs" && !prefix.is_empty() && !prefix.starts_with('/') {
+            return Err("a prefix of fs begins with /".into());
+        }
+        // `read,write,watch` is a common way to say "all but admin", so one kind that applies is enough.
+        let mut same = permissions.iter().filter(|other| other.service == service);
+        if !same.any(|other| applies(other.kind, service)) {
+            return Err(format!("no request to {service} needs {}", kind.name()));
+        }
+    }
+    Ok(())
+}
+
+fn applies(kind: Kind, service: &str) -> bool {
+    match kind {
+        Kind::Read | Kind::Admin => true,
+        Kind::Write => ![CLUSTER, AUTH].contains(&service),
+        Kind::Watch => !WITHOUT_NAMES.contains(&service) && !["store", "fs"].contains(&service),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn grant(words: &str, services: Option<&[&str]>) -> Result<(), String> {
+        let mut words = words.split(' ');
+        let [kinds, service, prefix] = [(); 3].map(|()| words.next().unwrap_or_default());
+        let permission = |kind: &str| Permission {
+            service: service.into(),
+            prefix: prefix.into(),
+            kind: kind.parse().unwrap(),
+        };
+        check(&kinds.split(',').map(permission).collect::<Vec<_>>(), services)
+    }
+
+    #[test]
+    fn a_grant_that_can_never_apply_is_refused_with_the_reason() {
+        let services = Some(&["kv", "fs", "tasks", "queue", "auth"][..]);
+        for (words, why) in [
+            ("read kvv shop/", "no service \"kvv\", but kv, fs"),
+            ("read KV", "no service \"KV\""),
+            ("write tasks web", "leave out the prefix"),
+            ("read fs data/", "begins with /"),
+            ("watch fs", "no request to fs needs watch"),
+            ("write cluster", "no request to cluster needs write"),
+        ] {
+            assert!(grant(words, services).unwrap_err().contains(why), "{words}");
+        }
+        for words in ["watch kv a/", "read,write,watch fs /a/", "admin * a/", "read cluster"] {
+            assert_eq!(grant(words, services), Ok(()), "{words}");
+        }
+        assert_eq!(grant("watch mail inbox/", None), Ok(()));
+    }
+}
