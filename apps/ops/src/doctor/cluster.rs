@@ -2,18 +2,22 @@
 
 use std::collections::BTreeSet;
 
+use synod_engine::NodeId;
+
 use super::Examined;
 use crate::finding::{self, Finding};
 use crate::survey::{Member, Node, Peer, Status, Survey};
 
 /// Every member answers, in the life that was admitted, and hosts every service.
-pub(super) fn members(Examined { survey, .. }: &Examined) -> Vec<Finding> {
+pub(super) fn members(examined: &Examined) -> Vec<Finding> {
+    let survey = &examined.survey;
     if survey.members.is_empty() {
         let advice =
             "name members in --cluster; a node with `join = true` waits for `synod members add`";
         return vec![Finding::problem("no node that answers knows who they are", advice)];
     }
-    let mut findings: Vec<_> = survey.members.iter().filter_map(|it| member(survey, it)).collect();
+    let mut findings: Vec<_> =
+        survey.members.iter().filter_map(|it| member(examined, it)).collect();
     let is_member = |node: &Status| survey.members.iter().any(|member| member.node == node.node);
     let strangers = statuses(survey).filter(|node| !is_member(node));
     findings.extend(strangers.map(|node| {
@@ -25,7 +29,7 @@ pub(super) fn members(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     findings
 }
 
-fn member(survey: &Survey, member: &Member) -> Option<Finding> {
+fn member(Examined { survey, healths, .. }: &Examined, member: &Member) -> Option<Finding> {
     let id = member.node;
     let Some(status) = survey.node(id) else {
         let silence = member.http.as_ref().and_then(|address| survey.silent.get_key_value(address));
@@ -34,7 +38,12 @@ fn member(survey: &Survey, member: &Member) -> Option<Finding> {
             None => format!("node {id} cannot be asked: its address for HTTP is not known"),
         };
         let mut peers = statuses(survey).flat_map(|status| &status.peers);
+        let mut healths = healths.iter().filter_map(|(_, health)| health.as_ref().ok());
         return Some(match peers.any(|peer| peer.node == id && peer.connected) {
+            false if healths.any(|health| health.cluster.is_restarting(NodeId(id))) => {
+                let what = format!("node {id} is down for a planned restart");
+                Finding::warning(what, "start it; after ten minutes it counts as failed")
+            }
             true => Finding::warning(
                 what,
                 "others hear it; name its address in --cluster, or open its port",
@@ -81,7 +90,7 @@ pub(super) fn links(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     }
     let apart = apart.into_iter().map(|(one, other)| {
         let advice = "open the `peer` port between them; if one refuses the other, their logs say why, and one \
-                      whose directory was emptied needs `synod repair`";
+                      whose directory was emptied needs `join = true` and `synod members replace`";
         Finding::problem(format!("nodes {one} and {other} run, and are not connected"), advice)
     });
     let doubled = doubled.into_iter().map(|node| {

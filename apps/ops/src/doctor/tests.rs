@@ -78,6 +78,22 @@ fn faults_of_a_cluster_are_found() {
 }
 
 #[test]
+fn a_node_that_is_down_is_a_problem_unless_it_announced_a_restart() {
+    fn stop_third(examined: &mut Examined) {
+        examined.survey.nodes.pop();
+        examined.survey.nodes.iter_mut().for_each(|node| node.status.peers[1].connected = false);
+    }
+    assert!(found(stop_third).concat().starts_with("Problem members: node 3"));
+    let restart_third = |examined: &mut Examined| {
+        stop_third(examined);
+        let mut health = NodeHealth::default();
+        health.cluster.restarting.insert(synod_engine::NodeId(3), 7);
+        examined.healths.push((1, Ok(health)));
+    };
+    assert_eq!(found(restart_third), ["Warning members: node 3 is down for a planned restart"]);
+}
+
+#[test]
 fn faults_of_certificates_are_found() {
     fn secure(examined: &mut Examined) -> &mut Tls {
         let tls = Tls { mode: "require".into(), revoked: 2, warning: None };
