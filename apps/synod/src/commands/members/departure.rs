@@ -8,12 +8,15 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_engine::NodeId;
 use synod_lifecycle::{AdminReply, AdminRequest, Departure};
 
+use super::leave::has_same_directory;
+
 /// Time that nodes have for an answer. They give each service two seconds.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The consequences of one node's departure, at one moment.
 pub(super) struct Outlook {
-    /// Whether the node answers, or is in contact with the leader.
+    /// Whether the node answers, or is in contact with the leader. A node that was started on
+    /// an emptied directory has none of the member's data, and does not count.
     pub(super) is_running: bool,
     /// Each service's answer; `None` if no node could give one.
     services: BTreeMap<String, Option<Departure>>,
@@ -22,7 +25,12 @@ pub(super) struct Outlook {
 impl Outlook {
     pub(super) async fn ask(operator: &Operator, nodes: &Nodes, node: NodeId) -> Result<Self> {
         let names = nodes.services().into_iter().map(|service| (service.name.to_owned(), None));
-        let is_running = nodes.report(node).is_some() || nodes.is_heard(node);
+        let answers = nodes.report(node).is_some_and(|report| {
+            let member = nodes.members.member(node);
+            report.log.leader.is_some()
+                || member.is_none_or(|member| has_same_directory(member, report))
+        });
+        let is_running = answers || nodes.is_heard(node);
         let mut outlook = Self { is_running, services: names.collect() };
         let replies = operator.ask_all(nodes, &AdminRequest::Departure(node), ANSWER_TIMEOUT).await;
         for (_, reply) in replies.into_iter().filter(|(from, _)| nodes.members.contains(*from)) {

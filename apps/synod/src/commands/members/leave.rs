@@ -240,7 +240,7 @@ impl Session {
 }
 
 /// Whether the node that gave `report` runs on the directory with which `member` was admitted.
-fn has_same_directory(member: &Member, report: &NodeReport) -> bool {
+pub(super) fn has_same_directory(member: &Member, report: &NodeReport) -> bool {
     match &member.contact {
         Some(admitted) => admitted.incarnation == report.contact.incarnation,
         None => !report.contact.incarnation.is_newcomer(),
