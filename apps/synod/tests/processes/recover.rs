@@ -1,5 +1,6 @@
 //! A majority that is lost for good: one survivor is made the whole cluster, and the others fenced off.
 
+use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 
 use crate::cluster::{Cluster, run, synod, until};
@@ -55,4 +56,18 @@ async fn a_survivor_becomes_the_cluster_and_the_old_members_are_fenced_off() {
     assert_eq!(added.code, Some(0), "{added:?}");
     cluster.ready().await;
     assert_eq!(cluster.patiently(&["kv", "get", "k", "--cluster", &cluster.clients[0]]).out, "w\n");
+}
+
+#[tokio::test]
+async fn recover_as_root_leaves_the_chunk_directory_to_its_user() {
+    const USER: u32 = 1;
+    let mut cluster = Cluster::start_with(1, r#"services = ["kv", "fs"]"#).await;
+    assert_eq!(cluster.patiently(&["fs", "put", "cluster.toml", "/file"]).code, Some(0));
+    cluster.kill_all();
+    if chown(cluster.path("node1/chunks"), Some(USER), None).is_err() {
+        return eprintln!("skipped: only root can give a directory to another user");
+    }
+    let recovered = cluster.synod(&["recover", "node1", "--accept-data-loss"]);
+    assert_eq!(recovered.code, Some(0), "{recovered:?}");
+    assert_eq!(cluster.path("node1/chunks/owner").metadata().unwrap().uid(), USER);
 }

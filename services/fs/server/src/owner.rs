@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 
 use synod_engine::{ClusterId, NodeId};
@@ -49,7 +50,11 @@ impl Owner {
         if Self::read(dir)? == Some(self) {
             return Ok(());
         }
-        write_durably(&dir.join(FILE), format!("{self}\n").as_bytes())
+        write_durably(&dir.join(FILE), format!("{self}\n").as_bytes())?;
+        // Root may run `synod recover`, but the node's user must be able to open this file for
+        // writing. The call fails for other users, who own the file already.
+        lchown(dir.join(FILE), Some(fs::metadata(dir)?.uid()), None).ok();
+        Ok(())
     }
 
     /// Decides whether this node may use the chunks in `dir`. Changes nothing.
