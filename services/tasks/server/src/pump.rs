@@ -148,7 +148,15 @@ impl Front {
         let mut leadership = self.group.leader_changes();
         loop {
             if leadership.borrow_and_update().reign().is_some() {
-                self.lead(&mut inputs).await;
+                // A turn that reaches a follower waits until that node has caught up, which a node
+                // with a full disk never does.
+                let deposed = async {
+                    leadership.wait_for(|leadership| leadership.reign().is_none()).await.ok();
+                };
+                tokio::select! {
+                    () = self.lead(&mut inputs) => {}
+                    () = deposed => {}
+                }
                 if self.leading.send_replace(false) {
                     tracing::info!("this node is the master of tasks no more");
                 }
