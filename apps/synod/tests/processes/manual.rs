@@ -249,7 +249,7 @@ fn the_files_for_three_machines_make_a_cluster() {
     }
     let ran = desk.bash(
         "for id in 1 2 3; do synod node --config node$id.toml 2>log$id & done
-        tail -n +3 node1.toml >cluster.toml; export SYNOD_CLUSTER=cluster.toml
+        tail -n +4 node1.toml >cluster.toml; export SYNOD_CLUSTER=cluster.toml
         until synod status >status 2>&1; do sleep 0.1; done
         synod kv put greeting hello && synod kv get greeting",
     );
