@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use synod::engines::EngineName;
 use synod_clerk::{Clerk, NodeReport, Options, Reads, status_of};
+use synod_cluster::{config, ports};
 use synod_consensus::Role;
 use tempfile::TempDir;
 
@@ -21,8 +22,8 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// The time limit of a command that must succeed: the usual one is over after three slow syncs.
 pub(crate) const AMPLE: [&str; 2] = ["--timeout-ms", "30000"];
 
-/// The id of every cluster, in the files.
-const CLUSTER: &str = "cluster = \"00000000000000c1\"\n";
+/// The id of every cluster that [`Cluster::make`] creates.
+const CLUSTER: u64 = 0xc1;
 
 /// Knobs with which nobody is taken for dead because the machine is busy: for stories that need one leader throughout.
 pub(crate) fn steady(engine: EngineName) -> &'static str {
@@ -36,6 +37,8 @@ pub(crate) fn steady(engine: EngineName) -> &'static str {
 
 /// Nodes of one cluster.
 pub(crate) struct Cluster {
+    /// The cluster id that is written into new files.
+    pub(crate) id: u64,
     engine: EngineName,
     dir: TempDir,
     pub(crate) clients: Vec<String>,
@@ -67,13 +70,28 @@ impl Cluster {
         let dir = tempfile::tempdir().unwrap();
         let (clients, https) = (Vec::new(), Vec::new());
         let (members, running) = (String::new(), BTreeMap::new());
-        let mut cluster = Self { engine, dir, clients, https, members, running, network };
+        let mut cluster =
+            Self { id: CLUSTER, engine, dir, clients, https, members, running, network };
         let listen: Vec<_> = (0..nodes).map(|_| cluster.enlist()).collect();
         cluster.describe();
         for (id, listen) in (1..).zip(listen) {
             cluster.write_config(id, knobs, &listen);
         }
         cluster
+    }
+
+    /// Takes over the files that `synod up` or `synod restore` wrote into `dir`. Starts no node.
+    pub(crate) fn adopt(dir: TempDir) -> Self {
+        let file = dir.path().join("cluster.toml");
+        let config::Cluster { cluster: id, engine, nodes, .. } =
+            config::Cluster::read(&file).unwrap();
+        let text = std::fs::read_to_string(file).unwrap();
+        let members = text[text.find("[[node]]").unwrap()..].to_owned();
+        let clients: Vec<_> = nodes.iter().map(|node| node.client.clone()).collect();
+        let https: Vec<_> = nodes.iter().map(|node| node.http.clone().unwrap()).collect();
+        let addresses = nodes.iter().map(|node| &node.peer).chain(&clients).chain(&https);
+        ports::keep(addresses.map(|address| address.parse::<SocketAddr>().unwrap().port()));
+        Self { id, engine, dir, clients, https, members, running: BTreeMap::new(), network: None }
     }
 
     /// Finds addresses for one node more; its `[listen]`.
@@ -97,13 +115,15 @@ impl Cluster {
 
     /// Writes down where the nodes are.
     fn describe(&self) {
-        std::fs::write(self.path("cluster.toml"), format!("{CLUSTER}{}", self.members)).unwrap();
+        let text = format!("cluster = \"{:016x}\"\n{}", self.id, self.members);
+        std::fs::write(self.path("cluster.toml"), text).unwrap();
     }
 
     fn write_config(&self, id: usize, knobs: &str, listen: &str) {
         let engine = self.engine.name();
-        let head = format!("id = {id}\ndir = \"node{id}\"\nengine = \"{engine}\"\n{CLUSTER}");
-        let text = format!("{head}{knobs}\n{listen}{}", self.members);
+        let head = format!("id = {id}\ndir = \"node{id}\"\nengine = \"{engine}\"\n");
+        let text =
+            format!("{head}cluster = \"{:016x}\"\n{knobs}\n{listen}{}", self.id, self.members);
         std::fs::write(self.config(id), text).unwrap();
     }
 
@@ -114,11 +134,17 @@ impl Cluster {
 
     /// The same, with `knobs` in its file.
     pub(crate) fn join_with(&mut self, knobs: &str) -> usize {
+        let id = self.prepare_join(knobs);
+        self.run(id);
+        id
+    }
+
+    /// Writes the file of one more node, which will wait to be added. Returns its id.
+    pub(crate) fn prepare_join(&mut self, knobs: &str) -> usize {
         let listen = self.enlist();
         let id = self.clients.len();
         self.describe();
         self.write_config(id, &format!("join = true\n{knobs}"), &listen);
-        self.run(id);
         id
     }
 
@@ -173,9 +199,14 @@ impl Cluster {
 
     /// Starts a node with another program than the one under test.
     pub(crate) fn run_program(&mut self, node: usize, program: &Path) {
+        self.run_command(node, synod_of(program, self.dir.path()));
+    }
+
+    /// Starts a node by appending `node --config FILE` to `command`.
+    pub(crate) fn run_command(&mut self, node: usize, command: Command) {
         let log = self.path(&format!("node{node}.log"));
         let log = std::fs::File::options().create(true).append(true).open(log).unwrap();
-        self.run_telling(node, program, "info", log);
+        self.spawn(node, command, "info", log.into());
     }
 
     /// Starts a node that tells so much there.
@@ -186,7 +217,10 @@ impl Cluster {
         level: &str,
         log: impl Into<Stdio>,
     ) {
-        let mut command = synod_of(program, self.dir.path());
+        self.spawn(node, synod_of(program, self.dir.path()), level, log.into());
+    }
+
+    fn spawn(&mut self, node: usize, mut command: Command, level: &str, log: Stdio) {
         command.env("SYNOD_LOG", level).args(["node", "--config"]).arg(self.config(node));
         let child = command.stdout(Stdio::null()).stderr(log).spawn().unwrap();
         assert!(self.running.insert(node, child).is_none(), "node {node} runs already");
@@ -213,8 +247,12 @@ impl Cluster {
         }
     }
 
+    pub(crate) fn pid(&self, node: usize) -> u32 {
+        self.running[&node].id()
+    }
+
     pub(crate) fn signal(&self, node: usize, signal: Signal) {
-        let pid = Pid::from_raw(self.running[&node].id() as i32).unwrap();
+        let pid = Pid::from_raw(self.pid(node) as i32).unwrap();
         kill_process(pid, signal).unwrap();
     }
 
@@ -365,7 +403,7 @@ pub(crate) struct Ran {
 pub(crate) fn three_ports() -> u16 {
     // Each is held by an open file until all tests have ended: more than the usual 1,024.
     synod_cluster::listening::allow_connections(10_000);
-    synod_cluster::ports::free(3).unwrap()[0]
+    ports::free(3).unwrap()[0]
 }
 
 /// The binary, in a directory, knowing of no cluster.
@@ -373,7 +411,8 @@ pub(crate) fn synod(dir: &Path) -> Command {
     synod_of(Path::new(env!("CARGO_BIN_EXE_synod")), dir)
 }
 
-fn synod_of(program: &Path, dir: &Path) -> Command {
+/// The same for another program.
+pub(crate) fn synod_of(program: &Path, dir: &Path) -> Command {
     let mut command = Command::new(program);
     command.current_dir(dir).env("XDG_RUNTIME_DIR", dir);
     command.env_remove("SYNOD_CLUSTER").env_remove("SYNOD_LOG").stdin(Stdio::null());

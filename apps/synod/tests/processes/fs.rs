@@ -47,7 +47,7 @@ fn path(text: &str) -> Path {
 }
 
 /// Bytes that differ with the seed and with their offset.
-fn noise(seed: u64, length: usize) -> Vec<u8> {
+pub(crate) fn noise(seed: u64, length: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
     for word in 0..length.div_ceil(8) as u64 {
         bytes.extend_from_slice(

@@ -26,6 +26,7 @@ mod logs;
 mod manual;
 mod members;
 mod modes;
+mod operations;
 mod operators;
 mod partitions;
 mod paxos;

@@ -1,0 +1,287 @@
+//! One cluster with every service goes through all routine operations and loses nothing unannounced.
+//!
+//! After each step the test reads all data back, looks for the app's processes and asks `doctor`.
+
+pub(crate) mod app;
+pub(crate) mod data;
+pub(crate) mod site;
+mod small_disk;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Instant;
+
+use self::app::{App, Processes};
+use self::data::{Clients, Data, Losses, SINGLE};
+use self::site::{SILENCE, Site, ensure, eventually};
+use self::small_disk::SmallDisk;
+use crate::cluster::Cluster;
+
+#[tokio::test]
+async fn every_service_keeps_its_data_through_all_operations() {
+    let mut story = Story::begin().await;
+    story.verify("synod up").await;
+    story.restart_each_node().await;
+    story.verify("rolling restart").await;
+    let added = story.add_node().await;
+    story.verify("adding a node").await;
+    story.drain_and_remove(added).await;
+    story.verify("draining").await;
+    for node in 1..=3 {
+        story.replace(node).await;
+        story.verify("replacing a node").await;
+    }
+    let (node, disk) = story.lose_a_disk().await;
+    story.verify("losing a disk").await;
+    story.fill_a_disk(node, &disk).await;
+    story.verify("a full disk").await;
+    story.back_up_and_restore().await;
+    story.verify("backup and restore").await;
+    story.recover().await;
+    story.verify("recover").await;
+    story.add_node().await;
+    story.add_node().await;
+    story.verify("growing again").await;
+}
+
+struct Story {
+    site: Site,
+    data: Data,
+    app: App,
+    /// The app's processes after the previous step, except those that this step may end.
+    protected: Processes,
+    began: Instant,
+}
+
+impl Story {
+    /// Writes data to a cluster of `synod up`, then runs its nodes from their files.
+    async fn begin() -> Self {
+        let began = Instant::now();
+        let mut site = Site::up();
+        let data = Data::create(&site).await;
+        let hello = site.attempt("tasks run --name hello --wait --timeout-ms 60000 -- echo hello");
+        assert_eq!(hello.await.out, "hello\n");
+        assert_eq!(site.down().code, Some(0));
+        site.cluster.run_all();
+        site.cluster.ready().await;
+        let app = App::start(&site).await;
+        Self { site, data, app, protected: Processes::new(), began }
+    }
+
+    /// Checks the data, the app and `doctor`, and writes more data for the next step.
+    async fn verify(&mut self, step: &str) {
+        let clients = Clients::connect(&self.site).await;
+        self.data.check(&clients).await;
+        let processes = self.app.running(&self.site).await;
+        let is_kept = self.protected.keys().all(|pid| processes.contains_key(pid));
+        assert!(is_kept, "{step} ended a task: {:?} became {processes:?}", self.protected);
+        self.protected = processes;
+        self.data.write(&clients).await;
+        self.site.wait_until_rows_are_placed().await;
+        self.site.doctor_finds_nothing().await;
+        eprintln!("{:>4} s: verified {step}", self.began.elapsed().as_secs());
+    }
+
+    /// Allows the tasks of `node` to move.
+    fn release_tasks(&mut self, node: usize) {
+        self.protected.retain(|_, place| *place != node);
+    }
+
+    fn exchange_members(&mut self, leaving: Option<usize>, joining: Option<usize>) {
+        let staying = self.site.members.iter().copied().filter(|node| Some(*node) != leaving);
+        self.site.set_members(staying.chain(joining).collect());
+    }
+
+    /// The chunk files in the members' directories.
+    fn chunk_files(&self) -> BTreeSet<PathBuf> {
+        let dirs = self.site.members.iter().map(|node| self.site.dir(*node).join("chunks"));
+        let entries = dirs.flat_map(|dir| dir.read_dir().unwrap());
+        entries.map(|entry| entry.unwrap().path()).collect()
+    }
+
+    async fn restart_each_node(&mut self) {
+        let clients = Clients::connect(&self.site).await;
+        let ring =
+            async |site: &Site| site.json("store status --wait").await["ring"]["next"].take();
+        let before =
+            (self.chunk_files(), self.data.placement(&clients).await, ring(&self.site).await);
+        for node in 1..=3 {
+            self.site.stop(node).await;
+            self.site.doctor_finds(&[&format!("node {node}"), "restart"]).await;
+            if node == 1 {
+                // An unplanned absence of this length would have started repairs.
+                tokio::time::sleep(SILENCE * 3 / 2).await;
+            }
+            self.site.cluster.run(node);
+            self.site.cluster.ready().await;
+            self.site.doctor_finds_nothing().await;
+        }
+        let after =
+            (self.chunk_files(), self.data.placement(&clients).await, ring(&self.site).await);
+        assert_eq!(before, after, "a planned restart moved data");
+    }
+
+    async fn add_node(&mut self) -> usize {
+        let node = self.site.start_newcomer().await;
+        self.site.synod(&format!("members add {}", self.site.address(node))).await;
+        self.exchange_members(None, Some(node));
+        node
+    }
+
+    /// Writes until `node` has the only copy of a row and of a chunk. Returns all such data.
+    async fn give_last_copies_to(&mut self, node: usize) -> Losses {
+        let clients = Clients::connect(&self.site).await;
+        eventually(async || {
+            self.data.write(&clients).await;
+            let held = self.data.held_only_by(&self.site, &[node]).await;
+            ensure(!held.rows.is_empty() && !held.files.is_empty(), || format!("{held:?}"))?;
+            Ok(held)
+        })
+        .await
+    }
+
+    async fn drain_and_remove(&mut self, node: usize) {
+        self.give_last_copies_to(node).await;
+        self.release_tasks(node);
+        self.site.synod(&format!("members drain {node}")).await;
+        assert!(!self.app.processes().values().any(|place| *place == node));
+        self.site.doctor_finds(&[&format!("node {node}"), "drain"]).await;
+
+        // A drained node gets no new data, and nothing depends on it.
+        let clients = Clients::connect(&self.site).await;
+        self.data.write(&clients).await;
+        let placement = self.data.placement(&clients).await;
+        assert!(!placement.values().flatten().any(|holders| holders.contains(&node)));
+        self.site.destroy(node).await;
+        self.data.check(&clients).await;
+        self.site.synod(&format!("members remove {node}")).await;
+        self.exchange_members(Some(node), None);
+    }
+
+    /// Replaces a running node, and destroys it as soon as the command returns.
+    async fn replace(&mut self, node: usize) {
+        self.release_tasks(node);
+        let successor = self.site.start_newcomer().await;
+        self.site.synod(&format!("members replace {node} {}", self.site.address(successor))).await;
+        self.site.destroy(node).await;
+        self.exchange_members(Some(node), Some(successor));
+    }
+
+    /// A node that runs a task loses its disk, and comes back under its id with an empty, small one.
+    async fn lose_a_disk(&mut self) -> (usize, SmallDisk) {
+        let node = *self.protected.values().next().unwrap();
+        let losses = self.give_last_copies_to(node).await;
+        self.release_tasks(node);
+        self.site.destroy(node).await;
+        self.site.doctor_finds(&["problem", &format!("node {node}")]).await;
+        self.site.doctor_finds(&["problem", &losses.files[0]]).await;
+        self.site.doctor_finds(&["problem", SINGLE]).await;
+
+        self.site.write_settings(node);
+        let disk = SmallDisk::start_node(&mut self.site, node);
+        self.site.wait_until_listening(node).await;
+        let replace = format!("members replace {node} {}", self.site.address(node));
+        for command in [&format!("members remove {node}"), &replace] {
+            let refused = self.site.attempt(&format!("{command} --timeout-ms 60000")).await;
+            let mut names = losses.files.iter().map(String::as_str).chain([SINGLE]);
+            assert!(
+                refused.code == Some(3)
+                    && names.all(|name| refused.err.contains(name))
+                    && refused.err.contains("--accept-data-loss"),
+                "{command} would lose {losses:?}: {refused:?}"
+            );
+        }
+        self.site.synod(&format!("{replace} --accept-data-loss")).await;
+        self.give_up(losses).await;
+        (node, disk)
+    }
+
+    /// Checks that `doctor` still names the lost files, then deletes them.
+    async fn give_up(&mut self, losses: Losses) {
+        self.site.doctor_finds(&["problem", &losses.files[0]]).await;
+        self.data.give_up(&self.site, losses).await;
+    }
+
+    async fn fill_a_disk(&mut self, node: usize, disk: &SmallDisk) {
+        disk.fill(&mut self.site).await;
+        self.site.doctor_finds(&["problem", &format!("node {node}"), "refuses"]).await;
+        // The other nodes serve. Rows whose only copy is on the full disk may be unreadable for now.
+        self.data.write_replicated(&Clients::connect(&self.site).await).await;
+        disk.free(&mut self.site).await;
+        self.site.cluster.ready().await;
+    }
+
+    /// Moves the story to a new cluster that is restored from a backup.
+    async fn back_up_and_restore(&mut self) {
+        let backups = tempfile::tempdir().unwrap();
+        let file = backups.path().join("nightly");
+        let backup = format!("backup {}", file.display());
+        self.site.synod(&backup).await;
+        let saved = std::fs::read(&file).unwrap();
+        // The backup does not have this data, so the new cluster must not have it either.
+        self.data.clone().write(&Clients::connect(&self.site).await).await;
+
+        let dir = tempfile::tempdir().unwrap();
+        let restore = format!("restore {} --dir {} --port 0", file.display(), dir.path().display());
+        let restored = self.site.attempt(&restore).await;
+        assert_eq!(restored.code, Some(0), "{restored:?}");
+        self.site = Site::new(Cluster::adopt(dir));
+        self.protected.clear();
+        self.site.cluster.run_all();
+        self.site.cluster.led().await;
+
+        self.site.doctor_finds(&["problem", "restore"]).await;
+        let refused = self.site.attempt(&backup).await;
+        assert!(refused.code == Some(3) && refused.err.contains("restore"), "{refused:?}");
+        assert!(std::fs::read(&file).unwrap() == saved, "the good backup was overwritten");
+
+        self.site.synod(&format!("restore {} --into cluster.toml", file.display())).await;
+        self.site.synod(&format!("tasks scale {} {}", app::NAME, app::INSTANCES)).await;
+    }
+
+    /// Two nodes of three are lost for good. The survivor keeps all that was on its disk.
+    async fn recover(&mut self) {
+        self.give_last_copies_to(1).await;
+        self.give_last_copies_to(2).await;
+        let losses = self.data.held_only_by(&self.site, &[2, 3]).await;
+        self.wait_until_replicated().await;
+        self.site.destroy(2).await;
+        self.site.destroy(3).await;
+        self.site.doctor_finds(&["problem", "nobody leads"]).await;
+        self.site.stop(1).await;
+        self.protected.clear();
+
+        let recovered = self.site.attempt("recover node1 --accept-data-loss --json").await;
+        assert_eq!(recovered.code, Some(0), "{recovered:?}");
+        let answer: serde_json::Value = serde_json::from_str(&recovered.out).unwrap();
+        let (old, new) = (self.site.cluster.id, answer["cluster"].as_str().unwrap());
+        self.site.edit(1, |text| text.replace(&format!("{old:016x}"), new));
+        self.site.cluster.id = u64::from_str_radix(new, 16).unwrap();
+        self.site.set_members([1].into());
+        self.site.cluster.run(1);
+        self.site.cluster.ready().await;
+        self.give_up(losses).await;
+    }
+
+    /// Waits until every node has every write, not only a majority.
+    async fn wait_until_replicated(&self) {
+        self.site.synod("store scan --r all").await;
+        eventually(async || {
+            let status = self.site.synod("status --json").await;
+            let nodes = status.lines().map(|line| serde_json::from_str(line).unwrap());
+            let positions = BTreeSet::from_iter(nodes.map(|node: serde_json::Value| {
+                let services = node["services"].as_array().into_iter().flatten();
+                Vec::from_iter(services.map(|service| service["applied"].as_u64()))
+            }));
+            ensure(positions.len() == 1, || status)
+        })
+        .await;
+        eventually(async || {
+            let status = self.site.json("store status --wait").await;
+            let nodes = status["nodes"].as_array().unwrap().iter();
+            let keys: u64 = nodes.filter_map(|node| node["holdings"]["keys"].as_u64()).sum();
+            ensure(keys == self.data.row_copies(), || status.to_string())
+        })
+        .await;
+    }
+}

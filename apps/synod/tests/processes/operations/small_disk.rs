@@ -1,0 +1,73 @@
+//! A node whose disk can be filled.
+//!
+//! The disk is a tmpfs in a mount namespace of the node's own, so it disappears with the node's
+//! processes. Where the test may not mount one, a disk reserve larger than any disk stands in for it.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::site::{PROGRAM, Site};
+use crate::cluster::synod_of;
+
+const LIMITS: &str = "disk_reserve_bytes = 16_777_216\nlog_segment_bytes = 16_777_216";
+
+/// Mounts a tmpfs over the directory `$0`, keeps the settings in it, and runs the other arguments.
+const MOUNT: &str = r#"cd "$0" && mount -t tmpfs -o size=256m,mode=700 synod "$0" &&
+    cp ./*.toml "$0" && cd / && exec "$@""#;
+
+pub(super) struct SmallDisk {
+    node: usize,
+    /// The file that fills the tmpfs, as this process reaches it. `None` without a tmpfs.
+    filler: Option<PathBuf>,
+}
+
+impl SmallDisk {
+    /// Starts `node`, whose directory holds only its settings.
+    pub(super) fn start_node(site: &mut Site, node: usize) -> Self {
+        let dir = site.dir(node);
+        if !on_tmpfs(&dir, "true").output().is_ok_and(|output| output.status.success()) {
+            eprintln!("skipped: a really full disk needs a tmpfs; using `disk_reserve_bytes`");
+            site.cluster.run(node);
+            return Self { node, filler: None };
+        }
+        site.set_limits(node, LIMITS);
+        site.cluster.run_command(node, on_tmpfs(&dir, PROGRAM));
+        let filler = format!("/proc/{}/root{}/filler", site.cluster.pid(node), dir.display());
+        Self { node, filler: Some(filler.into()) }
+    }
+
+    pub(super) async fn fill(&self, site: &mut Site) {
+        let Some(filler) = &self.filler else {
+            return self.restart(site, "disk_reserve_bytes = 1_000_000_000_000_000_000").await;
+        };
+        // The bound protects the real disk in case the path does not lead to the tmpfs.
+        let mut zeros = io::Read::take(io::repeat(0), 257 << 20);
+        let error = io::copy(&mut zeros, &mut File::create(filler).unwrap()).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::StorageFull);
+    }
+
+    pub(super) async fn free(&self, site: &mut Site) {
+        match &self.filler {
+            Some(filler) => fs::remove_file(filler).unwrap(),
+            None => self.restart(site, "").await,
+        }
+    }
+
+    async fn restart(&self, site: &mut Site, limits: &str) {
+        site.stop(self.node).await;
+        site.set_limits(self.node, limits);
+        site.cluster.run(self.node);
+    }
+}
+
+/// A command that runs `program` with a tmpfs at `dir`.
+fn on_tmpfs(dir: &Path, program: &str) -> Command {
+    let mut command = synod_of(Path::new("unshare"), dir.parent().unwrap());
+    if !rustix::process::geteuid().is_root() {
+        command.arg("--map-root-user");
+    }
+    command.args(["--mount", "sh", "-c", MOUNT]).arg(dir).arg(program);
+    command
+}
