@@ -411,7 +411,7 @@ pub(crate) fn synod(dir: &Path) -> Command {
     synod_of(Path::new(env!("CARGO_BIN_EXE_synod")), dir)
 }
 
-/// The same for another program.
+/// Like [`synod`], for another program.
 pub(crate) fn synod_of(program: &Path, dir: &Path) -> Command {
     let mut command = Command::new(program);
     command.current_dir(dir).env("XDG_RUNTIME_DIR", dir);

@@ -142,7 +142,7 @@ impl Site {
         ran.out
     }
 
-    /// The same with `--json`.
+    /// Like [`Self::synod`], with `--json`.
     pub(crate) async fn json(&self, words: &str) -> Value {
         serde_json::from_str(&self.synod(&format!("{words} --json")).await).unwrap()
     }
