@@ -2,8 +2,6 @@
 
 use alloc::vec::Vec;
 
-use synod_gossip::tree::Span;
-
 use super::disk::{GRAVES, META, address, save};
 use super::{Disk, Fault, Replica};
 use crate::{Address, Rules};
@@ -13,13 +11,15 @@ pub(super) fn graves(round: u64) -> Vec<u8> {
     [GRAVES, &round.to_be_bytes()].concat()
 }
 
+/// When stale rows are removed, so many bytes count as one more row of a page.
+const ROW_BYTES: usize = 4 << 10;
+
 impl<D: Disk, R: Rules> Replica<D, R> {
     /// Does a page of the most urgent one, if there is any.
     pub(super) fn chore(&mut self) -> Result<bool, Fault> {
         // A node that was taken out of the ring keeps what it has until it is taken in again: that may have been a mistake.
-        let stale = self.meta.stale.first().filter(|_| !self.me().is_empty());
-        if let Some(&partition) = stale {
-            self.remove(partition)?;
+        if !self.meta.stale.is_empty() && !self.me().is_empty() {
+            self.remove_stale()?;
         } else if self.indexed < Address::END {
             let (rows, until) = self.rows(&[self.indexed.clone()..Address::END])?;
             rows.iter().for_each(|(address, row)| self.index(address, None, Some(row)));
@@ -32,16 +32,26 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         Ok(true)
     }
 
-    fn remove(&mut self, (keyspace, partition): (u8, Span)) -> Result<(), Fault> {
-        let mut range = Address::range(keyspace, partition);
-        range.start = range.start.max(core::mem::take(&mut self.removed));
-        let (rows, until) = self.rows(&[range])?;
-        rows.iter().try_for_each(|(address, row)| self.replace(address, Some(row), None))?;
-        if until < Address::END {
-            self.removed = until;
-            return Ok(());
+    /// Removes about a page of stale rows. Small partitions share a page, because each page costs a
+    /// sync and a keyspace has a thousand partitions.
+    fn remove_stale(&mut self) -> Result<(), Fault> {
+        let (mut budget, mut is_reused) = (self.config.page_rows.max(1), false);
+        while budget > 0
+            && let Some(&(keyspace, partition)) = self.meta.stale.first()
+        {
+            let mut range = Address::range(keyspace, partition);
+            range.start = range.start.max(core::mem::take(&mut self.removed));
+            let (rows, until) = self.rows(&[range])?;
+            rows.iter().try_for_each(|(address, row)| self.replace(address, Some(row), None))?;
+            if until < Address::END {
+                self.removed = until;
+                break;
+            }
+            self.meta.stale.remove(&(keyspace, partition));
+            is_reused |= self.meta.held.contains(&(keyspace, partition));
+            let bytes: usize = rows.iter().map(|(_, row)| row.size_bytes()).sum();
+            budget = budget.saturating_sub(1 + rows.len() + bytes / ROW_BYTES);
         }
-        self.meta.stale.remove(&(keyspace, partition));
         if self.meta.stale.is_empty() {
             let keyspaces = &self.meta.ring.keyspaces;
             self.trees.retain(|number, _| {
@@ -49,7 +59,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             });
         }
         // To remove it again after a crash does no harm, unless it has taken in new rows.
-        match self.meta.held.contains(&(keyspace, partition)) || self.meta.stale.is_empty() {
+        match is_reused || self.meta.stale.is_empty() {
             true => save(&mut self.disk, META, &self.meta),
             false => Ok(()),
         }
