@@ -1,7 +1,8 @@
 //! A cluster is upgraded node by node while clients write.
 
+mod services;
+
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -58,20 +59,5 @@ async fn a_cluster_comes_to_speak_the_newest_version_under_load_and_nothing_is_l
         let speaks_newest = async || (spoken(&cluster, node)? == [newest].into()).then_some(());
         until("all sessions speak the newest version", speaks_newest).await;
     }
-    load.judge().await;
-}
-
-/// The same with the program of an older version, from which the cluster is upgraded and to which it goes
-/// back. `SYNOD_OLD=/path/to/synod cargo test -p synod --test processes -- --ignored older_program`
-#[tokio::test]
-#[ignore = "needs another program"]
-async fn an_older_program_is_replaced_under_load_and_put_back() {
-    let old = PathBuf::from(std::env::var_os("SYNOD_OLD").expect("SYNOD_OLD names a program"));
-    let mut cluster = Cluster::make(3, "");
-    (1..=3).for_each(|node| cluster.run_program(node, &old));
-    cluster.ready().await;
-    let load = load(&cluster).await;
-    roll(&mut cluster, &load, Cluster::run).await;
-    roll(&mut cluster, &load, |cluster, node| cluster.run_program(node, &old)).await;
     load.judge().await;
 }
