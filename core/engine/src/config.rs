@@ -1,18 +1,18 @@
-//! What is wrong with a configuration. Every engine has knobs that must fit each other, and says which do
-//! not before it is made.
+//! Configuration errors. An engine's settings are checked for consistency before the engine is
+//! created.
 
 use core::fmt;
 
-/// A knob that contradicts another.
+/// A setting that contradicts another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ConfigError(&'static str);
 
 impl ConfigError {
-    /// Checks knobs: none of these faults may hold. Each comes with a sentence that begins with the name of
-    /// its knob.
+    /// Validates settings. Each fault is a condition that must be false, and a message that begins
+    /// with the setting's name.
     ///
     /// # Errors
-    /// The first that holds.
+    /// The first fault whose condition is true.
     pub fn among<const N: usize>(faults: [(bool, &'static str); N]) -> Result<(), Self> {
         match faults.into_iter().find(|(holds, _)| *holds) {
             Some((_, fault)) => Err(Self(fault)),

@@ -1,11 +1,11 @@
-//! What a driver lends an engine for one step.
+//! The context that a driver passes to an engine for one step.
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::{Effect, Engine, Instant, NodeId, Random, TaskId, To, When};
 
-/// The time, a random source, and the list that effects are left in.
+/// The current time, a random number generator, and the list that collects effects.
 pub struct Context<'a, E: Engine> {
     now: Instant,
     random: &'a mut Random,
@@ -13,7 +13,8 @@ pub struct Context<'a, E: Engine> {
 }
 
 impl<'a, E: Engine> Context<'a, E> {
-    /// Lends these to one step. Effects are appended; the driver takes them out after the step.
+    /// Creates the context of one step. Effects are appended; the driver removes them after the
+    /// step.
     pub fn new(now: Instant, random: &'a mut Random, effects: &'a mut Vec<Effect<E>>) -> Self {
         Self { now, random, effects }
     }
@@ -24,12 +25,12 @@ impl<'a, E: Engine> Context<'a, E> {
         self.now
     }
 
-    /// The random source. It is the driver's: no state of the engine.
+    /// The random number generator. It belongs to the driver and is not engine state.
     pub fn random(&mut self) -> &mut Random {
         self.random
     }
 
-    /// The same moment and the same chance for an engine inside this one, whose effects go elsewhere.
+    /// A context for an embedded engine: the same time and generator, but a separate effect list.
     pub(crate) fn within<'b, I: Engine>(
         &'b mut self,
         effects: &'b mut Vec<Effect<I>>,
@@ -47,8 +48,8 @@ impl<'a, E: Engine> Context<'a, E> {
         self.effects.push(Effect::Send { to: To::Node(to), message, when: When::Held });
     }
 
-    /// Sends at once. Only messages that reveal no identity and no promise: see `message.rs` of the
-    /// protocol for the reason why each may.
+    /// Sends immediately. Only for messages that reveal no identity and no promise. Each protocol's
+    /// `message.rs` explains why its immediate messages are safe.
     pub fn send_now(&mut self, to: NodeId, message: E::Message) {
         self.effects.push(Effect::Send { to: To::Node(to), message, when: When::Now });
     }
@@ -58,7 +59,7 @@ impl<'a, E: Engine> Context<'a, E> {
         self.effects.push(Effect::Send { to: To::Others, message, when: When::Held });
     }
 
-    /// Sends to every other member at once, under the same conditions.
+    /// Sends to every other member immediately, under the same conditions as `send_now`.
     pub fn send_others_now(&mut self, message: E::Message) {
         self.effects.push(Effect::Send { to: To::Others, message, when: When::Now });
     }
@@ -83,17 +84,17 @@ impl<'a, E: Engine> Context<'a, E> {
         self.effects.push(Effect::AbortTask(id));
     }
 
-    /// Tells the local user once everything persisted so far is durable.
+    /// Reports an event to the local user once everything persisted so far is durable.
     pub fn emit(&mut self, event: E::Event) {
         self.effects.push(Effect::Emit { event, when: When::Held });
     }
 
-    /// Tells the local user at once.
+    /// Reports an event to the local user immediately.
     pub fn emit_now(&mut self, event: E::Event) {
         self.effects.push(Effect::Emit { event, when: When::Now });
     }
 
-    /// Tells the local user at once of each of these, in their order.
+    /// Reports these events to the local user immediately, in order.
     pub fn emit_all_now(&mut self, events: impl IntoIterator<Item = E::Event>) {
         events.into_iter().for_each(|event| self.emit_now(event));
     }

@@ -1,58 +1,59 @@
-//! Everything that an engine can ask of its driver.
+//! The effects that an engine can request from its driver.
 
 use core::fmt;
 use core::time::Duration;
 
 use crate::{Engine, NodeId, TaskId};
 
-/// One thing to be done, in the order of the list it stands in.
+/// An action for the driver to perform, in list order.
 pub enum Effect<E: Engine> {
     /// Make a record durable, after all earlier ones. A failed sync stops the node.
     Persist(E::Record),
-    /// Send a message, by the class that the message itself names.
+    /// Send a message, with the delivery guarantees of its class.
     Send {
-        /// To whom.
+        /// The recipients.
         to: To,
-        /// What to say.
+        /// The message.
         message: E::Message,
         /// Held until the records before it are durable, or now.
         when: When,
     },
     /// Set a timer, replacing one of the same name. Never held.
     SetTimer {
-        /// Its name.
+        /// The timer's name.
         timer: E::Timer,
-        /// How long from now.
+        /// The delay from now.
         after: Duration,
     },
     /// Cancel a timer, if it is set. Never held.
     CancelTimer(E::Timer),
     /// Start a task; it ends in [`Input::TaskDone`](crate::Input::TaskDone) unless aborted.
     StartTask {
-        /// The engine's name for it.
+        /// The id that the engine chose for the task.
         id: TaskId,
-        /// What to do.
+        /// The work to run.
         task: E::Task,
         /// Held until the records before it are durable, or now.
         when: When,
     },
     /// Abort a task; also cancels a start that is still held. Its output may still arrive.
     AbortTask(TaskId),
-    /// Tell the local user something.
+    /// Report an event to the local user.
     Emit {
-        /// What.
+        /// The event.
         event: E::Event,
         /// Held until the records before it are durable, or now.
         when: When,
     },
 }
 
-/// To whom a message goes.
+/// The recipients of a message.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum To {
-    /// One node. To oneself: delivered reliably and in order; always held.
+    /// A single node. A message to the sender itself is always held, and is delivered reliably and
+    /// in order.
     Node(NodeId),
-    /// Every other member of the group; never oneself.
+    /// Every member of the group except the sender.
     Others,
 }
 

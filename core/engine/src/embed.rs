@@ -1,32 +1,32 @@
-//! One engine inside another: the outer owns the inner, passes it the inputs that concern it, and wraps
-//! what it says, writes and sets.
+//! Embedding of one engine in another. The outer engine owns the inner one, forwards inputs to it,
+//! and wraps its messages, records and timers.
 
 use alloc::vec::Vec;
 use core::convert::Infallible;
 
 use crate::{Context, Effect, Engine, Input};
 
-/// An engine that owns an engine `I`, and how it wraps what that one says, writes and sets.
+/// An engine that owns an inner engine `I` and wraps its messages, records and timers.
 ///
-/// What it wraps comes back to it, as a message from a peer that embeds the same, as a record to replay,
-/// as a timer: it unwraps it and passes it on. The inner engine has no tasks.
+/// Wrapped values come back as messages from peers, replayed records or fired timers. The outer
+/// engine must unwrap and forward them. The inner engine has no tasks.
 pub trait Embeds<I: Engine<Task = Infallible>>: Engine {
-    /// The inner engine's message as one of this engine.
+    /// Wraps a message of the inner engine.
     fn wrap_message(message: I::Message) -> Self::Message;
 
-    /// The inner engine's record as one of this engine.
+    /// Wraps a record of the inner engine.
     fn wrap_record(record: I::Record) -> Self::Record;
 
-    /// The inner engine's timer as one of this engine.
+    /// Wraps a timer of the inner engine.
     fn wrap_timer(timer: I::Timer) -> Self::Timer;
 }
 
 impl<E: Engine> Context<'_, E> {
-    /// Lets `inner` take an input. Its effects become effects of the outer engine, in their order; its
-    /// events are for the outer engine and are given back at once.
+    /// Steps `inner` with an input. Its effects become effects of the outer engine, in order,
+    /// except for its events, which are returned immediately.
     ///
-    /// So an event arrives before the inner records that it waits for are durable. What the outer engine
-    /// makes of it is held behind them all the same, unless it is marked *now*.
+    /// An event is therefore returned before the inner records that it waits for are durable. The
+    /// outer engine's resulting effects are still held behind those records, unless marked *now*.
     pub fn embed<I>(&mut self, inner: &mut I, input: Input<I>) -> Vec<I::Event>
     where
         E: Embeds<I>,
@@ -69,11 +69,11 @@ mod tests {
     use super::*;
     use crate::{Class, Corrupt, Instant, Message, NodeId, Random, Record, Sound};
 
-    /// A word of the inner engine.
+    /// Message, record, timer and event of the inner engine.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
     struct Word(u64);
 
-    /// A word of the outer engine.
+    /// Message, record, timer and event of the outer engine.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
     enum Wrapped {
         Inner(Word),
@@ -111,11 +111,11 @@ mod tests {
 
     impl Record for Wrapped {}
 
-    /// Does one of each, and draws a number.
+    /// Produces each kind of effect except tasks, and draws a random number.
     #[derive(Clone)]
     struct Inner;
 
-    /// Owns one that does, between two things of its own.
+    /// Steps an `Inner` between two effects of its own.
     #[derive(Clone)]
     struct Outer(Inner, Vec<Word>);
 

@@ -1,4 +1,4 @@
-//! The engine trait and what its messages and records must tell a driver.
+//! The engine trait, and the traits that describe its messages and records to a driver.
 
 use alloc::string::String;
 use core::convert::Infallible;
@@ -14,74 +14,76 @@ use crate::{Blob, Context, Input, Instant};
 /// Cloning must be cheap enough for an explorer that clones at every branch: share what is
 /// immutable.
 pub trait Engine: Clone + Sized {
-    /// Every knob, checked at construction of the configuration, not here.
+    /// All settings. They are validated when the configuration is built, not by the engine.
     type Config: Clone + Debug;
-    /// What peers say to each other.
+    /// The messages between peers.
     type Message: Message;
-    /// A durable fact.
+    /// The records that the engine persists.
     type Record: Record;
-    /// The names of its timers; a set timer replaces an earlier one of the same name.
+    /// Timer names. Setting a timer replaces an earlier one of the same name.
     type Timer: Copy + Ord + Debug;
-    /// What the local user may ask.
+    /// Requests from the local user.
     type Request: Clone + Debug;
-    /// What the local user is told.
+    /// Events reported to the local user.
     type Event: Clone + Debug + Display;
-    /// Work that takes long or touches the world; `()` if there is none.
+    /// Slow work or I/O that the driver runs; `()` if there is none.
     type Task: Clone + Debug;
-    /// What a finished task reports; `()` if there is none.
+    /// The result of a finished task; `()` if there is none.
     type Output: Clone + Debug;
-    /// The rules it keeps: [`Sound`](crate::Sound) wherever it serves, and what `runtime` accepts.
+    /// The safety rules in force. Servers use [`Sound`](crate::Sound); `runtime` accepts no other.
     type Rules;
-    /// A read-only picture for traces, scripts and the lab.
+    /// A read-only view of the state for traces, scripts and the lab.
     type View: Display + PartialEq;
 
-    /// An engine that has persisted nothing yet. Emits nothing, and waits for records to
-    /// [`replay`](Self::replay) or for [`Input::Start`].
+    /// Creates an engine that has persisted nothing yet. The engine emits nothing, and waits for
+    /// records to [`replay`](Self::replay) or for [`Input::Start`].
     fn new(config: Self::Config) -> Self;
 
-    /// Takes in a record that an earlier life of this engine persisted.
+    /// Applies a record that this engine persisted before a restart.
     ///
     /// # Errors
-    /// [`Corrupt`] if no correct engine could have persisted this record after the ones before it;
-    /// the node must not start.
+    /// [`Corrupt`] if no correct engine could have persisted this record after the earlier ones.
+    /// The node must not start.
     fn replay(&mut self, record: Self::Record) -> Result<(), Corrupt>;
 
-    /// Takes one input and leaves its effects, in order, in `context`.
+    /// Processes one input and appends its effects, in order, to `context`.
     fn step(&mut self, context: &mut Context<'_, Self>, input: Input<Self>);
 
-    /// Feeds everything that decides future behaviour to `hasher`; where the age of an instant
-    /// decides, its distance from `now`.
+    /// Feeds all state that determines future behaviour to `hasher`. An instant whose age matters
+    /// is hashed as its distance from `now`.
     fn fingerprint<H: Hasher>(&self, now: Instant, hasher: &mut H);
 
-    /// The picture of this moment.
+    /// Returns a view of the current state.
     fn view(&self) -> Self::View;
 }
 
-/// What a driver must know of a peer's message.
+/// The properties of a peer message that a driver needs.
 pub trait Message: Clone + Debug + Display {
-    /// How it travels.
+    /// The message's delivery guarantees.
     fn class(&self) -> Class;
 
-    /// Bulk bytes that travel along: the message is delivered once they are durable at the receiver.
+    /// A blob sent with the message. The message is delivered once the blob is durable at the
+    /// receiver.
     fn attachment(&self) -> Option<Blob> {
         None
     }
 
-    /// Whether its receiver may count it in a quorum: it rests on what its sender promised before. A
-    /// driver drops such a message of a peer that is not the incarnation which is meant, since that one
-    /// remembers no promise; all else that a stranger says may be heard, and must be where it leads.
+    /// Whether the receiver may count this message in a quorum, which relies on the sender's
+    /// earlier promises. A driver drops such a message from a peer with an unexpected incarnation,
+    /// because that peer has lost its promises. Its other messages may be delivered, and must be if
+    /// it is the leader.
     fn counts(&self) -> bool {
         false
     }
 
-    /// Whether its receiver persists in proportion to its size. A driver short of disk may drop such
-    /// a message, as a network may.
+    /// Whether the receiver persists data in proportion to the message's size. A driver that is low
+    /// on disk space may drop such a message, as a network may.
     fn fills_disk(&self) -> bool {
         false
     }
 }
 
-/// How a message travels.
+/// The delivery guarantees of a message.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Class {
     /// First in, first out among the messages of the same lane within one session of a link. A loss
@@ -95,17 +97,17 @@ pub enum Class {
     Datagram,
 }
 
-/// What a driver must know of a durable record.
+/// The properties of a durable record that a driver needs.
 pub trait Record: Clone + Debug + Display {
-    /// `Some(keeps)` if this record, with the `keeps` ones before it, holds the whole durable state:
-    /// once it is durable all earlier ones may be dropped, and a replay starts with the oldest that
-    /// is kept. So a checkpoint need not repeat what was written while a snapshot was made.
+    /// `Some(keeps)` if this record and the `keeps` records before it hold the whole durable state.
+    /// Once it is durable, older records may be dropped, and replay starts at the oldest one kept.
+    /// A checkpoint therefore need not repeat records written while a snapshot was being made.
     fn checkpoint(&self) -> Option<u64> {
         None
     }
 
-    /// The bulk bytes that this record refers to. They were durable before it was persisted, and are
-    /// kept until a later checkpoint is durable.
+    /// The blob that this record refers to. The blob is durable before the record is persisted, and
+    /// is kept until a later checkpoint is durable.
     fn blob(&self) -> Option<Blob> {
         None
     }
@@ -114,7 +116,7 @@ pub trait Record: Clone + Debug + Display {
 /// The record of an engine that has nothing to make durable.
 impl Record for Infallible {}
 
-/// The same, of an engine that runs on a real node as well, where records must be writable as bytes.
+/// A serializable record type for an engine that persists nothing but runs on a real node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum NoRecord {}
 
@@ -126,7 +128,7 @@ impl Display for NoRecord {
     }
 }
 
-/// A record that cannot follow the ones before it: damage, or a bug.
+/// A record contradicts the records before it, because of corruption or a bug.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Corrupt(pub String);
 

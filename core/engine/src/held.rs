@@ -1,13 +1,13 @@
-//! The rule that holds effects back until what they rest on is durable.
+//! The queue that holds effects back until the records before them are durable.
 
 use alloc::collections::VecDeque;
 
-/// How many records an engine has persisted in this life: a place in its history.
+/// The number of records that an engine has persisted since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position(pub u64);
 
 impl Position {
-    /// The place after one more record.
+    /// The position after one more record.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
@@ -16,7 +16,7 @@ impl Position {
 
 /// Held effects of one engine, in order, each with the position it waits for.
 ///
-/// Positions never fall from front to back, so releasing is a matter of the front alone: no effect
+/// Positions never decrease from front to back, so only the front is checked for release. No effect
 /// overtakes an earlier one.
 #[derive(Clone, Debug)]
 pub struct HeldQueue<T> {
@@ -50,8 +50,8 @@ impl<T> HeldQueue<T> {
         self.queue.pop_front().map(|(_, effect)| effect)
     }
 
-    /// Drops the held effects that `gone` selects: a held start of a task that was aborted, the
-    /// sends of a session that ended.
+    /// Drops the held effects that `gone` selects, such as the start of an aborted task or the
+    /// sends of an ended session.
     pub fn cancel(&mut self, mut gone: impl FnMut(&T) -> bool) {
         self.queue.retain(|(_, effect)| !gone(effect));
     }
@@ -61,13 +61,13 @@ impl<T> HeldQueue<T> {
         self.queue.iter().map(|(_, effect)| effect)
     }
 
-    /// How many effects are held.
+    /// The number of held effects.
     #[must_use]
     pub fn len(&self) -> usize {
         self.queue.len()
     }
 
-    /// Whether none is held.
+    /// Whether no effect is held.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.queue.is_empty()

@@ -1,4 +1,4 @@
-//! Names of things: nodes, groups, clusters, incarnations, tasks, local requests.
+//! Identifiers of nodes, groups, clusters, incarnations, tasks and local requests.
 
 use core::fmt;
 
@@ -31,7 +31,7 @@ id! {
 }
 
 id! {
-    /// One of many engines of the same kind that a node hosts, each replicated on its own.
+    /// Identifies one of the independently replicated engines that a node hosts.
     GroupId(u32), "g"
 }
 
@@ -41,43 +41,45 @@ id! {
 }
 
 id! {
-    /// One life of a node's data directory, drawn at random when the directory is made.
+    /// Identifies one instance of a node's data directory. Chosen at random when the directory is
+    /// created.
     ///
-    /// A node whose directory was emptied or repaired comes back under a new incarnation and counts
+    /// A node whose directory was emptied or repaired restarts under a new incarnation. It counts
     /// in no quorum until it is admitted again.
     Incarnation(u64), "i"
 }
 
 id! {
-    /// A task that an engine started, unique in one life of that engine.
+    /// Identifies a task that an engine started. Unique until that engine restarts.
     TaskId(u64), "t"
 }
 
 id! {
-    /// A local request, named by the local user who made it and who will be answered by this name.
+    /// Identifies a local request. The local user chooses the token, and the answer carries it.
     Token(u64), "#"
 }
 
 impl Incarnation {
-    /// A life that founds nothing ends in so many zero bits.
+    /// Number of trailing zero bits that mark an incarnation as a newcomer (not a founding member).
     const MARK_BITS: u32 = 16;
 
-    /// The life of a directory that founds its groups, named by these random bits.
+    /// Builds the incarnation of a founding member's directory from random bits.
     #[must_use]
     pub const fn founder(random: u64) -> Self {
         Self(random | 1)
     }
 
-    /// The life of a directory that is to join groups which others founded, or whose log was given up,
-    /// named by these random bits. It shows, so that even one who never met the life before does not take
-    /// it for a member of the first hour.
+    /// Builds, from random bits, the incarnation of a directory that joins existing groups or whose
+    /// log was discarded. The value is marked, so even a peer that has never seen it cannot mistake
+    /// it for a founding member.
     #[must_use]
     pub const fn newcomer(random: u64) -> Self {
         Self((random | 1) << Self::MARK_BITS)
     }
 
-    /// Whether it takes no part in a group before the members name it. One that is none takes itself for a
-    /// founder, and may be one whose directory was emptied behind its back.
+    /// Whether this incarnation stays out of a group until the membership lists it. Any other
+    /// incarnation assumes that it is a founding member, even if its directory was emptied by
+    /// accident.
     #[must_use]
     pub const fn is_newcomer(self) -> bool {
         self.0.trailing_zeros() >= Self::MARK_BITS

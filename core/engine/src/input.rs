@@ -1,49 +1,51 @@
-//! Everything that can happen to an engine.
+//! The inputs that a driver passes to an engine.
 
 use core::fmt;
 
 use crate::{Engine, NodeId, TaskId, Token};
 
-/// One thing that happened.
+/// An input to one step of an engine.
 pub enum Input<E: Engine> {
-    /// The first input of each life, after all records were replayed. Everything replayed is durable.
+    /// The first input after each start, once all records are replayed. Replayed records are
+    /// durable.
     Start,
     /// A peer, or the engine itself, sent a message.
     Message {
-        /// Who sent it; oneself for a held send to oneself.
+        /// The sender. For a held send to itself, the engine's own node.
         from: NodeId,
-        /// What it says.
+        /// The message.
         message: E::Message,
     },
-    /// A timer fired; it is no longer set.
+    /// A timer fired and is no longer set.
     Timer(E::Timer),
-    /// The local user asks for something; the answer is an event that carries the token.
+    /// A request from the local user. The answer is an event that carries the token.
     Request {
-        /// The user's name for it, not in use by another unanswered request.
+        /// Identifies the request. No other unanswered request may use this token.
         token: Token,
-        /// What is asked.
+        /// The request.
         request: E::Request,
     },
     /// The local user no longer waits for the answer. The request may still take effect.
     Cancel(Token),
     /// A link's session began or ended.
     Link {
-        /// The other end.
+        /// The node at the other end of the link.
         peer: NodeId,
-        /// What became of it.
+        /// The link's new state.
         state: LinkState,
     },
-    /// A task finished, failed tasks included: what failure means is in the output's type.
+    /// A task finished or failed. The output type defines how failure is reported.
     TaskDone {
-        /// Which one.
+        /// The task's id.
         id: TaskId,
-        /// What it reports.
+        /// The task's result.
         output: E::Output,
     },
-    /// The local user has taken in all events up to this position of the engine's own counting (for
-    /// a replicated log: the index applied).
+    /// The local user has processed all events up to this position. The engine defines the
+    /// numbering; a replicated log uses the applied index.
     Applied(u64),
-    /// No more input is at hand: send what was gathered. Ends every batch; never waits for more.
+    /// Ends every batch of inputs: the engine sends what it has buffered. The driver never delays a
+    /// flush to wait for more input.
     Flush,
 }
 
@@ -52,7 +54,7 @@ pub enum Input<E: Engine> {
 pub enum LinkState {
     /// A session began; nothing sent in an earlier session will arrive any more.
     Opened,
-    /// The session ended; ordered messages that were under way may be lost.
+    /// The session ended. Ordered messages in flight may be lost.
     Closed,
 }
 

@@ -1,4 +1,4 @@
-//! What must always hold, as folds over the steps of all nodes.
+//! Invariant checkers that observe the steps of all nodes.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -6,13 +6,14 @@ use core::fmt;
 
 use crate::{Effect, Engine, Instant, NodeId};
 
-/// A protocol's invariants: a fold over what every node did, that keeps what it needs of the past.
+/// Checks a protocol's invariants. The checker observes every node and keeps the history it needs.
 ///
-/// A step must cost in proportion to what changed, which the step's effects tell; what needs to look
-/// at everything belongs in [`checkpoint`](Self::checkpoint). What it does not look at can break nothing. The same fold serves the simulator,
-/// the explorer, the lab and the merged traces of real clusters.
+/// Checking a step must cost in proportion to the change, which the step's effects describe. Checks
+/// of the whole state belong in [`checkpoint`](Self::checkpoint). Methods that are not overridden
+/// check nothing. The same checker serves the simulator, the explorer, the lab and the merged
+/// traces of real clusters.
 pub trait Invariants<E: Engine> {
-    /// After each step.
+    /// Called after each step.
     ///
     /// # Errors
     /// The [`Violation`], if the step broke an invariant.
@@ -25,18 +26,19 @@ pub trait Invariants<E: Engine> {
         Ok(())
     }
 
-    /// When an effect of an earlier step took place: a record is durable, a message left the node, an
-    /// event reached the local user, a task started. What a crash overtook never took place; only what
-    /// did binds the node after it.
+    /// Called when an effect of an earlier step takes place: a record becomes durable, a message
+    /// leaves the node, an event reaches the local user, or a task starts. Effects lost in a crash
+    /// never take place. After a crash, only performed effects bind the node.
     ///
     /// # Errors
-    /// The [`Violation`], if it should not have taken place.
+    /// The [`Violation`], if the effect should not have taken place.
     fn performed(&mut self, node: NodeId, effect: &Effect<E>) -> Result<(), Violation> {
         let _ = (node, effect);
         Ok(())
     }
 
-    /// After a node came back: `engine` was rebuilt from what was durable and has not started yet.
+    /// Called after a restart, when `engine` is rebuilt from its durable records but not yet
+    /// started.
     ///
     /// # Errors
     /// The [`Violation`], if the node lost what it had promised.
@@ -45,13 +47,14 @@ pub trait Invariants<E: Engine> {
         Ok(())
     }
 
-    /// When a node that is down lost all that it had, as when its directory is emptied: it comes back as
-    /// another incarnation. What it promised is gone with it, and so is what was known of it.
+    /// Called when a stopped node loses all its data, as when its directory is emptied. The node
+    /// restarts as a new incarnation. Its promises no longer hold, and the checker must forget its
+    /// history.
     fn wiped(&mut self, node: NodeId) {
         let _ = node;
     }
 
-    /// Now and then, and at the end: everything, at any cost.
+    /// Called periodically and at the end of a run. May check all state, at any cost.
     ///
     /// # Errors
     /// The [`Violation`], if the nodes contradict each other.
@@ -67,24 +70,24 @@ pub trait Invariants<E: Engine> {
     }
 }
 
-/// One step that was taken.
+/// A completed step of one node.
 pub struct Stepped<'a, E: Engine> {
-    /// By whom.
+    /// The node that took the step.
     pub node: NodeId,
-    /// When, by the node's own clock.
+    /// The time of the step, on the node's own clock.
     pub now: Instant,
-    /// What it asked of its driver.
+    /// The effects of the step.
     pub effects: &'a [Effect<E>],
-    /// What it has become.
+    /// The engine after the step.
     pub after: &'a E,
 }
 
 /// A broken invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Its name in the protocol's guide.
+    /// The invariant's name in the protocol's guide.
     pub invariant: &'static str,
-    /// Who, what, where.
+    /// The nodes and values involved.
     pub detail: String,
 }
 
@@ -96,18 +99,17 @@ impl fmt::Display for Violation {
 
 impl core::error::Error for Violation {}
 
-/// How often the interesting things happened: a batch of runs that never reached one of them has not
-/// tested it.
+/// Counters of coverage points. A batch of runs that never reached a point has not tested it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sometimes(BTreeMap<&'static str, u64>);
 
 impl Sometimes {
-    /// It happened once more.
+    /// Increments the count of `point`.
     pub fn reached(&mut self, point: &'static str) {
         *self.0.entry(point).or_default() += 1;
     }
 
-    /// How often it happened.
+    /// The number of times that `point` was reached.
     #[must_use]
     pub fn count(&self, point: &str) -> u64 {
         self.0.get(point).copied().unwrap_or(0)
@@ -118,7 +120,7 @@ impl Sometimes {
         self.0.iter().map(|(point, count)| (*point, *count))
     }
 
-    /// Adds what another batch reached.
+    /// Adds the counts of another batch.
     pub fn merge(&mut self, other: &Self) {
         for (point, count) in other.iter() {
             *self.0.entry(point).or_default() += count;

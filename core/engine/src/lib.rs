@@ -1,9 +1,10 @@
-//! What a protocol is in synod: an [`Engine`], a pure state machine.
+//! The interface of every protocol in synod: an [`Engine`], a pure state machine.
 //!
-//! An engine does no I/O, reads no clock, and owns no random source. It has one way in,
-//! [`Engine::step`], which takes an [`Input`] and leaves ordered [`Effect`]s in its [`Context`].
-//! A *driver* performs them: the simulator in virtual time, the explorer in every order, the runtime
-//! on sockets and disks. What was watched, broken and checked is what runs.
+//! An engine does no I/O, reads no clock, and owns no random number generator. Its single entry
+//! point, [`Engine::step`], takes an [`Input`] and appends ordered [`Effect`]s to its [`Context`].
+//! A *driver* performs the effects: the simulator in virtual time, the explorer in every order, the
+//! runtime on sockets and disks. The simulator and the explorer test the same code that runs in
+//! production.
 //!
 //! ```text
 //!            Input                                  Effect
@@ -19,44 +20,45 @@
 //!
 //! Sends, events and task starts are **held** unless marked **now**. Held effects are performed in
 //! order, once everything that this engine has persisted *so far*, in this step or any earlier one,
-//! is durable ([`HeldQueue`] is that rule as code). *Now* effects and timers are performed at once
-//! and may overtake held ones; a *now* effect may reveal what is not yet durable, never an identity
-//! or a promise (a term, vote, ballot, epoch, incarnation or lease). Every kind of *now* message is
-//! listed in its protocol's `message.rs` with the reason why it is safe.
+//! is durable. [`HeldQueue`] implements this rule. *Now* effects and timers are performed
+//! immediately and may overtake held ones. A *now* effect may reveal data that is not yet durable,
+//! but never an identity or a promise (a term, vote, ballot, epoch, incarnation or lease). Each
+//! protocol's `message.rs` lists its *now* messages and explains why they are safe.
 //!
-//! A held send to oneself is delivered reliably and in order: it is how an engine learns that its
-//! own record is durable, so that nobody counts itself, or a vote for itself, early.
+//! A held send from an engine to itself is delivered reliably and in order. An engine uses it to
+//! learn that its own record is durable, so that it does not count its own acknowledgement or vote
+//! early.
 //!
 //! # Batches
 //!
-//! Every batch of inputs ends with [`Input::Flush`]: no more input is at hand, send what was
-//! gathered. A record may be put off to the flush; later held effects then wait for it too, since
-//! they are emitted after it or released with it.
+//! Every batch of inputs ends with [`Input::Flush`], on which the engine sends what it has
+//! buffered. An engine may defer a record until the flush. Later held effects then wait for that
+//! record too, since they are emitted after it or released with it.
 //!
 //! # Recovery
 //!
 //! An engine is rebuilt from its configuration and the records it persisted, in order
-//! ([`Engine::replay`]), starting at the newest checkpoint. What was not persisted, the engine must
-//! be able to lose.
+//! ([`Engine::replay`]), starting at the newest checkpoint. The engine must tolerate the loss of
+//! any state that it did not persist.
 //!
 //! # Rules and invariants
 //!
-//! Every safety rule that a protocol would break without is a method of its `Rules` parameter, made
-//! by [`rules!`]: [`Sound`] keeps them all and is what servers run; [`Without`] takes some out, to
-//! show what they prevent. What must always hold is written as folds over the steps of all nodes:
+//! Every safety rule that a protocol depends on is a method of its `Rules` parameter, declared with
+//! [`rules!`]. [`Sound`] enables all rules and is what servers run. [`Without`] disables some, to
+//! show what they prevent. [`Invariants`] are checkers that observe the steps of all nodes.
+//!
+//! # Embedding
+//!
+//! An engine may own another engine and forward inputs to it. [`Embeds`] defines how the inner
+//! engine's messages, records and timers are wrapped, and [`Context::embed`] steps it.
+//!
+//! # Narratives
+//!
+//! An engine that implements [`Tells`] describes the outcome of each step in words. Drivers collect
+//! the sentences in a [`Tale`].
+//!
+//! Read on: [`Engine`], [`Input`], [`Effect`], [`Context`], [`HeldQueue`], [`Embeds`],
 //! [`Invariants`].
-//!
-//! # One engine inside another
-//!
-//! An engine may own another one and pass its inputs on: [`Embeds`] says how what the inner one says,
-//! writes and sets is wrapped, and [`Context::embed`] does it.
-//!
-//! # Told in sentences
-//!
-//! An engine that [`Tells`] says in words what each step of it came to and why; drivers gather it in a
-//! [`Tale`].
-//!
-//! Read on: [`Engine`], [`Input`], [`Effect`], [`Context`], [`HeldQueue`], [`Embeds`], [`Invariants`].
 
 #![no_std]
 

@@ -1,16 +1,18 @@
-//! The only source of chance: seeded, and lent by the driver.
+//! The seeded random number generator that the driver provides. Engines have no other source of
+//! randomness.
 
 use core::time::Duration;
 
 use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 
-/// A seeded random source (PCG, 128-bit state). The same seed gives the same draws everywhere.
+/// A seeded random number generator (PCG, 128-bit state). A seed gives the same values on every
+/// platform.
 #[derive(Clone, Debug)]
 pub struct Random(Pcg64Mcg);
 
 impl Random {
-    /// A source that is fully determined by `seed`.
+    /// Creates a generator that is fully determined by `seed`.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(Pcg64Mcg::seed_from_u64(seed))
@@ -50,12 +52,12 @@ impl Random {
         Duration::from_nanos(self.between(low.as_nanos() as u64, high.as_nanos() as u64))
     }
 
-    /// True in `per_million` of a million draws.
+    /// Returns true with a probability of `per_million` in a million.
     pub fn chance(&mut self, per_million: u32) -> bool {
         per_million > 0 && self.below(1_000_000) < u64::from(per_million)
     }
 
-    /// A new source, independent of what this one draws later.
+    /// Creates a new generator, independent of this one's later values.
     #[must_use]
     pub fn fork(&mut self) -> Self {
         Self::new(self.bits())

@@ -1,17 +1,17 @@
-//! Safety rules with names, which tests and the lab can take out.
+//! Named safety rules, which tests and the lab can disable.
 
 use core::fmt;
 
-/// Keeps every rule. Zero-sized: the compiler removes the questions.
+/// Enables every rule. Zero-sized, so the compiler removes the checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Sound;
 
-/// Keeps every rule but the ones in this set, chosen at run time. No server accepts it.
+/// Disables a set of rules chosen at run time. No server accepts this type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Without(u64);
 
 impl Without {
-    /// Without the rules called `missing`, out of a protocol's list of `names`.
+    /// Disables the rules named in `missing`. `names` is the protocol's list of rules.
     ///
     /// # Errors
     /// [`UnknownRule`] if `names` has no such rule.
@@ -22,14 +22,14 @@ impl Without {
         })
     }
 
-    /// Whether the rule with this number in its protocol's list is taken out.
+    /// Whether the rule at this index of its protocol's list is disabled.
     #[must_use]
     pub const fn lacks(self, number: usize) -> bool {
         self.0 >> number & 1 == 1
     }
 }
 
-/// There is no rule of this name.
+/// No rule has this name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownRule<'a>(pub &'a str);
 
@@ -41,8 +41,8 @@ impl fmt::Display for UnknownRule<'_> {
 
 impl core::error::Error for UnknownRule<'_> {}
 
-/// Declares the safety rules of a protocol as a trait with two implementors, [`Sound`] and
-/// [`Without`], `RULES`, the list of their names, and `MEANINGS`, what is written above each.
+/// Declares the safety rules of a protocol as a trait that [`Sound`] and [`Without`] implement.
+/// Also declares `RULES`, the rules' names, and `MEANINGS`, their doc comments.
 ///
 /// ```
 /// synod_engine::rules! {
@@ -71,7 +71,7 @@ macro_rules! rules {
         /// The names of the rules, in the order of their numbers.
         $vis const RULES: &[&str] = &[$(stringify!($rule)),+];
 
-        /// What each rule says, in the same order.
+        /// The description of each rule, in the order of `RULES`.
         $vis const MEANINGS: &[&str] = &[$(concat!($($said),+)),+];
 
         impl $Rules for $crate::Sound {

@@ -1,10 +1,11 @@
-//! A run told in sentences that a reader can follow.
+//! A readable narrative of a run.
 //!
-//! An engine that [`Tells`] says what a step of it came to. A driver shows it each step as a [`Scene`], adds
-//! what it did to the nodes itself (crashes, partitions), and keeps all of it in one [`Tale`], which tells
-//! once what many nodes did alike, or one did again and again.
+//! An engine that implements [`Tells`] describes the outcome of its steps. A driver passes it each
+//! step as a [`Scene`], adds the faults that it injected (crashes, partitions), and collects the
+//! sentences in a [`Tale`]. The tale merges repeated actions, and identical actions of several
+//! nodes.
 //!
-//! Sentences are in the past tense: one node and several then share one.
+//! Sentences are in the past tense, so the same verb form fits one node or several.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -14,72 +15,72 @@ use core::time::Duration;
 
 use crate::{Effect, Engine, Input, NodeId};
 
-/// An engine that can say what it did and why.
+/// An engine that can describe what it did and why.
 pub trait Tells: Engine {
-    /// Says what is worth telling of a step: often nothing.
+    /// Adds the notable outcomes of a step to `tale`. Most steps add nothing.
     fn tell(scene: &Scene<'_, Self>, tale: &mut Tale);
 }
 
-/// One step, with what was before it and what came of it.
+/// A step of one node, with the engine's state before and after.
 pub struct Scene<'a, E: Engine> {
-    /// Who took it.
+    /// The node that took the step.
     pub node: NodeId,
-    /// What it was.
+    /// The engine before the step.
     pub before: &'a E,
-    /// What happened to it.
+    /// The input of the step.
     pub input: &'a Input<E>,
-    /// What it asked of its driver.
+    /// The effects of the step.
     pub effects: &'a [Effect<E>],
-    /// What it has become.
+    /// The engine after the step.
     pub after: &'a E,
 }
 
-/// What happened so far, in sentences.
+/// The narrative of a run so far, as a list of sentences.
 #[derive(Clone, Debug, Default)]
 pub struct Tale {
     sentences: Vec<Sentence>,
-    /// Since this one there was no news: what goes on is told by the sentences that are there.
+    /// Index of the first sentence that a repeated action may still extend.
     open: usize,
     now: Option<Duration>,
 }
 
-/// What some nodes did.
+/// An action of some nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Sentence {
     at: Option<Duration>,
     who: Vec<NodeId>,
     what: What,
-    /// Left out where a story would be long.
+    /// Whether a shortened outline omits this sentence.
     is_detail: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum What {
     News(String),
-    /// It did this with one thing after another.
+    /// An action repeated on a range of items.
     Goes {
         did: &'static str,
         first: String,
         last: String,
         why: String,
     },
-    /// So many heartbeats, and nothing else.
+    /// Number of consecutive heartbeats with no other activity.
     Beats(u64),
 }
 
 impl Tale {
-    /// What is told from here on happened at this time of the run.
+    /// Sets the time of the run for the sentences that follow.
     pub fn at(&mut self, now: Duration) {
         self.now = Some(now);
     }
 
-    /// Something happened to all of them.
+    /// Records an event that concerns the whole cluster.
     pub fn happened(&mut self, what: impl Display) {
         self.push(Vec::new(), What::News(what.to_string()));
         self.open = self.sentences.len();
     }
 
-    /// A node did something, as in "voted for n1".
+    /// Records a single action of a node, such as "voted for n1".
     pub fn news(&mut self, who: NodeId, what: impl Display) {
         let what = What::News(what.to_string());
         match self.sentences.last_mut().filter(|last| last.what == what && !last.who.is_empty()) {
@@ -90,18 +91,19 @@ impl Tale {
         self.open = self.sentences.len();
     }
 
-    /// What goes on from here is told anew.
+    /// Closes the open sentences, so that further repeated actions start new ones.
     pub fn pause(&mut self) {
         self.open = self.sentences.len();
     }
 
-    /// A node did this with one more thing, as in "stored", "2@1", " from n1". As long as nothing is news, a
-    /// range of them is one sentence, which says why as far as that is the same of all.
+    /// Records a repeated action on more items, such as "stored", "2@1", " from n1". Repetitions
+    /// merge into one sentence with a range until a single action or event is recorded. The
+    /// sentence keeps `why` only if all repetitions share it.
     pub fn goes_on(&mut self, who: NodeId, did: &'static str, span: Span, why: impl Display) {
         self.go(who, false, (did, span, why.to_string()));
     }
 
-    /// The same, of something that a long story leaves out.
+    /// Like `goes_on`, for an action that a shortened outline omits.
     pub fn detail(&mut self, who: NodeId, did: &'static str, span: Span, why: impl Display) {
         self.go(who, true, (did, span, why.to_string()));
     }
@@ -130,7 +132,7 @@ impl Tale {
         self.sentences.last_mut().expect("it was told now").is_detail = is_detail;
     }
 
-    /// A leader said that it is there.
+    /// Records a leader's heartbeat.
     pub fn beats(&mut self) {
         match self.sentences.last_mut().map(|last| &mut last.what) {
             Some(What::Beats(count)) => *count += 1,
@@ -138,13 +140,13 @@ impl Tale {
         }
     }
 
-    /// What was told since it was last asked, a line for each sentence.
+    /// Removes and returns the recorded sentences, one line each.
     pub fn take(&mut self) -> Vec<String> {
         self.open = 0;
         compose(core::mem::take(&mut self.sentences))
     }
 
-    /// The same; but if that is more than so many lines, then without details.
+    /// Like `take`, but omits details if the result would be longer than `lines`.
     pub fn outline(&mut self, lines: usize) -> Vec<String> {
         let all = self.sentences.clone();
         let whole = self.take();
@@ -163,10 +165,11 @@ impl Tale {
     }
 }
 
-/// So many heartbeats without news are worth a line of an outline.
+/// Minimum number of consecutive heartbeats that a shortened outline mentions.
 const MANY_BEATS: u64 = 10;
 
-/// Sentences as lines: what nodes did alike, with no news in between, is one.
+/// Formats sentences as lines. Merges identical repeated actions unless another event separates
+/// them.
 fn compose(sentences: Vec<Sentence>) -> Vec<String> {
     let is_all = sentences.len() == 1;
     let mut told: Vec<Sentence> = Vec::new();
@@ -186,7 +189,7 @@ fn compose(sentences: Vec<Sentence>) -> Vec<String> {
     told.iter().map(ToString::to_string).collect()
 }
 
-/// The first and the last of some things in a row.
+/// The first and last item of a range.
 pub type Span = (String, String);
 
 impl Display for Sentence {
@@ -209,7 +212,7 @@ impl Display for Sentence {
     }
 }
 
-/// Nodes, as a sentence names them: "n1, n2 and n3"; "nobody" if there is none.
+/// Formats nodes for a sentence: "n1, n2 and n3", or "nobody" for an empty list.
 pub fn all(nodes: impl IntoIterator<Item = NodeId>) -> String {
     let mut names: Vec<String> = nodes.into_iter().map(|node| node.to_string()).collect();
     match (names.pop(), names.is_empty()) {

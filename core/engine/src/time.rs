@@ -1,4 +1,4 @@
-//! Monotonic time, as lent to an engine by its driver.
+//! Monotonic time, which the driver provides to an engine.
 
 use core::fmt;
 use core::ops::{Add, Sub};
@@ -6,7 +6,7 @@ use core::time::Duration;
 
 /// A point in monotonic time, in nanoseconds since an arbitrary start.
 ///
-/// Points of different nodes, or of different lives of one node, cannot be compared.
+/// Instants cannot be compared across nodes, or across restarts of one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(u64);
 

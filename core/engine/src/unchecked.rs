@@ -2,7 +2,7 @@
 
 use crate::{Engine, Invariants};
 
-/// Finds no fault in anything.
+/// A checker that accepts every run.
 #[derive(Clone, Copy, Hash, Debug, Default)]
 pub struct Unchecked;
 
