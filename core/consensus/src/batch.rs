@@ -1,4 +1,4 @@
-//! Runs of log entries that are written once and shared by everyone.
+//! Immutable, shared batches of consecutive log entries.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::Membership;
 
-/// A place in a replicated log; the first entry has index 1, and 0 is before all entries.
+/// A position in a replicated log. The first entry has index 1, and 0 is before all entries.
 #[derive(
     Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize,
 )]
@@ -22,13 +22,13 @@ impl Index {
     /// Before all entries.
     pub const ZERO: Self = Self(0);
 
-    /// The place after this one.
+    /// The next index.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
     }
 
-    /// The place before this one; `None` before all entries.
+    /// The previous index; `None` for index 0.
     #[must_use]
     pub const fn previous(self) -> Option<Self> {
         match self.0.checked_sub(1) {
@@ -44,7 +44,7 @@ impl fmt::Display for Index {
     }
 }
 
-/// The reign in which an entry was proposed: Raft's term, Paxos's ballot, ZAB's epoch.
+/// The leadership period in which an entry was proposed: Raft's term, Paxos's ballot, ZAB's epoch.
 #[derive(
     Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize,
 )]
@@ -52,7 +52,7 @@ impl fmt::Display for Index {
 pub struct Epoch(pub u64);
 
 impl Epoch {
-    /// The reign after this one.
+    /// The next epoch.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
@@ -65,19 +65,19 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// What an entry holds.
+/// The content of a log entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Payload {
-    /// Nothing: a leader's first entry, or the filling of a gap.
+    /// An empty entry: a leader's first entry, or a filler for a gap.
     Noop,
     /// A command for the state machine. Reference-counted; never copied inside a node.
     Command(Bytes),
-    /// Who belongs to the group from this entry on, committed or not (Raft thesis §4.1).
+    /// The group's membership from this entry on, committed or not (Raft thesis §4.1).
     Members(Arc<Membership>),
 }
 
 impl Payload {
-    /// Bytes that it takes in a log, with its share of the bookkeeping.
+    /// The payload's size in a log in bytes, including per-entry overhead.
     #[must_use]
     pub fn size_bytes(&self) -> usize {
         match self {
@@ -102,10 +102,10 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// The entries `payloads`, the first at index `first`.
+    /// Creates a batch of `payloads` that starts at index `first`.
     ///
     /// # Panics
-    /// If there are none, or `first` is 0.
+    /// If `payloads` is empty, or `first` is 0.
     pub fn new(first: Index, epoch: Epoch, payloads: impl Into<Arc<[Payload]>>) -> Self {
         let payloads = payloads.into();
         assert!(
@@ -135,13 +135,14 @@ impl Batch {
         self.epoch
     }
 
-    /// The same entries as proposed in `epoch`: a new leader of Paxos proposes again what earlier ones did.
+    /// Relabels the entries with `epoch`. A new Paxos leader re-proposes the entries of earlier
+    /// leaders.
     #[must_use]
     pub fn proposed_in(self, epoch: Epoch) -> Self {
         Self { epoch, ..self }
     }
 
-    /// How many entries; never 0.
+    /// The number of entries; never 0.
     #[must_use]
     #[allow(clippy::len_without_is_empty, reason = "a batch is never empty")]
     pub fn len(&self) -> usize {
@@ -154,7 +155,7 @@ impl Batch {
         self.size_bytes
     }
 
-    /// What the entries hold, in order.
+    /// The entries' payloads, in order.
     #[must_use]
     pub fn payloads(&self) -> &[Payload] {
         &self.payloads[self.start..self.start + self.len]
@@ -182,7 +183,7 @@ impl Batch {
         Some(Self { first, start, len, size_bytes, payloads: self.payloads.clone(), ..*self })
     }
 
-    /// The membership that it brings; such a batch has one entry.
+    /// The membership, if this batch is a membership entry. Such a batch has exactly one entry.
     #[must_use]
     pub fn members(&self) -> Option<&Arc<Membership>> {
         match self.payloads() {
@@ -191,7 +192,7 @@ impl Batch {
         }
     }
 
-    /// The longest run from the front that stays within `max_bytes`, and at least one entry.
+    /// The longest prefix that fits in `max_bytes`, but at least one entry.
     #[must_use]
     pub fn head(&self, max_bytes: usize) -> Self {
         if self.size_bytes <= max_bytes {

@@ -1,9 +1,11 @@
-//! A log with another engine beside it on the same node, for drivers that run one engine per node: the simulator.
+//! Combines a log and a second engine into one, for drivers that run one engine per node, such as
+//! the simulator.
 //!
-//! Users ask the log, and hear it. The other engine is asked something once, at each start, and is judged by what it has
-//! become. It has no records and no tasks, as gossip: a checkpoint of the log would drop its records.
+//! User requests and events belong to the log. The second engine receives a fixed list of requests
+//! at each start, and is checked through its state. Like gossip, it has no records and no tasks,
+//! because a checkpoint of the log would drop its records.
 //!
-//! In a real node each is a group of its own.
+//! On a real node, each of the two is a separate group.
 
 use alloc::vec::Vec;
 use core::convert::Infallible;
@@ -17,12 +19,12 @@ use synod_engine::{
 
 use crate::{Event, Index, LogRecord, Output, ReplicatedLog, Request, Status, Task};
 
-/// An engine that may stand beside a log.
+/// An engine that can run beside a log.
 pub trait Companion: Engine<Record = NoRecord, Task = Infallible> {}
 
 impl<E: Engine<Record = NoRecord, Task = Infallible>> Companion for E {}
 
-/// The two.
+/// A log and a second engine, run as one engine.
 #[derive(Clone)]
 pub struct Beside<L, E: Engine> {
     /// The log.
@@ -32,18 +34,19 @@ pub struct Beside<L, E: Engine> {
     asks: Vec<E::Request>,
 }
 
-/// What they are made from: `L` and `E` are their configurations, `R` what the other engine is asked at each start.
+/// The configuration of both engines. `L` and `E` are their configuration types, and `R` is the
+/// second engine's request type.
 #[derive(Clone, Debug)]
 pub struct BesideConfig<L, E, R> {
-    /// That of the log.
+    /// The log's configuration.
     pub log: L,
-    /// That of the other engine.
+    /// The other engine's configuration.
     pub other: E,
-    /// What it is asked.
+    /// The requests that the other engine receives at each start.
     pub asks: Vec<R>,
 }
 
-/// What belongs to the one or the other: a message, a timer.
+/// A message or timer, tagged with the engine that it belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Of<L, E> {
     /// The log.
@@ -52,7 +55,7 @@ pub enum Of<L, E> {
     Other(E),
 }
 
-/// Both pictures.
+/// The views of both engines.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Views<L, E>(L, E);
 
@@ -90,7 +93,7 @@ impl<L: ReplicatedLog, E: Companion> Beside<L, E> {
     }
 }
 
-/// What goes to all others is always held.
+/// Forwards a send. A message to all other members is always held.
 fn send<E: Engine>(context: &mut Context<'_, E>, to: To, message: E::Message, when: When) {
     match (to, when) {
         (To::Others, _) => context.send_others(message),
@@ -232,11 +235,11 @@ impl<L: fmt::Display, E: fmt::Display> fmt::Display for Views<L, E> {
     }
 }
 
-/// The invariants `I` of a log, where another engine stands beside it.
+/// Applies a log's invariant checker `I` to a log that runs beside another engine.
 #[derive(Clone, Debug, Default)]
 pub struct OfLog<I>(pub I);
 
-/// What the log asked of its driver, if it did.
+/// Unwraps an effect of the log. Returns `None` for an effect of the other engine.
 fn of_log<L: ReplicatedLog, E: Companion>(effect: &Effect<Beside<L, E>>) -> Option<Effect<L>> {
     Some(match effect.clone() {
         Effect::Persist(record) => Effect::Persist(record),

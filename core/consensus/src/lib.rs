@@ -1,7 +1,7 @@
-//! The one face of every replicated log, and of every state machine on top of one.
+//! The common interface of all replicated logs, and of the state machines on top of them.
 //!
-//! A [`ReplicatedLog`] is an [`Engine`](synod_engine::Engine) whose local user speaks the words of
-//! this crate: [`Request`]s go in, [`Event`]s come out, snapshots are [`Task`]s. A service is a
+//! A [`ReplicatedLog`] is an [`Engine`](synod_engine::Engine) that uses the types of this crate:
+//! [`Request`]s go in, [`Event`]s come out, snapshots are [`Task`]s. A service is a
 //! [`StateMachine`]: deterministic, without a clock, and unaware of which log it runs on.
 //!
 //! ```text
@@ -12,15 +12,15 @@
 //!   applied(index) ───────────▶ └─────────────────┘ ──▶ refused(token), unknown(token)
 //! ```
 //!
-//! **Every proposal ends exactly once**, and so does every change of members: committed, refused (it
-//! never took and never will take effect), or unknown. **Every read ends exactly once**: ready, or
-//! refused; and **every transfer**: transferred, or refused.
+//! **Every proposal ends exactly once**, and so does every change of members: committed, refused
+//! (it never took and never will take effect), or unknown. **Every read ends exactly once**: ready,
+//! or refused. **Every transfer ends exactly once**: transferred, or refused.
 //!
-//! `committed`, `install` and `read ready` come in one order that the local user keeps: a read that
-//! is ready at an index comes after everything up to that index.
+//! The local user must process `committed`, `install` and `read ready` in the order of their
+//! arrival. A read that is ready at an index comes after everything up to that index.
 //!
-//! Scenarios and stories need a little more of a log: [`Scripted`]. Another engine may stand [`beside`] it in a simulated
-//! node.
+//! [`Scripted`] adds the access that scenarios and run narratives need. In a simulated node, a
+//! second engine may run [`beside`] the log.
 
 #![no_std]
 

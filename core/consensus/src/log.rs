@@ -1,4 +1,4 @@
-//! What a replicated log is asked, what it tells, and how it looks from outside.
+//! The requests, events and status of a replicated log.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -16,64 +16,68 @@ use crate::{BadChange, Batch, Change, Epoch, Index, Membership};
 pub trait ReplicatedLog:
     Engine<Request = Request, Event = Event, Task = Task, Output = Output, Record: LogRecord>
 {
-    /// How it looks from outside.
+    /// Returns the log's current status.
     fn status(&self) -> Status;
 
-    /// Everything up to `committed` is committed: an earlier life of this node knew it when it had persisted
-    /// what was replayed, or less. Told before the start, if at all, it is what the node begins with, so that it
-    /// need not wait for a leader to know what it had before.
+    /// Restores the commit index that this node knew before a restart, when it had persisted at
+    /// most the replayed records. Optional, and called before the start. The node then need not
+    /// wait for a leader to learn that its entries up to `committed` are committed.
     fn recall(&mut self, committed: Index) {
         let _ = committed;
     }
 
-    /// This node founds nothing when it starts, whatever its configuration says: the group may exist by now. Told before
-    /// the start.
+    /// Prevents this node from founding the group, whatever its configuration, because the group
+    /// may already exist. Called before the start.
     fn founds_nothing(&mut self) {}
 
-    /// These members found the group, this node among them; all who do so are told the same. Nothing happens where it has
-    /// members already. Told after the start, between two inputs.
+    /// Founds the group with `members`, which include this node. All founding members must get the
+    /// same list. Does nothing if the group already has members. Called after the start, between
+    /// two inputs.
     fn found(&mut self, context: &mut Context<'_, Self>, members: Arc<Membership>) {
         let _ = (context, members);
     }
 
-    /// Until when nobody else can be elected, if this node leads and its protocol can tell. It may be past.
+    /// The time until which no other leader can be elected, if this node leads and its protocol can
+    /// determine it. The time may be in the past.
     fn lease(&self) -> Option<Instant> {
         None
     }
 }
 
-/// What a driver that reads old log must know of a record.
+/// A record from which a driver can read old log entries.
 pub trait LogRecord: synod_engine::Record {
-    /// The entries in it.
+    /// The log entries in this record, if any.
     fn entries(&self) -> Option<&Batch>;
 }
 
-/// What the local user may ask of a replicated log.
+/// A request from the local user to a replicated log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Request {
     /// Append this command. Ends in [`Event::Committed`], [`Event::Refused`] or [`Event::Unknown`].
     Propose(Bytes),
-    /// Name an index that a linearizable read must have reached. Any member may be asked. Ends in
-    /// [`Event::ReadReady`] or [`Event::Refused`].
+    /// Get the index that must be applied before a linearizable read. Any member accepts this
+    /// request. Ends in [`Event::ReadReady`] or [`Event::Refused`].
     Read,
-    /// Change who belongs to the group; these wishes together are one change. Ends like a proposal.
+    /// Change the membership. The listed changes apply together. Ends like a proposal.
     Change(Vec<Change>),
     /// Hand leadership to this voter, or to the best one. Ends in [`Event::Transferred`] or
     /// [`Event::Refused`].
     Transfer(Option<NodeId>),
-    /// Write a snapshot though none is due, and shorten the log: the disk that all groups of a node share
-    /// is short of room. A wish, of any member; no event answers it.
+    /// Write a snapshot early and shorten the log, because the disk that the node's groups share is
+    /// low on space. This is a hint that any member accepts; no event answers it.
     Compact,
 }
 
-/// What a replicated log tells its local user.
+/// An event that a replicated log reports to its local user.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// These entries are committed; each index is told once in a life, in order, without a gap.
+    /// These entries are committed. Between restarts, each index is reported once, in order,
+    /// without gaps.
     Committed {
         /// The entries.
         batch: Batch,
-        /// Which of them were proposed by this node in this life and still waited for, in order.
+        /// The entries that this node proposed since it started and that are still awaited, in
+        /// order.
         own: Vec<(Index, Token)>,
     },
     /// Everything up to the snapshot's index is committed and no longer in the log: replace the
@@ -82,45 +86,45 @@ pub enum Event {
     /// These reads are linearizable once everything up to `index` is applied. Follows the events of
     /// all entries up to `index`.
     ReadReady {
-        /// What must be applied first.
+        /// The index that must be applied first.
         index: Index,
-        /// Which reads.
+        /// The tokens of the reads.
         tokens: Vec<Token>,
     },
-    /// This request did not take effect and never will; but a successor that was told to take over may
-    /// still do so after its transfer was refused.
+    /// The request did not take effect and never will. Exception: a transfer target that was
+    /// already notified may still take over after the transfer is refused.
     Refused {
-        /// Which request.
+        /// The request's token.
         token: Token,
-        /// Why.
+        /// The reason.
         refusal: Refusal,
     },
     /// This proposal may or may not take effect: leadership was lost after it was appended.
     Unknown {
-        /// Which proposal.
+        /// The proposal's token.
         token: Token,
     },
     /// Leadership was handed over, as this request asked.
     Transferred {
-        /// Which request.
+        /// The request's token.
         token: Token,
     },
-    /// Who belongs to the group, as this node knows it from here on. The change may still be undone
-    /// as long as its entry is not committed.
+    /// The group's membership, as this node knows it from now on. The change may still be undone
+    /// until its entry is committed.
     Members(Arc<Membership>),
     /// This node's role, leader or epoch changed.
     Leadership {
-        /// Its role now.
+        /// This node's new role.
         role: Role,
-        /// Who leads, as far as it knows.
+        /// The leader, if known.
         leader: Option<NodeId>,
-        /// The epoch it is in.
+        /// This node's epoch.
         epoch: Epoch,
     },
 }
 
 impl Event {
-    /// The entry up to which a state machine has everything once it has taken this in, if that changes.
+    /// The state machine's applied index after it processes this event, if the event advances it.
     #[must_use]
     pub fn reaches(&self) -> Option<Index> {
         match self {
@@ -136,58 +140,60 @@ impl Event {
     }
 }
 
-/// How a call to a replicated service ends, for whoever made it.
+/// The outcome of a call to a replicated service.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Outcome<T> {
-    /// It took effect, with this result.
+    /// The call took effect, with this result.
     Done(T),
-    /// It did not take effect and never will.
+    /// The call did not take effect and never will.
     Refused(Refusal),
-    /// It may or may not take effect: leadership was lost, or the node stopped, before it was known.
+    /// The call may or may not take effect: leadership was lost, or the node stopped, before the
+    /// outcome was known.
     Unknown,
 }
 
-/// Why a request was refused. Nothing was changed.
+/// The reason why a request was refused. Nothing was changed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Refusal {
-    /// Ask the leader; this may be it.
+    /// This node is not the leader; send the request to the leader.
     NotLeader {
-        /// Who leads, as far as this node knows.
+        /// The leader, if this node knows it.
         leader: Option<NodeId>,
     },
     /// A bounded queue is full; ask again later.
     Busy,
     /// The command exceeds this many bytes; it will never be accepted.
     TooLarge {
-        /// The bound.
+        /// The size limit in bytes.
         max_bytes: u64,
     },
-    /// The disk of the node that was asked is nearly full; what is left is kept for votes.
+    /// The disk of the node that received the request is nearly full. The remaining space is
+    /// reserved for votes.
     DiskFull {
-        /// Which node.
+        /// The node whose disk is full.
         node: NodeId,
-        /// Proposals are taken again once more than this is free.
+        /// Proposals are accepted again once more than this many bytes are free.
         reserve_bytes: u64,
     },
-    /// The user gave up before it was sent on.
+    /// The user cancelled the request before it was forwarded.
     Cancelled,
     /// Another change of members, or a transfer of leadership, is under way, or a new leader has not
     /// committed its first entry; ask again later.
     ChangePending,
-    /// This learner lacks so many entries that it would hold up commits; ask again later.
+    /// This learner is so far behind that it would delay commits; ask again later.
     NotCaughtUp {
-        /// Which learner.
+        /// The learner.
         node: NodeId,
-        /// How many entries it lacks.
+        /// The number of entries that the learner lacks.
         behind: u64,
     },
-    /// So few of those who would vote answer the leader that the change could not be committed, nor
-    /// anything after it; ask again when more are up, or remove those who are not first.
+    /// Too few of the resulting voters respond to the leader, so neither the change nor any later
+    /// entry could be committed. Retry when more are up, or first remove those that are down.
     TooFewVoters,
-    /// The change makes no sense.
+    /// The membership change is invalid.
     BadChange(BadChange),
-    /// Leadership cannot be handed over: no such voter, or none that is up to date and may lead, or
-    /// it did not take it in time.
+    /// Leadership cannot be transferred: the target is not a voter, no voter is both up to date and
+    /// allowed to lead, or the target did not take over in time.
     NoSuccessor,
 }
 
@@ -198,44 +204,44 @@ pub struct Snapshot {
     pub index: Index,
     /// The epoch of that entry.
     pub epoch: Epoch,
-    /// Where the state is.
+    /// The blob that holds the state.
     pub blob: Blob,
 }
 
 /// Work that a replicated log gives to its local user and to its driver.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Task {
-    /// Write the state, as it is after any index that was committed, to a blob. One at a time.
+    /// Write the state at any committed index to a blob. Only one such task runs at a time.
     Snapshot,
-    /// Read what these records hold of the log, in their order. Records are counted from 1, the first
-    /// that this engine replayed, or persisted if there was none to replay.
+    /// Read the log entries in a range of records, in order. Record 1 is the first that this engine
+    /// replayed or, if there was none to replay, the first that it persisted.
     ReadLog {
         /// The first record.
         first: u64,
-        /// The last.
+        /// The last record.
         last: u64,
     },
 }
 
-/// What became of a [`Task`].
+/// The result of a [`Task`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Output {
     /// The state after everything up to `index` is durable in `blob`.
     Snapshot {
         /// The last entry that it contains.
         index: Index,
-        /// Where it is.
+        /// The blob that holds the state.
         blob: Blob,
     },
     /// No snapshot could be written (the disk is full); nothing changed.
     SnapshotFailed,
-    /// What those records hold of the log, in their order.
+    /// The log entries in the requested records, in order.
     Log(Vec<Batch>),
-    /// Some of those records are gone, or cannot be read.
+    /// Some of the requested records are deleted or unreadable.
     LogFailed,
 }
 
-/// What a node is to its group.
+/// A node's role in the consensus protocol.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Role {
     /// Decides the order of entries.
@@ -246,16 +252,16 @@ pub enum Role {
     Candidate,
 }
 
-/// How a replicated log looks from outside.
+/// The externally visible state of a replicated log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Status {
     /// This node.
     pub node: NodeId,
-    /// What it is to its group.
+    /// This node's role.
     pub role: Role,
-    /// Who leads, as far as it knows.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// The epoch it is in.
+    /// This node's epoch.
     pub epoch: Epoch,
     /// The last entry in its log, durable or not.
     pub last: Index,
@@ -265,24 +271,25 @@ pub struct Status {
     pub applied: Index,
     /// The last entry in its newest snapshot.
     pub snapshot: Index,
-    /// Who belongs to the group.
+    /// The group's membership.
     pub members: Arc<Membership>,
-    /// Whether the entry that says so is committed.
+    /// Whether the entry that holds `members` is committed.
     pub members_settled: bool,
-    /// What a leader knows of the other members; empty for everyone else.
+    /// The leader's view of the other members. Empty on other nodes.
     pub peers: Vec<Peer>,
 }
 
-/// What a leader knows of another member.
+/// The leader's view of another member.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Peer {
-    /// Which one.
+    /// The member's id.
     pub node: NodeId,
-    /// Up to here its log is durable and agrees with the leader's.
+    /// The index up to which the member's log is durable and matches the leader's.
     pub matched: Index,
-    /// Whether it gets the log from a snapshot, since what it lacks is no longer in the leader's.
+    /// Whether the member is receiving a snapshot, because the leader's log no longer has the
+    /// entries it lacks.
     pub installs: bool,
-    /// Whether it answered lately.
+    /// Whether the member responded recently.
     pub heard: bool,
 }
 

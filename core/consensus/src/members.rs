@@ -1,10 +1,11 @@
-//! Who belongs to a replicated log, and how that changes.
+//! The membership of a replicated log, and changes to it.
 //!
-//! A [`Membership`] is the whole list of members at one moment; the log carries such lists as entries.
-//! A [`Change`] is what an operator asks for. [`Membership::changed`] turns one into the other.
+//! A [`Membership`] is the complete list of members at one moment. The log carries such lists as
+//! entries. A [`Change`] is an operator's request. [`Membership::changed`] applies changes to a
+//! membership.
 //!
-//! An *arbiter* votes and holds no log. It counts where votes do, so in the size of every majority, and never
-//! for what is committed. Not every kind of log can have one.
+//! An *arbiter* votes but stores no log. It counts in elections and in the size of every majority,
+//! but never towards committing an entry. Not every kind of log supports arbiters.
 //!
 //! Next: [`crate::Request::Change`].
 
@@ -22,36 +23,36 @@ use synod_quorum::{Quorum, Voters};
 
 pub use change::{BadChange, Change};
 
-/// A group has at most so many members.
+/// Maximum number of members in a group.
 pub const MAX_MEMBERS: usize = 64;
 
-/// An address has at most so many bytes.
+/// Maximum length of an address in bytes.
 pub const MAX_ADDRESS_BYTES: usize = 255;
 
-/// The priority of a member for whom none was chosen.
+/// The priority of a member unless one is set.
 pub const DEFAULT_PRIORITY: u8 = 1;
 
-/// One node of a group.
+/// A member of a group.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Member {
-    /// Which node.
+    /// The member's id.
     pub node: NodeId,
-    /// What it is to the group.
+    /// The member's role in the group.
     pub seat: Seat,
-    /// Leadership goes to the highest among those that are up to date; a node of priority 0 never
-    /// leads. Equal for all by default.
+    /// Leadership goes to the up-to-date member with the highest priority. A member with priority 0
+    /// never leads. All priorities are equal by default.
     pub priority: u8,
-    /// How it is found and known; `None` for a member of the first hour, who is found by the
-    /// configuration and known by first acquaintance.
+    /// The member's addresses and incarnation. `None` for a founding member, whose address comes
+    /// from the configuration and whose incarnation is learned on first contact.
     pub contact: Option<Contact>,
 }
 
-/// What a member is to its group.
+/// A member's role in its group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Seat {
     /// Receives the log and counts in no quorum.
     Learner,
-    /// Votes.
+    /// Receives the log and votes.
     Voter,
     /// In a joint membership: votes among the new voters only.
     Incoming,
@@ -64,7 +65,7 @@ pub enum Seat {
 }
 
 impl Seat {
-    /// What a member is, in words.
+    /// The role's name for display.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -78,14 +79,14 @@ impl Seat {
     }
 }
 
-/// How a node is found and known.
+/// A node's incarnation and addresses.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Contact {
-    /// Which life of its directory is meant: an earlier one counts no more.
+    /// The incarnation of the node's data directory. Earlier incarnations no longer count.
     pub incarnation: Incarnation,
-    /// Where its peers reach it, in the driver's own spelling.
+    /// The address for peers, in the driver's format.
     pub address: String,
-    /// Where clients reach it, in the server's own spelling. Empty for who is hidden from them.
+    /// The address for clients, in the server's format. Empty if the node is hidden from clients.
     pub client_address: String,
 }
 
@@ -95,14 +96,15 @@ pub struct Contact {
 pub struct Membership(Vec<Member>);
 
 impl Member {
-    /// A member of the first hour.
+    /// Creates a founding member.
     #[must_use]
     pub fn founder(node: NodeId) -> Self {
         Self { node, seat: Seat::Voter, priority: DEFAULT_PRIORITY, contact: None }
     }
 
-    /// Whether `later` is this member with the same directory, wherever it is. Of a founder, whose life the
-    /// members do not name yet, any founder's may be it: drivers know which, and refuse others.
+    /// Whether `later` is this member with the same data directory, at any address. If no
+    /// incarnation is recorded yet, any founder incarnation matches. Drivers know the right one and
+    /// refuse others.
     fn lives_on_as(&self, later: &Self) -> bool {
         match (&self.contact, &later.contact) {
             (Some(before), Some(after)) => before.incarnation == after.incarnation,
@@ -113,14 +115,14 @@ impl Member {
 }
 
 impl Membership {
-    /// The members of a new group: these voters.
+    /// Creates the membership of a new group of these voters.
     #[must_use]
     pub fn founded_by(voters: &Voters) -> Self {
         Self(voters.iter().map(Member::founder).collect())
     }
 
-    /// These members, in order of their ids; `None` if one is named twice, an address is too long, there
-    /// are too many, or nobody votes.
+    /// Creates a membership, sorted by id. Returns `None` if a node is listed twice, an address is
+    /// too long, there are too many members, or there is no voter.
     #[must_use]
     pub fn new(members: impl IntoIterator<Item = Member>) -> Option<Self> {
         let mut members: Vec<_> = members.into_iter().collect();
@@ -134,7 +136,7 @@ impl Membership {
         (!twice && !long && decides).then_some(membership)
     }
 
-    /// Whether there are none: the membership of a node that belongs to no group yet.
+    /// Whether there are no members, as on a node that belongs to no group yet.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -145,7 +147,7 @@ impl Membership {
         self.0.iter()
     }
 
-    /// A member.
+    /// Looks up a member by id.
     #[must_use]
     pub fn member(&self, node: NodeId) -> Option<&Member> {
         let place = self.0.binary_search_by_key(&node, |member| member.node).ok()?;
@@ -164,7 +166,7 @@ impl Membership {
         self.member(node).is_some_and(|member| member.seat == Seat::Arbiter)
     }
 
-    /// Who decides.
+    /// The voter sets whose majorities decide.
     #[must_use]
     pub fn quorum(&self) -> Quorum {
         let seated = |wanted: &[Seat]| -> Voters {
@@ -193,7 +195,7 @@ impl Membership {
         Self(stays.map(|member| Member { seat: member.seat.settled(), ..member.clone() }).collect())
     }
 
-    /// Bytes that it takes in a log, about.
+    /// Approximate size in a log, in bytes.
     #[must_use]
     pub fn size_bytes(&self) -> usize {
         let contacts = self.0.iter().filter_map(|member| member.contact.as_ref());
@@ -202,7 +204,7 @@ impl Membership {
 }
 
 impl Contact {
-    /// Whether clients may be sent to it.
+    /// Whether clients may be directed to this node.
     #[must_use]
     pub fn serves_clients(&self) -> bool {
         !self.client_address.is_empty()
@@ -218,7 +220,7 @@ impl Contact {
 }
 
 impl Seat {
-    /// What it becomes when a joint change is over.
+    /// The role after a joint change completes.
     fn settled(self) -> Self {
         match self {
             Self::Voter | Self::Incoming => Self::Voter,
@@ -249,7 +251,8 @@ impl fmt::Display for Membership {
     }
 }
 
-/// One letter or none, for traces: `~` learns, `+` comes, `-` goes, `/` is demoted, `*` is an arbiter.
+/// A suffix for traces: `~` learner, `+` incoming, `-` outgoing, `/` demoted, `*` arbiter, none for
+/// a voter.
 impl fmt::Display for Seat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

@@ -1,4 +1,4 @@
-//! What scenarios written by hand, and stories of a run, must know of a replicated log besides its face.
+//! The extra access to a replicated log that scripted scenarios and run narratives need.
 
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
@@ -8,21 +8,22 @@ use synod_engine::{Engine, Invariants, NodeId, Tells};
 
 use crate::{Batch, Epoch, ReplicatedLog};
 
-/// Knobs of a scenario's nodes, by name.
+/// The settings of a scenario's nodes, by name.
 pub type Options = BTreeMap<String, u64>;
 
-/// A replicated log that scenarios can set up and look into, and that can tell what it does.
+/// A replicated log that scenarios can set up and inspect, and that can describe its steps.
 pub trait Scripted: ReplicatedLog<Rules: Copy> + Tells {
-    /// What it is called, in scenarios, in files and on the command line.
+    /// The protocol's name in scenarios, in files and on the command line.
     const NAME: &'static str;
 
-    /// What must always hold.
+    /// The protocol's invariant checker.
     type Invariants: Invariants<Self> + Default;
 
-    /// The configuration of `node` in a new group of `founders`; of none, if it waits to be added to one.
+    /// Builds the configuration of `node` in a new group of `founders`. `founders` is empty for a
+    /// node that waits to be added to a group.
     ///
     /// # Errors
-    /// What is wrong with the options.
+    /// A message that describes the invalid option.
     fn founded(
         node: NodeId,
         founders: &[NodeId],
@@ -30,17 +31,18 @@ pub trait Scripted: ReplicatedLog<Rules: Copy> + Tells {
         rules: Self::Rules,
     ) -> Result<Self::Config, String>;
 
-    /// The records of a node of that group that has reached `epoch` and holds these entries.
+    /// Builds the records of a node in a group of `founders` that has reached `epoch` and holds
+    /// `entries`.
     fn lived(
         founders: &[NodeId],
         epoch: Epoch,
         entries: Vec<Batch>,
     ) -> Vec<<Self as Engine>::Record>;
 
-    /// The entries that it keeps, in order.
+    /// The entries that the log retains, in order.
     fn entries(&self) -> Vec<Batch>;
 
-    /// An epoch as this protocol writes it.
+    /// Formats an epoch in this protocol's notation.
     fn spell(epoch: Epoch) -> String {
         epoch.to_string()
     }

@@ -1,4 +1,4 @@
-//! What a replicated service is to the log beneath it.
+//! The interface that a service implements to run on a replicated log.
 
 use alloc::string::String;
 use core::fmt;
@@ -10,56 +10,55 @@ use crate::Index;
 /// A deterministic state machine: the same commands in the same order give the same states and the
 /// same responses on every node, whatever the log, the clock or the machine.
 pub trait StateMachine: Sized {
-    /// What a command answers.
+    /// The result of a command.
     type Response;
-    /// A question that changes nothing.
+    /// A read-only query.
     type Query;
-    /// Its answer.
+    /// The result of a query.
     type Answer;
-    /// A frozen copy of the state. Made in time that does not grow with the state, and written while
-    /// later commands are applied.
+    /// An immutable copy of the state. Creating it must take time independent of the state's size.
+    /// The copy is written out while later commands are applied.
     type Frozen;
 
-    /// Applies a committed command. A command that makes no sense is answered with an error and
-    /// changes nothing: every node must come to the same result.
+    /// Applies a committed command. An invalid command returns an error and changes nothing,
+    /// because every node must reach the same result.
     fn apply(&mut self, index: Index, command: &[u8]) -> Self::Response;
 
-    /// Whether this command takes some microseconds at most, in whatever state it is applied. Brief ones
-    /// may be applied by the thread that decides, where to hand them to another costs more than they do.
+    /// Whether this command takes at most a few microseconds, in any state. The consensus thread
+    /// may apply such commands itself, because passing them to another thread would cost more.
     fn is_brief(&self, command: &[u8]) -> bool {
         let _ = command;
         false
     }
 
-    /// Whether this question is answered in some microseconds at most.
+    /// Whether this query takes at most a few microseconds.
     fn is_brief_query(&self, query: &Self::Query) -> bool {
         let _ = query;
         false
     }
 
-    /// Nothing more is at hand: what was applied or restored since the last call is all there is to
-    /// apply for now. A machine that shows its state to others does so here; to the state itself it
-    /// means nothing.
+    /// Called when there is nothing more to apply for now. A state machine that publishes its state
+    /// to others does so here. The call must not change the state itself.
     fn settle(&mut self) {}
 
-    /// Answers from the state as it is.
+    /// Answers a query from the current state.
     fn read(&self, query: &Self::Query) -> Self::Answer;
 
-    /// The state as it is, frozen.
+    /// Returns an immutable copy of the current state.
     fn freeze(&self) -> Self::Frozen;
 
-    /// A frozen state as bytes, in pieces of a few hundred KiB at most.
+    /// Serializes a frozen state, in chunks of at most a few hundred KiB.
     fn chunks(frozen: &Self::Frozen) -> impl Iterator<Item = Bytes>;
 
-    /// The state that these pieces describe, in a machine configured like this one. Lengths are
-    /// bounded before memory is taken.
+    /// Builds a state machine from snapshot chunks, configured like this one. Lengths are checked
+    /// against a limit before memory is allocated.
     ///
     /// # Errors
-    /// [`RestoreError`] if they describe none.
+    /// [`RestoreError`] if the chunks are not a valid snapshot.
     fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError>;
 }
 
-/// Keeps nothing: for a log that is there for its elections only.
+/// The empty state machine, for a log that is used only for its elections.
 impl StateMachine for () {
     type Response = ();
     type Query = ();
@@ -77,7 +76,7 @@ impl StateMachine for () {
     }
 }
 
-/// A snapshot that does not describe a state: damage, or another version's.
+/// A snapshot is invalid: it is corrupt, or from another version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreError(pub String);
 

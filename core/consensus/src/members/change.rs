@@ -1,5 +1,6 @@
-//! What an operator asks for, and what it makes of the members: at most one voter at a time directly (Raft thesis
-//! §4.1), more by a joint membership that the leader leaves by itself once it is committed (Raft §6).
+//! Membership changes. A change of at most one voter applies directly (Raft thesis §4.1). Larger
+//! changes go through a joint membership, which the leader leaves automatically once it is
+//! committed (Raft §6).
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -9,70 +10,72 @@ use synod_engine::NodeId;
 
 use super::{Contact, DEFAULT_PRIORITY, MAX_MEMBERS, Member, Membership, Seat};
 
-/// One wish of an operator.
+/// A membership change that an operator requests.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Change {
-    /// A node that is no member becomes a learner. One that is, and has moved with its directory, keeps its
-    /// seat and is found by the new contact.
+    /// Adds a node as a learner. An existing member that moved with its data directory keeps its
+    /// role and gets the new contact.
     Add {
-        /// Which node; its seat is a learner's.
+        /// The node to add.
         node: NodeId,
-        /// How it is found and known.
+        /// The node's incarnation and addresses.
         contact: Contact,
     },
     /// A learner that has caught up becomes a voter.
     Promote(NodeId),
     /// A voter becomes a learner.
     Demote(NodeId),
-    /// A member is one no more.
+    /// Removes a member.
     Remove(NodeId),
     /// A member gets another priority.
     Prioritise {
-        /// Which member.
+        /// The member.
         node: NodeId,
         /// Its new priority.
         priority: u8,
     },
-    /// A node that is no member becomes an arbiter. That is all it can be until it is removed.
+    /// Adds a node as an arbiter. An arbiter cannot change its role until it is removed.
     AddArbiter {
-        /// Which node.
+        /// The node to add.
         node: NodeId,
-        /// How it is found and known.
+        /// The node's incarnation and addresses.
         contact: Contact,
     },
 }
 
-/// Why a change makes no sense. It never will, as long as the members are what they are.
+/// The reason why a change is invalid. Retrying fails until the membership changes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum BadChange {
-    /// The members are already so: the change was made before, or never needed.
+    /// The change has no effect: it was already made, or never needed.
     Unchanged,
     /// No such member.
     NoMember(NodeId),
-    /// It is a member already, under another incarnation: remove it first.
+    /// The node is already a member under another incarnation. Remove it first.
     IsMember(NodeId),
     /// There would be no voter left that may lead.
     NoVoters,
     /// More members, or a longer address, than the bounds allow.
     TooMany,
-    /// It votes, and would go on under another incarnation: that is another voter. Remove it first, and
-    /// promote it once that is committed.
+    /// A voter would continue under another incarnation, which makes it a different voter. Remove
+    /// it first, and promote the new incarnation once the removal is committed.
     OtherLife(NodeId),
-    /// It takes itself for a founder, and its directory is another than the founder's: drivers say so, who
-    /// keep account of lives. A [newcomer](synod_engine::Incarnation::is_newcomer) may be made a member.
+    /// The node claims to be a founding member, but its data directory is not that member's.
+    /// Drivers report this error, because they track incarnations. A
+    /// [newcomer](synod_engine::Incarnation::is_newcomer) can be added.
     Founder(NodeId),
-    /// An arbiter comes and goes without other voters, from no seat and to none.
+    /// An arbiter cannot be added or removed together with other voters, and no member can change
+    /// to or from that role.
     Arbiter(NodeId),
-    /// The voters that hold the log would be no majority: nothing could be committed.
+    /// The voters that store the log would not be a majority, so nothing could be committed.
     TooManyArbiters,
-    /// All voters of this kind of log must hold it.
+    /// This kind of log does not support arbiters.
     NoArbiters,
-    /// It speaks a version that knows no arbiters, or does not answer: drivers say so.
+    /// The node runs a version without arbiters, or does not respond. Drivers report this error.
     TooOld(NodeId),
 }
 
 impl Change {
-    /// Whether it makes a node an arbiter.
+    /// Whether this change adds an arbiter.
     #[must_use]
     pub fn adds_arbiter(&self) -> bool {
         matches!(self, Self::AddArbiter { .. })
@@ -80,11 +83,11 @@ impl Change {
 }
 
 impl Membership {
-    /// What these wishes together make of this membership: the list itself if at most one voter comes
-    /// or goes, else the joint one on the way to it.
+    /// Applies `changes` together. Returns the target membership if at most one voter is added or
+    /// removed, and otherwise the joint membership that leads to it.
     ///
     /// # Errors
-    /// [`BadChange`]; wishes that are fulfilled already do not count, unless all are.
+    /// [`BadChange`]. Changes that are already in effect are ignored, unless all of them are.
     pub fn changed(&self, changes: &[Change]) -> Result<Self, BadChange> {
         let mut members = self.0.clone();
         for change in changes {
@@ -120,8 +123,8 @@ impl Membership {
         Ok(next)
     }
 
-    /// A voter of this membership under whose id another life decides in `next`. Majorities count ids, so
-    /// the two would be one voter to them, which decides here by one life and there by the other.
+    /// Finds a voter whose id votes under another incarnation in `next`. Majorities count ids, so
+    /// they would treat the two incarnations as the same voter.
     fn reborn_voter(&self, next: &Self) -> Option<NodeId> {
         let (before, after) = (self.quorum(), next.quorum());
         let lives_on = |member: &&Member| {
@@ -132,7 +135,8 @@ impl Membership {
         reborn.find(|member| decides(member.node)).map(|member| member.node)
     }
 
-    /// An arbiter, here or in `next`, that takes another seat; or comes or goes, unless it may.
+    /// Finds a node that changes to or from the arbiter role, or an arbiter that is added or
+    /// removed although `may_move` is false.
     fn reseated_arbiter(&self, next: &Self, may_move: bool) -> Option<NodeId> {
         let mut arbiters = self.0.iter().chain(&next.0).filter(|it| it.seat == Seat::Arbiter);
         let is_misplaced = |node| match (self.member(node), next.member(node)) {
@@ -167,7 +171,7 @@ impl Membership {
     }
 }
 
-/// Fulfils one wish; one that is fulfilled already changes nothing.
+/// Applies one change. Does nothing if the change is already in effect.
 fn wish(members: &mut Vec<Member>, change: &Change) -> Result<(), BadChange> {
     let place = |node: NodeId| members.iter().position(|member| member.node == node);
     match change {
@@ -204,7 +208,7 @@ fn wish(members: &mut Vec<Member>, change: &Change) -> Result<(), BadChange> {
     Ok(())
 }
 
-/// Makes a node a member, unless it is one already.
+/// Adds a member, or updates the contact of an existing one.
 fn enter(members: &mut Vec<Member>, newcomer: Member) -> Result<(), BadChange> {
     let node = newcomer.node;
     match members.iter_mut().find(|member| member.node == node) {

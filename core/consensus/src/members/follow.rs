@@ -1,4 +1,4 @@
-//! How a group comes to have the members of another: those of the whole cluster.
+//! The steps by which a group's membership follows the membership of the whole cluster.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -8,11 +8,13 @@ use synod_engine::NodeId;
 use super::{Change, Contact, Member, Membership, Seat};
 
 impl Membership {
-    /// What a group with these members changes next, all at once, on its way to those of the `cluster`; nothing once it
-    /// has them. Neither membership is joint.
+    /// Returns the next changes, to be applied together, that move this membership towards that of
+    /// `cluster`. The list is empty once they match. Neither membership may be joint.
     ///
-    /// Who comes is a learner first, and votes in the same step in which others go. One that is not heard holds up nobody:
-    /// it may not host this group. `contact` says how a founder is found, of whom the cluster's members need not say it.
+    /// A new member is first added as a learner, and is promoted in the same step that removes
+    /// others. A learner for which `is_heard` is false does not delay other changes, since it may
+    /// not host this group. `contact` looks up founding members, for which `cluster` may have no
+    /// contact.
     #[must_use]
     pub fn follow(
         &self,
@@ -54,7 +56,8 @@ impl Membership {
         changes
     }
 
-    /// Takes in a member of the cluster, or where it is now. Not under another life while the one before is a member.
+    /// Returns the change that adds a cluster member or updates its address. A new incarnation is
+    /// not added while the old one is still a member.
     fn takes_in(
         &self,
         wanted: &Member,
@@ -77,7 +80,8 @@ impl Membership {
 }
 
 impl Member {
-    /// Whether two groups mean the same directory by this member. One may name the life of a founder, and the other not.
+    /// Whether both entries refer to the same data directory. A founding member's incarnation may
+    /// be recorded in one entry and absent from the other.
     #[must_use]
     pub fn is_same_life(&self, other: &Self) -> bool {
         match (&self.contact, &other.contact) {
@@ -87,7 +91,7 @@ impl Member {
         }
     }
 
-    /// Whether the cluster means this member, in a seat to which it can come from its own.
+    /// Whether `wanted` is the same incarnation, in a role that this member can change to.
     fn goes_on_as(&self, wanted: &Self) -> bool {
         self.is_same_life(wanted) && (self.seat == Seat::Arbiter) == (wanted.seat == Seat::Arbiter)
     }
@@ -122,7 +126,7 @@ mod tests {
         steps.iter().fold(members.clone(), step)
     }
 
-    /// Follows until there is nothing left to change; what the members were on the way.
+    /// Follows `cluster` until no change is left. Returns the membership after each step.
     fn way(own: &Membership, cluster: &Membership, silent: &[u64]) -> Vec<alloc::string::String> {
         let (mut own, mut way) = (own.clone(), Vec::new());
         loop {
