@@ -1,5 +1,5 @@
-//! The half that is with the log: it names requests, knows who waits for each, and says what follows from what the
-//! log tells.
+//! The half that runs with the log. It assigns tokens to requests, tracks their callers, and turns
+//! the log's events into work and answers.
 
 use alloc::format;
 use alloc::string::ToString;
@@ -16,57 +16,58 @@ use synod_engine::{NodeId, Token, Violation};
 use crate::Leadership;
 use crate::pending::Pending;
 
-/// The token of requests whose end interests nobody, and which may be many: those that a driver makes for itself.
+/// The token of a driver's own requests, whose outcome is ignored. Many requests may share it.
 pub const NOBODY: Token = Token(u64::MAX);
 
-/// What somebody asks of the log.
+/// A caller's request to the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Asked<Q> {
-    /// To replicate and apply this command.
+    /// Replicate and apply this command.
     Write(Bytes),
-    /// To answer this from a state that has everything that was committed before.
+    /// Answer this query from a state that includes everything committed before the request.
     Read(Q),
-    /// To change who belongs to the group.
+    /// Change the group's membership.
     Change(Vec<Change>),
-    /// To hand leadership over.
+    /// Transfer leadership.
     Transfer(Option<NodeId>),
 }
 
 /// The answer to a call.
 pub enum Answer<S: StateMachine> {
-    /// To a proposal.
+    /// The outcome of a proposal.
     Written(Outcome<S::Response>),
-    /// To a read; never unknown.
+    /// The outcome of a read; never unknown.
     Read(Outcome<S::Answer>),
-    /// To an operation on the group.
+    /// The outcome of a membership change or leadership transfer.
     Operated(Outcome<()>),
 }
 
-/// What is done with the state machine, in this order; `C` is who waits for an answer.
+/// Work for the state machine, which must be done in order. `C` identifies a waiting caller.
 pub enum Work<S: StateMachine, C> {
     /// Apply these entries: [`Replica::commit`](crate::Replica::commit).
     Commit {
         /// The entries.
         batch: Batch,
-        /// Who asked for which of them here, in order.
+        /// The local callers that wait for some of the entries, in index order.
         own: Vec<(Index, C)>,
     },
-    /// Answer these: [`Replica::read`](crate::Replica::read).
+    /// Answer these reads: [`Replica::read`](crate::Replica::read).
     Read {
-        /// What must be applied first: [`Replica::reaches`](crate::Replica::reaches).
+        /// The index that must be applied first: [`Replica::reaches`](crate::Replica::reaches).
         index: Index,
-        /// What is asked, and by whom.
+        /// The queries and their callers.
         reads: Vec<(S::Query, C)>,
     },
-    /// Replace the state by this one: [`Replica::install`](crate::Replica::install).
+    /// Replace the state with this snapshot: [`Replica::install`](crate::Replica::install).
     Install(Snapshot),
-    /// This node leads from here on, in this epoch, or no longer: [`Replica::lead`](crate::Replica::lead).
+    /// This node now leads in this epoch, or no longer leads:
+    /// [`Replica::lead`](crate::Replica::lead).
     Lead(Option<Epoch>),
 }
 
 impl<S: StateMachine, C> Work<S, C> {
-    /// It will not be done: how it ends for whoever waits. A write has taken effect, though with what result nobody
-    /// knows; a read changed nothing.
+    /// Drops this work and answers its callers. A write has taken effect, but its result is
+    /// unknown. A read is refused, since it changed nothing.
     pub fn abandon(self, answers: &mut Vec<(C, Answer<S>)>) {
         match self {
             Self::Commit { batch, own } => answers.extend(own.into_iter().map(|(_, caller)| {
@@ -86,31 +87,32 @@ impl<S: StateMachine, C> Work<S, C> {
     }
 }
 
-/// What follows from an event.
+/// The action that an event of the log requires.
 pub enum Heard<S: StateMachine, C> {
-    /// This, after all earlier work.
+    /// Do this work after all earlier work.
     Work(Work<S, C>),
-    /// A call has ended: it never comes to the state machine, or has no need of it.
+    /// Answer this caller. The call ended without needing the state machine.
     Answer(C, Answer<S>),
-    /// These are the members from here on.
+    /// The membership changed to this list.
     Members(Arc<Membership>),
-    /// Who leads has changed. It is also [`Work::Lead`], where there are [`Duties`](crate::Duties).
+    /// Leadership changed. With [`Duties`](crate::Duties), the driver must also issue
+    /// [`Work::Lead`].
     Leadership(Leadership),
-    /// Something ended that nobody waits for.
+    /// A request ended that no caller waits for.
     Nothing,
 }
 
-/// What somebody waits for.
+/// A pending request and its caller.
 enum Waiting<Q, C> {
     Write(C),
     Read(Q, C),
     Change(C),
     Transfer(C),
-    /// The leader's duties see what is applied.
+    /// A proposal of the leader duties, which observe applied commands and need no answer.
     Duties,
 }
 
-/// Who waits for the log.
+/// The callers that wait for the log.
 pub struct Callers<S: StateMachine, C> {
     pending: Pending<Waiting<S::Query, C>>,
 }
@@ -122,19 +124,19 @@ impl<S: StateMachine, C> Default for Callers<S, C> {
 }
 
 impl<S: StateMachine, C> Callers<S, C> {
-    /// How many requests have not ended.
+    /// The number of pending requests.
     #[must_use]
     pub fn len(&self) -> usize {
         self.pending.len()
     }
 
-    /// Whether nobody waits.
+    /// Whether no request is pending.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Keeps who asked; the request, by its token, is for the log.
+    /// Registers a caller. Returns the token and the request to pass to the log.
     pub fn ask(&mut self, asked: Asked<S::Query>, caller: C) -> (Token, Request) {
         let (waiting, request) = match asked {
             Asked::Write(command) => (Waiting::Write(caller), Request::Propose(command)),
@@ -145,15 +147,15 @@ impl<S: StateMachine, C> Callers<S, C> {
         (self.pending.insert(waiting), request)
     }
 
-    /// A proposal of the leader's duties: they learn of its end by what is applied.
+    /// Registers a proposal of the leader duties. They learn its outcome from the applied commands.
     pub fn propose(&mut self, command: Bytes) -> (Token, Request) {
         (self.pending.insert(Waiting::Duties), Request::Propose(command))
     }
 
-    /// What follows from what the log tells.
+    /// Translates an event of the log into the action that it requires.
     ///
     /// # Errors
-    /// What the log promised and did not keep. Who waited for that is not answered.
+    /// The guarantee that the log broke. The affected caller is not answered.
     pub fn hear(&mut self, event: Event) -> Result<Heard<S, C>, Violation> {
         Ok(match event {
             Event::Committed { batch, own } => {
@@ -196,8 +198,8 @@ impl<S: StateMachine, C> Callers<S, C> {
         })
     }
 
-    /// The node stops: how it ends for whoever still waits. What was proposed may have taken effect, the rest
-    /// changed nothing.
+    /// Answers all waiting callers when the node stops. Proposals and membership changes end as
+    /// unknown. Other requests changed nothing and are refused.
     pub fn abandon(&mut self) -> impl Iterator<Item = (C, Answer<S>)> + use<S, C> {
         self.pending.drain().filter_map(|waiting| match waiting.abandoned() {
             Heard::Answer(caller, answer) => Some((caller, answer)),
@@ -205,7 +207,7 @@ impl<S: StateMachine, C> Callers<S, C> {
         })
     }
 
-    /// Who asked for which entries of `batch`.
+    /// Matches entries of `batch` to their callers.
     fn committed(
         &mut self,
         batch: &Batch,
@@ -235,7 +237,7 @@ impl<S: StateMachine, C> Callers<S, C> {
         callers.collect()
     }
 
-    /// A request ends. `None` if it was the driver's own.
+    /// Removes a finished request. Returns `None` for a driver's own request.
     fn ended(&mut self, token: Token) -> Result<Option<Waiting<S::Query, C>>, Violation> {
         match self.pending.remove(token) {
             None if token == NOBODY => Ok(None),
@@ -259,7 +261,7 @@ impl<Q, C> Waiting<Q, C> {
         }
     }
 
-    /// Nobody will ever say more of it.
+    /// The answer for a request whose outcome will never be reported.
     fn abandoned<S: StateMachine>(self) -> Heard<S, C> {
         match self {
             Self::Write(caller) => Heard::Answer(caller, Answer::Written(Outcome::Unknown)),

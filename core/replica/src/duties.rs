@@ -1,53 +1,57 @@
-//! What only a leader does: hand out work, watch time-outs, repair.
+//! Leader-only work, such as assigning tasks, watching timeouts and repairing data.
 
 use bytes::Bytes;
 use synod_consensus::{Epoch, StateMachine};
 
 use crate::Orders;
 
-/// What only the leader of a service does, as a pure machine beside its state machine.
+/// The leader-only work of a service, as a pure machine beside its state machine.
 ///
-/// Duties exist on one node at a time, nearly: one that was deposed may not know it yet. They may be lost at any
-/// moment, and what a service must not lose is in its state. So that two of them do no harm:
+/// Duties normally run on one node at a time, but a deposed leader may not yet know that it was
+/// replaced. Duties may be lost at any moment, so anything that a service must keep belongs in its
+/// state. These rules make overlapping duties safe:
 ///
-/// - **They begin in the log.** A new leader proposes [`begin`](Self::begin); when that is applied, the state has
-///   all that was before, and [`start`](Self::start) makes the duties from it. Their clocks start anew.
-/// - **They are fenced in the state.** Each of their commands carries its [epoch](Orders::epoch), and the state
-///   voids those of epochs before the newest beginning. The order of the log does not suffice: what a deposed
-///   leader proposed may be committed after what its successor did.
-/// - **Leadership is confirmed before they answer.** What workers report is a linearizable read, which duties
-///   [hear](Self::asked) once a majority has confirmed that nobody else led when it was asked. A successor
-///   therefore begins later than that, and waits for a whole time-out: whoever was answered can rely on a
-///   time-out that is counted from its own question.
-/// - **A proposal may get lost.** Duties hear what is [applied](Self::applied), and a timer that is set again
-///   proposes again until it is.
+/// - **Duties begin in the log.** A new leader proposes [`begin`](Self::begin). Once that is
+///   applied, the state includes all earlier commands, and [`start`](Self::start) builds the duties
+///   from it. Their timers start from zero.
+/// - **Duties are fenced in the state.** Each of their commands carries its [epoch](Orders::epoch),
+///   and the state ignores commands from epochs before the newest begin command. Log order is not
+///   enough: a deposed leader's proposal may be committed after its successor's.
+/// - **Leadership is confirmed before duties answer.** A worker's report is a linearizable read.
+///   Duties [receive](Self::asked) it once a majority has confirmed that no other node led when it
+///   was made. A successor therefore begins later, and waits for a full timeout. A worker that got
+///   an answer can rely on a timeout counted from its own request.
+/// - **A proposal may get lost.** Duties observe the [applied](Self::applied) commands, and use a
+///   timer to propose again until theirs is applied.
 ///
-/// A time-out for workers must be longer than it takes a leader to step down and the next one to be found.
+/// A timeout for workers must be longer than the time for a leader to step down and the next one to
+/// be found.
 pub trait Duties<S: StateMachine>: Sized {
-    /// Whether there are any.
+    /// Whether the service has duties.
     const EXIST: bool = true;
 
-    /// The names of their timers.
+    /// The names of the duties' timers.
     type Timer: Copy + Ord;
 
-    /// The command by which the duties of `epoch` begin. `None` if [none is needed](Self::has_begun).
+    /// The command that begins the duties of `epoch`. `None` if [none is needed](Self::has_begun).
     fn begin(epoch: Epoch) -> Option<Bytes>;
 
-    /// Whether `state` obeys the duties of `epoch`: theirs is the newest beginning that it has applied. Of a
-    /// service whose duties need no fence this is always so, and they start as soon as their node leads.
+    /// Whether the newest begin command applied to `state` is that of `epoch`. A service whose
+    /// duties need no fencing always returns true, and its duties start as soon as the node leads.
     fn has_begun(state: &S, epoch: Epoch) -> bool;
 
-    /// They start, from the state as it is: after their beginning was applied, or a snapshot installed.
+    /// Starts the duties from the current state, after their begin command was applied or a
+    /// snapshot was installed.
     fn start(state: &S, orders: &mut Orders<Self::Timer>) -> Self;
 
-    /// A command was applied, whoever proposed it, and this is its response.
+    /// Called with the response of every applied command, from any proposer.
     fn applied(&mut self, response: &S::Response, orders: &mut Orders<Self::Timer>);
 
-    /// A timer fires.
+    /// Called when a timer fires.
     fn fired(&mut self, state: &S, timer: Self::Timer, orders: &mut Orders<Self::Timer>);
 
-    /// Somebody asks `query`, and this node has led since. `None` leaves the answer to [`StateMachine::read`],
-    /// which gives it on every other node, too.
+    /// Called for a query once this node's leadership was confirmed after the query arrived. `None`
+    /// leaves the answer to [`StateMachine::read`], which also answers on all other nodes.
     fn asked(
         &mut self,
         state: &S,
@@ -59,7 +63,7 @@ pub trait Duties<S: StateMachine>: Sized {
     }
 }
 
-/// None: all nodes do the same.
+/// No duties: all nodes behave the same.
 impl<S: StateMachine> Duties<S> for () {
     const EXIST: bool = false;
     type Timer = ();

@@ -1,16 +1,16 @@
-//! Who leads.
+//! A node's view of the current leadership.
 
 use synod_consensus::{Epoch, Role};
 use synod_engine::NodeId;
 
-/// Who leads, as far as a node knows.
+/// The current leadership, as far as a node knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Leadership {
-    /// What this node is.
+    /// This node's role.
     pub role: Role,
-    /// Who leads.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// In which epoch.
+    /// This node's epoch.
     pub epoch: Epoch,
 }
 
@@ -22,7 +22,7 @@ impl Leadership {
     }
 }
 
-/// A node that has heard of nobody.
+/// A follower that knows no leader.
 impl Default for Leadership {
     fn default() -> Self {
         Self { role: Role::Follower, leader: None, epoch: Epoch::default() }

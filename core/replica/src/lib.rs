@@ -1,8 +1,9 @@
-//! The user of a replicated log on one node: who waits for what, what follows from each event of the log, what
-//! is applied, how each call ends, and what only a leader does.
+//! The local user of a replicated log. It tracks callers, handles the log's events, applies
+//! commands, answers calls and runs leader-only work.
 //!
-//! It comes in two halves that know no thread, clock or socket, and hand each other [`Work`] as data. A
-//! driver decides what is between them: the simulator a lag, the runtime a queue and other threads.
+//! The crate has two halves, which use no thread, clock or socket and exchange [`Work`] as data.
+//! The driver connects them: the simulator with a delay, the runtime with a queue and other
+//! threads.
 //!
 //! ```text
 //!   a call ──▶ Callers::ask ──▶ (token, request) ──▶ ┐
@@ -14,15 +15,16 @@
 //!                  └─ Duties: on the leader only ──▶ proposals, for Callers::propose
 //! ```
 //!
-//! [`Callers`] is with the log, on the thread that decides. [`Replica`] owns the state machine and answers.
+//! [`Callers`] runs with the log, on the consensus thread. [`Replica`] owns the state machine and
+//! answers calls.
 //!
-//! What every log promises its user is checked where it is relied on, and said as a [`Violation`] if it is
-//! broken:
+//! The log's guarantees are checked where they are relied on. A broken one is reported as a
+//! [`Violation`]:
 //!
 //! 1. Committed entries come in order, without a gap ([`Replica::commit`]).
 //! 2. A read is ready after its index is applied ([`Replica::reaches`]).
-//! 3. A snapshot does not lead back ([`Replica::install`]).
-//! 4. Every request ends once, and as what it was ([`Callers::hear`]).
+//! 3. A snapshot is never older than the applied state ([`Replica::install`]).
+//! 4. Every request ends once, with an event that matches its kind ([`Callers::hear`]).
 //!
 //! Next: [`Duties`], for a service whose leader has work of its own.
 

@@ -1,4 +1,4 @@
-//! What duties ask of whoever runs them.
+//! The proposals and timers that leader duties request.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -13,14 +13,14 @@ use synod_engine::Instant;
 pub struct Orders<T> {
     epoch: Epoch,
     proposals: Vec<Bytes>,
-    /// What was set, or cancelled, since the time was last told.
+    /// Timers set or cancelled since the last call of `settle`.
     changed: Vec<(T, Option<Duration>)>,
     deadlines: BTreeMap<T, Instant>,
     queue: BTreeSet<(Instant, T)>,
 }
 
 impl<T: Copy + Ord> Orders<T> {
-    /// None yet, of the duties of this epoch.
+    /// Creates empty orders for the duties of `epoch`.
     pub(crate) fn new(epoch: Epoch) -> Self {
         let (proposals, changed) = (Vec::new(), Vec::new());
         let (deadlines, queue) = (BTreeMap::new(), BTreeSet::new());
@@ -48,7 +48,7 @@ impl<T: Copy + Ord> Orders<T> {
         self.changed.push((timer, None));
     }
 
-    /// What was set since the last time is counted from `now`.
+    /// Applies pending timer changes, counting their delays from `now`.
     pub(crate) fn settle(&mut self, now: Instant) {
         for (timer, after) in self.changed.drain(..) {
             if let Some(deadline) = self.deadlines.remove(&timer) {
@@ -61,7 +61,7 @@ impl<T: Copy + Ord> Orders<T> {
         }
     }
 
-    /// Takes out the timer that was due first, if one is due.
+    /// Removes and returns the earliest timer, if it is due.
     pub(crate) fn take_due(&mut self, now: Instant) -> Option<T> {
         let (_, timer) = *self.queue.first().filter(|(deadline, _)| *deadline <= now)?;
         self.queue.pop_first();
@@ -69,7 +69,7 @@ impl<T: Copy + Ord> Orders<T> {
         Some(timer)
     }
 
-    /// When the next timer is due.
+    /// The deadline of the next timer.
     pub(crate) fn next(&self) -> Option<Instant> {
         self.queue.first().map(|(deadline, _)| *deadline)
     }

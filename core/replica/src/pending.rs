@@ -1,13 +1,13 @@
-//! Who waits, by token.
+//! A table of pending requests, keyed by token.
 
 use alloc::vec::Vec;
 
 use synod_engine::Token;
 
-/// Tokens are numbers in a row, each kept at the place that its lowest bits name: no search, and a token is never
-/// used again. One that waits for long keeps its place, and the number that would need it is left out.
+/// Tokens are increasing numbers and are never reused. A token's lowest bits select its slot, so
+/// lookup needs no search. A number whose slot is still occupied is skipped.
 pub(crate) struct Pending<T> {
-    /// A power of two of them, at most half taken.
+    /// The slots. Their count is a power of two, and at most half are occupied.
     places: Vec<Option<(u64, T)>>,
     last: u64,
     waiting: usize,
@@ -20,7 +20,7 @@ impl<T> Default for Pending<T> {
 }
 
 impl<T> Pending<T> {
-    /// How many wait.
+    /// The number of pending requests.
     pub(crate) fn len(&self) -> usize {
         self.waiting
     }
@@ -40,7 +40,7 @@ impl<T> Pending<T> {
         Token(self.last)
     }
 
-    /// Takes out who waits under `token`.
+    /// Removes the request with this token.
     pub(crate) fn remove(&mut self, Token(token): Token) -> Option<T> {
         let place = self.place(token);
         let (_, waiting) = self.places.get_mut(place)?.take_if(|(number, _)| *number == token)?;
@@ -48,7 +48,7 @@ impl<T> Pending<T> {
         Some(waiting)
     }
 
-    /// Takes out all, in the order in which they came.
+    /// Removes all requests, in insertion order.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = T> + use<T> {
         let mut waiting: Vec<_> = core::mem::take(&mut self.places).into_iter().flatten().collect();
         self.waiting = 0;
@@ -60,7 +60,7 @@ impl<T> Pending<T> {
         number as usize & self.places.len().wrapping_sub(1)
     }
 
-    /// Numbers that differ in their lowest bits differ in one more of them as well.
+    /// Doubles the table. Tokens cannot collide: they already differ in fewer low bits.
     fn grow(&mut self) {
         let room = (self.places.len() * 2).max(8);
         let before = core::mem::take(&mut self.places);

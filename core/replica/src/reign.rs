@@ -1,4 +1,4 @@
-//! From a node's election to its end: when its duties begin, and when they are over.
+//! Starts a service's leader duties after an election, and stops them when leadership ends.
 
 use core::time::Duration;
 
@@ -8,16 +8,16 @@ use synod_engine::Instant;
 
 use crate::{Duties, Orders};
 
-/// A beginning that was not applied after so long is proposed again.
+/// Interval at which the begin command is proposed again until it is applied.
 const BEGIN_AGAIN: Duration = Duration::from_secs(1);
 
-/// What a node is to the duties of its service.
+/// The state of the leader duties on this node.
 pub(crate) enum Reign<S: StateMachine, D: Duties<S>> {
-    /// It does not lead, or a successor has begun.
+    /// This node does not lead, or a later leader's begin command was applied.
     Over,
-    /// It leads, and its beginning is not applied yet.
+    /// This node leads, but its begin command is not applied yet.
     Begins { epoch: Epoch, again: Option<Instant> },
-    /// It does what a leader does.
+    /// The duties are running.
     On { duties: D, orders: Orders<D::Timer> },
 }
 
@@ -30,7 +30,7 @@ impl<S: StateMachine, D: Duties<S>> Reign<S, D> {
         }
     }
 
-    /// The node leads in this epoch, or no longer.
+    /// Sets the epoch in which this node leads; `None` if it does not lead.
     pub(crate) fn lead(&mut self, epoch: Option<Epoch>, state: &S) {
         if !D::EXIST || epoch == self.epoch() {
             return;
@@ -39,7 +39,8 @@ impl<S: StateMachine, D: Duties<S>> Reign<S, D> {
         self.follow(state);
     }
 
-    /// The state has changed: whose duties does it obey?
+    /// Starts or stops the duties after a state change, according to the epoch that the state
+    /// accepts.
     pub(crate) fn follow(&mut self, state: &S) {
         match self {
             Self::Begins { epoch, .. } if D::has_begun(state, *epoch) => {
@@ -52,7 +53,7 @@ impl<S: StateMachine, D: Duties<S>> Reign<S, D> {
         }
     }
 
-    /// The state is another one: duties know nothing of it.
+    /// Restarts the duties after the state was replaced.
     pub(crate) fn restart(&mut self, state: &S) {
         if let Some(epoch) = self.epoch() {
             *self = Self::Begins { epoch, again: None };
@@ -73,7 +74,7 @@ impl<S: StateMachine, D: Duties<S>> Reign<S, D> {
         }
     }
 
-    /// Fires what is due and gives away what is proposed; when to come again.
+    /// Fires due timers and passes on proposals. Returns the time of the next call.
     pub(crate) fn attend(
         &mut self,
         now: Instant,

@@ -1,4 +1,4 @@
-//! The half that owns the state machine: it applies what is committed, in order, and answers.
+//! The half that owns the state machine. It applies committed entries in order and answers callers.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -18,12 +18,12 @@ pub struct Replica<S: StateMachine, D: Duties<S> = ()> {
 }
 
 impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
-    /// A replica in this state, which has everything up to `applied`.
+    /// Creates a replica from a state that includes all entries up to `applied`.
     pub fn new(state: S, applied: Index) -> Self {
         Self { state, applied, reign: Reign::Over }
     }
 
-    /// The state as it is.
+    /// The current state.
     pub fn state(&self) -> &S {
         &self.state
     }
@@ -33,10 +33,10 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
         self.applied
     }
 
-    /// Applies these entries, and answers who asked for some of them.
+    /// Applies a batch and answers the callers in `own`.
     ///
     /// # Errors
-    /// They do not follow what was applied before; nothing changed.
+    /// The batch does not directly follow the last applied entry. Nothing changed.
     pub fn commit<C>(
         &mut self,
         batch: &Batch,
@@ -76,7 +76,7 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
     /// Checks that a read which is ready at `index` can be answered.
     ///
     /// # Errors
-    /// Not everything up to there is applied.
+    /// Some entries up to `index` are not applied.
     pub fn reaches(&self, index: Index) -> Result<(), Violation> {
         if index <= self.applied {
             return Ok(());
@@ -85,17 +85,17 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
         Err(Violation { invariant: "a read is ready after its index is applied", detail })
     }
 
-    /// Answers a read that is ready. One that nobody has confirmed is for the [state](Self::state) alone: duties
-    /// must not hear it.
+    /// Answers a read that the log reported ready. Unconfirmed reads must go directly to the
+    /// [state](Self::state), because the duties must not see them.
     pub fn read(&mut self, query: &S::Query) -> S::Answer {
         let told = if D::EXIST { self.reign.asked(&self.state, query) } else { None };
         told.unwrap_or_else(|| self.state.read(query))
     }
 
-    /// Replaces the state by that of a snapshot.
+    /// Replaces the state with that of a snapshot.
     ///
     /// # Errors
-    /// It lacks what was applied already; nothing changed.
+    /// The snapshot is older than the applied index. Nothing changed.
     pub fn install(&mut self, snapshot: Snapshot, state: S) -> Result<(), Violation> {
         if snapshot.index < self.applied {
             let detail = format!("{snapshot} at {}", self.applied);
@@ -106,18 +106,18 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
         Ok(())
     }
 
-    /// This node leads from here on, in this epoch, or no longer.
+    /// Sets the epoch in which this node leads; `None` if it does not lead.
     pub fn lead(&mut self, epoch: Option<Epoch>) {
         self.reign.lead(epoch, &self.state);
     }
 
-    /// Nothing more is at hand: see [`StateMachine::settle`].
+    /// Signals that there is no more work for now: see [`StateMachine::settle`].
     pub fn settle(&mut self) {
         self.state.settle();
     }
 
-    /// Lets the duties, if there are any, do what is due. To be called after each piece of work, and again at the
-    /// time that it returns.
+    /// Runs the due work of the duties, if any. Call this after each piece of work, and again at
+    /// the returned time.
     pub fn attend(&mut self, now: Instant, propose: impl FnMut(Bytes)) -> Option<Instant> {
         if D::EXIST { self.reign.attend(now, &self.state, propose) } else { None }
     }
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
     use crate::Orders;
 
-    /// Knows whose duties it obeys, and how many commands it has applied.
+    /// The newest epoch whose duties began, and the number of applied commands.
     #[derive(Clone, Copy, Default)]
     struct Count(u8, usize);
 
@@ -165,7 +165,7 @@ mod tests {
         }
     }
 
-    /// Says each second how much was applied when it started.
+    /// Duties that propose, once per second, the command count at which they started.
     struct Clock(usize);
 
     impl Duties<Count> for Clock {
@@ -202,7 +202,7 @@ mod tests {
         replica.commit(&batch, Vec::<(Index, ())>::new(), |(), _| ()).unwrap();
     }
 
-    /// What is proposed at this second, and at which it is to be asked again.
+    /// Runs the duties at `second`. Returns their proposals and the second of the next call.
     fn at(replica: &mut Replica<Count, Clock>, second: u64) -> (Vec<Bytes>, Option<u64>) {
         let mut proposed = Vec::new();
         let now = Instant::START + Duration::from_secs(second);
