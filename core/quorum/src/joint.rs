@@ -1,4 +1,4 @@
-//! Who decides while the voters change: two sets at once.
+//! Quorums of one voter set, or of two during a membership change.
 
 use core::fmt;
 
@@ -6,9 +6,9 @@ use synod_engine::NodeId;
 
 use crate::{Outcome, Tally, Voters};
 
-/// The voters whose majority decides and, during a joint change, the ones before them, of whom a
-/// majority must agree as well (Raft §6, "joint consensus"). So no decision of the old set and none of
-/// the new one can miss each other, however far apart the two sets are.
+/// The voters whose majority decides. During a joint change, a majority of the old voters must
+/// agree as well (Raft §6, "joint consensus"). A joint quorum therefore overlaps every majority of
+/// either set, however much the two sets differ.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Quorum {
     incoming: Voters,
@@ -29,13 +29,13 @@ impl Quorum {
         Self { incoming, outgoing }
     }
 
-    /// The voters from here on.
+    /// The new voters, or the only voters outside a joint change.
     #[must_use]
     pub fn incoming(&self) -> &Voters {
         &self.incoming
     }
 
-    /// The voters until now; empty unless a joint change is under way.
+    /// The old voters; empty unless a joint change is under way.
     #[must_use]
     pub fn outgoing(&self) -> &Voters {
         &self.outgoing
@@ -47,7 +47,7 @@ impl Quorum {
         !self.outgoing.is_empty()
     }
 
-    /// Whether there is nobody to decide.
+    /// Whether there are no voters.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.incoming.is_empty()
@@ -59,27 +59,27 @@ impl Quorum {
         self.incoming.contains(node) || self.outgoing.contains(node)
     }
 
-    /// Everyone who votes, those of the incoming set first.
+    /// All voters, those of the incoming set first.
     pub fn iter(&self) -> impl Iterator<Item = NodeId> + '_ {
         let leaving = self.outgoing.iter().filter(|node| !self.incoming.contains(*node));
         self.incoming.iter().chain(leaving)
     }
 
-    /// Whether the nodes that `member` selects decide.
+    /// Whether the nodes that `member` selects form a quorum.
     pub fn is_quorum(&self, member: impl Fn(NodeId) -> bool) -> bool {
         self.incoming.is_quorum(&member)
             && (self.outgoing.is_empty() || self.outgoing.is_quorum(&member))
     }
 
-    /// The highest position that a quorum has reached, where `position` tells what each voter has;
-    /// `None` where there are no voters.
+    /// The highest position that a quorum has reached, given each voter's `position`. `None` if
+    /// there are no voters.
     pub fn reached<P: Ord + Copy>(&self, position: impl Fn(NodeId) -> P) -> Option<P> {
         let incoming = self.incoming.reached(&position)?;
         let outgoing = self.outgoing.reached(&position).unwrap_or(incoming);
         Some(incoming.min(outgoing))
     }
 
-    /// What the answers in `tally` amount to: won in both sets, or lost in either.
+    /// The result of `tally`: won if won in both sets, lost if lost in either.
     #[must_use]
     pub fn outcome(&self, tally: &Tally) -> Outcome {
         let incoming = tally.outcome(&self.incoming);

@@ -10,29 +10,29 @@ use crate::Voters;
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Tally(BTreeMap<NodeId, bool>);
 
-/// What a tally says.
+/// The result of a vote.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Outcome {
     /// A majority granted.
     Won,
-    /// So many refused that no majority can grant any more.
+    /// Too many voters refused for a majority to be possible.
     Lost,
     /// Not decided yet.
     Open,
 }
 
 impl Tally {
-    /// Takes in an answer; a second one of the same node changes nothing.
+    /// Records a node's answer. Further answers from that node are ignored.
     pub fn record(&mut self, node: NodeId, granted: bool) {
         self.0.entry(node).or_insert(granted);
     }
 
-    /// Who granted.
+    /// The nodes that granted their vote.
     pub fn granted(self) -> impl Iterator<Item = NodeId> {
         self.0.into_iter().filter(|(_, granted)| *granted).map(|(node, _)| node)
     }
 
-    /// What the answers of `voters` amount to; others are not counted.
+    /// The result among `voters`. Answers from other nodes are not counted.
     #[must_use]
     pub fn outcome(&self, voters: &Voters) -> Outcome {
         let answered = |wanted| move |node| self.0.get(&node) == Some(&wanted);

@@ -6,7 +6,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
-/// A group of more voters is unusual.
+/// Maximum number of voters that `reached` handles without allocating. Larger groups are unusual.
 const FEW: usize = 9;
 
 /// The nodes whose majority decides, in order of their ids.
@@ -15,7 +15,7 @@ const FEW: usize = 9;
 pub struct Voters(Vec<NodeId>);
 
 impl Voters {
-    /// These nodes, each once. An empty set has no quorum and decides nothing.
+    /// Creates a set without duplicates. An empty set has no quorum and decides nothing.
     pub fn new(nodes: impl IntoIterator<Item = NodeId>) -> Self {
         let mut nodes: Vec<_> = nodes.into_iter().collect();
         nodes.sort_unstable();
@@ -23,30 +23,30 @@ impl Voters {
         Self(nodes)
     }
 
-    /// Whether `node` is one of them.
+    /// Whether `node` is a voter.
     #[must_use]
     pub fn contains(&self, node: NodeId) -> bool {
         self.0.binary_search(&node).is_ok()
     }
 
-    /// All of them, in order.
+    /// All voters, in order of their ids.
     pub fn iter(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.0.iter().copied()
     }
 
-    /// How many there are.
+    /// The number of voters.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no voters.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// How many make a majority.
+    /// The size of the smallest majority.
     #[must_use]
     pub fn majority(&self) -> usize {
         self.0.len() / 2 + 1
@@ -57,10 +57,10 @@ impl Voters {
         self.iter().filter(|node| member(*node)).count() >= self.majority()
     }
 
-    /// The highest position that a majority has reached, where `position` tells what each voter has;
-    /// `None` where there are no voters.
+    /// The highest position that a majority has reached, given each voter's `position`. `None` if
+    /// there are no voters.
     pub fn reached<P: Ord + Copy>(&self, position: impl Fn(NodeId) -> P) -> Option<P> {
-        // On the stack for groups of usual size: this is asked at every commit.
+        // Use the stack for groups of usual size, because this runs at every commit.
         let mut few = [None; FEW];
         let mut many = Vec::new();
         let positions = if self.len() <= FEW {
@@ -73,7 +73,7 @@ impl Voters {
             *place = Some(position(node));
         }
         positions.sort_unstable();
-        // As many as are no majority may be behind it.
+        // At most a minority may be behind the result.
         *positions.get(self.len().checked_sub(self.majority())?)?
     }
 }
