@@ -1,4 +1,4 @@
-//! How a stream of bytes is cut into messages.
+//! The framing that splits a byte stream into messages.
 //!
 //! ```text
 //!  0        4             12       13     14       18
@@ -8,9 +8,8 @@
 //!     u32        u64          u8      u8     u32
 //! ```
 //!
-//! `length` counts everything after itself, `checksum` covers everything after itself. `kind` is
-//! the conversation's own; `group` names one of the groups that two nodes share (0 where there is
-//! only one).
+//! `length` and `checksum` each cover everything after themselves. The protocol on top defines
+//! `kind`. `group` identifies one of the groups that two nodes share (0 if there is only one).
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -19,7 +18,7 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use crate::hash;
 
-/// The format written; the only one read.
+/// The frame format version. No other version is read or written.
 pub const FORMAT: u8 = 1;
 
 const LENGTH_BYTES: usize = 4;
@@ -28,14 +27,14 @@ const HEADER_BYTES: usize = 8 + 1 + 1 + 4;
 /// Bytes that a frame adds to its payload.
 pub const OVERHEAD_BYTES: usize = LENGTH_BYTES + HEADER_BYTES;
 
-/// One message of a conversation, not yet understood.
+/// A message whose payload is not yet decoded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Frame {
-    /// What kind of message, by the conversation's own numbering.
+    /// The message kind, as numbered by the protocol on top.
     pub kind: u8,
-    /// Which group it concerns.
+    /// The group that the message belongs to.
     pub group: u32,
-    /// What it says. Shares memory with the buffer that it was read into.
+    /// The encoded message. Shares memory with the buffer that it was read into.
     pub payload: Bytes,
 }
 
@@ -49,7 +48,8 @@ pub fn write(kind: u8, group: u32, out: &mut Vec<u8>, payload: impl FnOnce(&mut 
     end(start, out);
 }
 
-/// Appends the beginning of a frame whose payload comes in pieces; returns what [`end`] wants.
+/// Appends the header of a frame whose payload is written in pieces. Returns the offset to pass to
+/// [`end`].
 pub fn begin(kind: u8, group: u32, out: &mut Vec<u8>) -> usize {
     let start = out.len();
     out.extend_from_slice(&[0; LENGTH_BYTES + 8]);
@@ -99,8 +99,8 @@ pub fn read(buffer: &mut BytesMut, max_payload_bytes: usize) -> Result<Option<Fr
     Ok(Some(Frame { kind, group, payload: body }))
 }
 
-/// Reads bytes that are exactly one frame, as a datagram is, without copying them: its kind, its group and its
-/// payload. `None` if they are anything else.
+/// Parses bytes that hold exactly one frame, such as a datagram, without copying. Returns the kind,
+/// group and payload, or `None` for any other bytes.
 #[must_use]
 pub fn exactly(bytes: &[u8]) -> Option<(u8, u32, &[u8])> {
     let (length, body) = bytes.split_first_chunk()?;
@@ -117,7 +117,7 @@ pub fn exactly(bytes: &[u8]) -> Option<(u8, u32, &[u8])> {
 pub enum FrameError {
     /// The length is impossible or beyond the bound.
     Size {
-        /// What the header claims, in bytes.
+        /// The length in the header, in bytes.
         length: usize,
         /// The bound on the payload, in bytes.
         max_payload_bytes: usize,

@@ -19,7 +19,7 @@ pub fn hash_chained(previous: u64, bytes: &[u8]) -> u64 {
 pub struct Hash(Xxh3);
 
 impl Hash {
-    /// Takes in the next piece.
+    /// Adds the next piece to the hash.
     pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }

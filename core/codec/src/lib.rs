@@ -1,9 +1,9 @@
 //! Versioned, bounded, checksummed bytes.
 //!
-//! Values are written in [postcard](https://postcard.jamesmunns.com)'s format: [`encode`] and
-//! [`decode`]. What travels between processes is cut into [`frame`]s, whose length is checked
-//! against a bound before memory is taken and whose checksum turns corruption into loss. [`hash`] is
-//! the one checksum of the project (XXH3, 64 bits): it finds accidents, not attackers.
+//! [`encode`] and [`decode`] use [postcard](https://postcard.jamesmunns.com)'s format. Traffic
+//! between processes is split into [`frame`]s. A frame's length is checked against a limit before
+//! memory is allocated, and its checksum turns corruption into loss. [`hash`] is the project's only
+//! checksum (XXH3, 64 bits). It detects accidental corruption, not tampering.
 
 #![no_std]
 

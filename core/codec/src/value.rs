@@ -1,4 +1,4 @@
-//! Values as bytes, and back.
+//! Serialization of values to and from bytes.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -17,10 +17,10 @@ pub fn encode<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
         .expect("memory takes any value of known length");
 }
 
-/// The value that `bytes` hold. Takes no more memory than a small multiple of their length.
+/// Decodes the value in `bytes`. Allocates at most a small multiple of their length.
 ///
 /// # Errors
-/// [`Malformed`] if they are not exactly one value.
+/// [`Malformed`] if the bytes are not exactly one value.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
     match postcard::take_from_bytes(bytes) {
         Ok((value, [])) => Ok(value),
