@@ -1,4 +1,5 @@
-//! How many events a second: `cargo run --release -p synod-sim --example speed [mix] [seeds] [nodes]`.
+//! Measures events per second: `cargo run --release -p synod-sim --example speed [mix] [seeds]
+//! [nodes]`.
 
 #[path = "../tests/toy/mod.rs"]
 mod toy;

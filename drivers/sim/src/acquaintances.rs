@@ -1,8 +1,8 @@
-//! Which incarnation of which node is known to whom: what a handshake between peers decides.
+//! The incarnation that each node expects of each peer. This models the handshake between peers.
 //!
-//! A node takes a peer for what it met first, unless the members that it knows of say which incarnation
-//! is meant. So a node that lost all it had counts for nobody until its new incarnation is admitted, and
-//! no longer where that admission is undone.
+//! A node expects the first incarnation that it met, unless its membership names another. A wiped
+//! node therefore counts in no quorum until its new incarnation is admitted, and stops counting
+//! where that admission is undone.
 
 use std::collections::BTreeMap;
 
@@ -10,35 +10,35 @@ use synod_engine::Incarnation;
 
 use crate::life::Wipe;
 
-/// The incarnation of a node that never lost anything.
+/// The incarnation of a node that was never wiped.
 const FIRST: Incarnation = Incarnation::founder(0);
 
-/// Who is known to whom.
+/// The incarnations that nodes expect of each other.
 #[derive(Debug, Default)]
 pub(crate) struct Acquaintances {
-    /// Of nodes that lost all that they had.
+    /// The current incarnations of wiped nodes.
     reborn: BTreeMap<u32, Reborn>,
-    /// By observer and node: what was met first, where that is not the first incarnation.
+    /// By observer and node: the incarnation met first, if it is not `FIRST`.
     met: BTreeMap<(u32, u32), Incarnation>,
-    /// By observer and node: what the members say.
+    /// By observer and node: the incarnation that the observer's membership names.
     told: BTreeMap<(u32, u32), Incarnation>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Reborn {
-    /// How often it lost all.
+    /// The number of wipes.
     times: u64,
     incarnation: Incarnation,
 }
 
 impl Acquaintances {
-    /// Which incarnation a node is now.
+    /// A node's current incarnation.
     pub(crate) fn incarnation(&self, node: u32) -> Incarnation {
         self.reborn.get(&node).map_or(FIRST, |reborn| reborn.incarnation)
     }
 
-    /// A node lost all that it had: it is new. Others that did so before are no more to it than to anybody:
-    /// it shows that they did.
+    /// Gives a wiped node a new incarnation and clears its expectations. Like any other node, it
+    /// then does not accept previously wiped peers.
     pub(crate) fn lost_all(&mut self, node: u32, wipe: Wipe) {
         let incarnation = self.next(node, wipe);
         let times = self.times(node) + 1;
@@ -47,7 +47,7 @@ impl Acquaintances {
         self.met.retain(|(observer, _), _| *observer != node);
     }
 
-    /// Which incarnation a node will be that loses all that it has now.
+    /// The incarnation that a node would get if it were wiped now.
     pub(crate) fn next(&self, node: u32, wipe: Wipe) -> Incarnation {
         let name = 2 * (self.times(node) + 1);
         match wipe {
@@ -60,7 +60,7 @@ impl Acquaintances {
         self.reborn.get(&node).map_or(0, |reborn| reborn.times)
     }
 
-    /// Everybody takes this node for what it is now, and it takes everybody so.
+    /// Makes this node and all its peers accept each other's current incarnations.
     pub(crate) fn admit(&mut self, node: u32, nodes: u32) {
         for other in (0..nodes).filter(|other| *other != node) {
             self.met.insert((node, other), self.incarnation(other));
@@ -68,7 +68,7 @@ impl Acquaintances {
         }
     }
 
-    /// Which incarnations the members mean, as far as this observer knows now.
+    /// Replaces the incarnations that the membership of `observer` names.
     pub(crate) fn told(
         &mut self,
         observer: u32,
@@ -78,7 +78,7 @@ impl Acquaintances {
         self.told.extend(contacts.map(|(node, incarnation)| ((observer, node), incarnation)));
     }
 
-    /// Whether `node` is the incarnation that `observer` counts on.
+    /// Whether `node` has the incarnation that `observer` expects.
     pub(crate) fn knows(&self, observer: u32, node: u32) -> bool {
         if self.reborn.is_empty() {
             return true;
@@ -88,14 +88,15 @@ impl Acquaintances {
         meant.unwrap_or(FIRST) == self.incarnation(node)
     }
 
-    /// Whether `observer` lets `node` not speak at all: its directory was emptied, and it does not show.
+    /// Whether `observer` refuses all messages from `node`, which was emptied but is not marked as
+    /// a newcomer.
     pub(crate) fn refuses(&self, observer: u32, node: u32) -> bool {
         let is_emptied =
             self.reborn.get(&node).is_some_and(|reborn| !reborn.incarnation.is_newcomer());
         is_emptied && !self.knows(observer, node)
     }
 
-    /// Changes whenever one of the two loses all that it had.
+    /// A counter that changes when either node is wiped.
     pub(crate) fn generation(&self, a: u32, b: u32) -> u64 {
         self.times(a) + self.times(b)
     }

@@ -1,4 +1,4 @@
-//! The local user of an engine, and what a node lends it.
+//! The local user of an engine, and its interface to the simulated node.
 
 use std::time::Duration;
 
@@ -10,61 +10,63 @@ use crate::node::Body;
 use crate::world::{Later, World};
 use crate::{ClientId, Dice};
 
-/// What stands above an engine on its node: hears its events, does its tasks, answers clients.
+/// The application above an engine. It receives the engine's events, runs its tasks and answers
+/// clients.
 ///
-/// It dies with its node; [`start`](Self::start) makes a new one for each life. What must survive
-/// goes into blobs.
+/// A crash destroys the app, and [`start`](Self::start) creates a new one at each start. Data that
+/// must survive belongs in blobs.
 pub trait App<E: Engine>: Sized {
-    /// What it is made from.
+    /// The app's configuration.
     type Config;
-    /// What a client asks of it.
+    /// A client's request.
     type Call;
-    /// What it answers.
+    /// The response to a client.
     type Answer;
 
-    /// A new life begins: the engine was rebuilt and starts next.
+    /// Creates the app when the node starts, after the engine was rebuilt and before its first
+    /// input.
     fn start(config: &Self::Config, desk: &mut Desk<'_, E, Self>) -> Self;
 
-    /// The engine tells something.
+    /// Handles an event from the engine.
     fn event(&mut self, desk: &mut Desk<'_, E, Self>, event: E::Event);
 
-    /// The engine starts a task: submit [`Input::TaskDone`] when it is done.
+    /// Runs a task for the engine. Submit [`Input::TaskDone`] when it is done.
     fn task(&mut self, desk: &mut Desk<'_, E, Self>, id: TaskId, task: E::Task);
 
-    /// The engine no longer wants a task.
+    /// Aborts a task for the engine.
     fn abort(&mut self, desk: &mut Desk<'_, E, Self>, id: TaskId) {
         let _ = (desk, id);
     }
 
-    /// A client asks something.
+    /// Handles a client's request.
     fn call(&mut self, desk: &mut Desk<'_, E, Self>, caller: Caller, call: Self::Call);
 
-    /// An alarm set by [`Desk::alarm`] goes off.
+    /// Handles an alarm set by [`Desk::alarm`].
     fn alarm(&mut self, desk: &mut Desk<'_, E, Self>, tag: u64) {
         let _ = (desk, tag);
     }
 
-    /// A blob given to [`Desk::write_blob`] is durable.
+    /// Called when a blob passed to [`Desk::write_blob`] is durable.
     fn written(&mut self, desk: &mut Desk<'_, E, Self>, blob: Blob) {
         let _ = (desk, blob);
     }
 
-    /// Whether this node leads, so that faults can be aimed and counted.
+    /// Whether this node leads. Used to aim faults at leaders and to count such faults.
     fn leads(&self) -> bool {
         false
     }
 }
 
-/// Who asked, and which of its calls it was.
+/// Identifies a client and one of its calls.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Caller {
-    /// Who.
+    /// The calling client.
     pub client: ClientId,
-    /// Which of its calls.
+    /// The call's number.
     pub call: u64,
 }
 
-/// What a node lends its [`App`] for the length of one call.
+/// An [`App`]'s access to its node for the duration of one callback.
 pub struct Desk<'a, E: Engine, A: App<E>> {
     pub(crate) index: u32,
     pub(crate) body: &'a mut Body<E>,
@@ -78,7 +80,7 @@ impl<E: Engine, A: App<E>> Desk<'_, E, A> {
         self.body.id
     }
 
-    /// Which life of this node this is; later ones have higher numbers.
+    /// The number of times that this node has started.
     #[must_use]
     pub fn life(&self) -> u32 {
         self.body.life
@@ -90,34 +92,34 @@ impl<E: Engine, A: App<E>> Desk<'_, E, A> {
         Duration::from_nanos(self.world.now)
     }
 
-    /// Chance, of the stream that all apps share.
+    /// The random stream that all apps share.
     pub fn dice(&mut self) -> &mut Dice {
         &mut self.world.dice.apps
     }
 
-    /// Gives the engine an input, after what already waits for it.
+    /// Queues an input for the engine.
     pub fn submit(&mut self, input: Input<E>) {
         self.body.inbox.push_back(input);
     }
 
-    /// Gives the engine an input later, if this life lasts.
+    /// Queues an input for the engine after a delay, unless the node crashes first.
     pub fn submit_after(&mut self, after: Duration, input: Input<E>) {
         let life = self.body.life;
         self.world.later(after.as_nanos() as u64, Later::Input { node: self.index, life, input });
     }
 
-    /// Asks the engine for something.
+    /// Queues a request for the engine.
     pub fn request(&mut self, token: Token, request: E::Request) {
         self.submit(Input::Request { token, request });
     }
 
-    /// Calls [`App::alarm`] later, if this life lasts.
+    /// Calls [`App::alarm`] after a delay, unless the node crashes first.
     pub fn alarm(&mut self, after: Duration, tag: u64) {
         let life = self.body.life;
         self.world.later(after.as_nanos() as u64, Later::Alarm { node: self.index, life, tag });
     }
 
-    /// Answers a client; the answer travels, and may be lost.
+    /// Answers a client. The answer may be delayed or lost.
     pub fn answer(&mut self, caller: Caller, answer: A::Answer) {
         self.world.answer(caller, answer);
     }
@@ -138,37 +140,38 @@ impl<E: Engine, A: App<E>> Desk<'_, E, A> {
         self.body.blobs.get(blob)
     }
 
-    /// This node's peers are meant to be these incarnations, and no others, from here on; peers that are
-    /// not named are known by first acquaintance.
+    /// Sets the incarnations that this node expects of its peers, replacing the previous list. For
+    /// an unlisted peer, the node expects the first incarnation it met.
     pub fn contacts(&mut self, contacts: impl Iterator<Item = (NodeId, Incarnation)>) {
         self.world.told_contacts(self.index, contacts);
     }
 
-    /// These of its durable records, counted from 1, the first that its engine replayed in this life, or
-    /// persisted if there was none to replay; `None` if a checkpoint has let some of them go.
+    /// This node's durable records from `first` to `last`. Record 1 is the first that the running
+    /// engine replayed or, if there was none, persisted. `None` if a checkpoint has dropped some of
+    /// them.
     #[must_use]
     pub fn records(&self, first: u64, last: u64) -> Option<&[E::Record]> {
         self.body.disk.counted(first, last)
     }
 
-    /// Whether this node's disk has little space left: nothing may be written that can be refused.
+    /// Whether this node's disk is nearly full. If so, writes that can be refused must be refused.
     #[must_use]
     pub fn disk_is_full(&self) -> bool {
         self.body.disk.is_full(self.world.now)
     }
 
-    /// Counts an interesting point.
+    /// Counts a coverage point.
     pub fn reached(&mut self, point: &'static str) {
         self.world.sometimes.reached(point);
     }
 
-    /// Ends the run: something happened that must never happen.
+    /// Ends the run with an invariant violation.
     pub fn violated(&mut self, invariant: &'static str, detail: String) {
         self.world.violated(Violation { invariant, detail });
     }
 }
 
-/// No local user: events fall on deaf ears, tasks never end.
+/// No local user: events are ignored, and tasks never end.
 impl<E: Engine> App<E> for () {
     type Config = ();
     type Call = ();

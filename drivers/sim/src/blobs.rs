@@ -9,7 +9,7 @@ use synod_engine::Blob;
 /// The bytes of a blob, in the pieces in which they were written.
 pub type Pieces = Arc<[Bytes]>;
 
-/// A node's durable blobs. Even a disk that lies about records keeps them.
+/// A node's durable blobs. False syncs never affect blobs.
 #[derive(Default)]
 pub(crate) struct Blobs(BTreeMap<u64, Pieces>);
 

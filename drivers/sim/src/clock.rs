@@ -1,23 +1,23 @@
-//! What a node's monotonic clock shows.
+//! A node's simulated monotonic clock.
 
 use std::time::Duration;
 
 use synod_engine::Instant;
 
-/// The clock of one life: starts anywhere, runs a little too fast or too slow. Its pace may change, and
-/// it may have stood still or jumped ahead; it never goes back.
+/// A node's clock between two restarts. It starts at a random value and runs slightly fast or slow.
+/// It may change its rate, stop or jump ahead, but never goes back.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Clock {
-    /// Virtual time at which this pace began: that of the life, unless it was changed.
+    /// Virtual time at which the current rate began: the node's start, unless the rate changed.
     pub(crate) born: u64,
-    /// What the clock showed then, and how far it jumped since.
+    /// The reading at `born`, plus all later jumps, in nanoseconds.
     pub(crate) offset: u64,
     /// Parts per million by which it runs fast.
     pub(crate) drift_ppm: i32,
 }
 
 impl Clock {
-    /// What it shows at virtual time `now`.
+    /// The clock's reading at virtual time `now`.
     pub(crate) fn shows(&self, now: u64) -> Instant {
         let passed = now.saturating_sub(self.born);
         Instant::from_nanos(self.offset + scale(passed, self.rate(), MILLION))
@@ -32,24 +32,24 @@ impl Clock {
         })
     }
 
-    /// From `now` on it runs at this pace.
+    /// Changes the clock's drift from `now` on.
     pub(crate) fn set_pace(&mut self, now: u64, drift_ppm: i32) {
         let (born, offset) = (now.max(self.born), self.shows(now).as_nanos());
         *self = Self { born, offset, drift_ppm };
     }
 
-    /// It stands still from `now` on, for this long.
+    /// Stops the clock at `now` for `length` nanoseconds.
     pub(crate) fn stand_still(&mut self, now: u64, length: u64) {
         self.set_pace(now, self.drift_ppm);
         self.born = self.born.max(now.saturating_add(length));
     }
 
-    /// It jumps ahead by this.
+    /// Moves the clock ahead by `by` nanoseconds.
     pub(crate) fn jump(&mut self, by: u64) {
         self.offset = self.offset.saturating_add(by);
     }
 
-    /// How far it moves in a million nanoseconds.
+    /// Nanoseconds on this clock per million virtual nanoseconds.
     fn rate(&self) -> u64 {
         MILLION.saturating_add_signed(i64::from(self.drift_ppm))
     }

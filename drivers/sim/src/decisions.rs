@@ -1,8 +1,8 @@
-//! The decision log: every draw of a run, from which it can be replayed without drawing again.
+//! The decision log: every draw of a run, from which the run can be replayed.
 //!
-//! A seed alone rots: one more draw in the code shifts all later ones. The log keeps the draws of
-//! each stream apart, as distances from the calmest result, so that a log with some of them set to
-//! 0, or cut off, is the log of a calmer run: that is how a failure is shrunk.
+//! A seed alone is fragile, because one more draw in the code shifts all later ones. The log stores
+//! each stream's draws separately, as distances from the least disruptive result. Zeroing or
+//! truncating draws therefore gives a run with fewer faults, which is how failures are shrunk.
 
 use std::fmt;
 use std::num::ParseIntError;
@@ -15,23 +15,23 @@ const FORMAT: &str = "synod decisions, format 2";
 
 /// The draws of one run, stream by stream.
 ///
-/// As text: a line with the format's version, one with the run's configuration in the words of who
-/// made it, one with the seed (engines draw from it), one with what it came to, and one per stream. There, `7x3` stands for
-/// three draws of 7. Without any draws it is the log of the calmest run of its seed.
+/// The text form has one line each for the format version, the run's configuration, the seed
+/// (engines draw from it) and the verdict, then one line per stream. In a stream, `7x3` stands for
+/// three draws of 7. A log without draws describes the least disruptive run of its seed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decisions {
-    /// What ran, in the words of who ran it; one line.
+    /// A one-line description of the run's configuration, in a format that the caller defines.
     pub config: String,
-    /// The seed from which the engines' own chance comes.
+    /// The seed of the engines' own random number generators.
     pub seed: u64,
-    /// The [name](crate::Verdict::name) of what the run came to.
+    /// The [name](crate::Verdict::name) of the run's verdict.
     pub ended: String,
     /// The draws of each stream, in the order of [`STREAMS`](Self::STREAMS).
     pub streams: [Vec<u64>; 6],
 }
 
 impl Decisions {
-    /// How many draws are not the calmest: how much of a story there is to tell.
+    /// The number of non-zero draws, a measure of the run's complexity.
     #[must_use]
     pub fn weight(&self) -> usize {
         self.streams.iter().flatten().filter(|draw| **draw != 0).count()
@@ -43,7 +43,7 @@ impl Decisions {
 }
 
 impl Streams {
-    /// The streams of a run, and the seed that counts.
+    /// Creates the streams of a run. Also returns the effective seed.
     pub(crate) fn of(chance: &Chance, seed: u64) -> (Self, u64) {
         let stream = |number: usize| match chance {
             Chance::Drawn => Dice::new(mix(seed, number as u64)),
@@ -65,7 +65,7 @@ impl Streams {
         (streams, seed)
     }
 
-    /// What was drawn, if it was recorded.
+    /// The draws so far, if they were recorded.
     pub(crate) fn decisions(&self, seed: u64, ended: String) -> Option<Decisions> {
         let Self { setup, network, disk, process, apps, clients } = self;
         let [setup, network, disk, process, apps, clients] =
@@ -143,26 +143,26 @@ fn number(stream: &'static str, word: &str) -> Result<u64, DecisionsError> {
 /// Text that is not a decision log. Nothing was run.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum DecisionsError {
-    /// Another format, or none.
+    /// The format line is missing or names another version.
     #[error("the first line is {0:?}; this version reads {FORMAT:?}")]
     Format(String),
     /// A line is missing or out of place.
     #[error("the line {0:?} is missing or out of place")]
     Missing(&'static str),
-    /// A number that is none.
+    /// A value is not a number.
     #[error("line {stream:?}: {word:?} is not a number")]
     Number {
-        /// Which line.
+        /// The name of the line.
         stream: &'static str,
-        /// What stands there.
+        /// The invalid text.
         word: String,
-        /// Why it is no number.
+        /// The parse error.
         source: ParseIntError,
     },
     /// More draws than any run makes.
     #[error("line {stream:?} has more than {MAX_DRAWS} draws")]
     TooLong {
-        /// Which line.
+        /// The name of the line.
         stream: &'static str,
     },
 }

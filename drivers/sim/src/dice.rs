@@ -1,18 +1,18 @@
-//! All chance of a run, in streams that do not disturb each other.
+//! The randomness of a run, in independent streams.
 //!
-//! Every subsystem has its own [`Dice`], so that one more draw in one leaves the others alone. Dice
-//! can record their draws and replay them without drawing: see [`Decisions`](crate::Decisions). The
-//! only other chance in a run is the [`Random`] that engines are lent: each life of a node gets one
-//! that depends on seed, node and life alone.
+//! Every subsystem has its own [`Dice`], so an extra draw in one does not affect the others. A
+//! stream can record its draws and replay them: see [`Decisions`](crate::Decisions). The only other
+//! randomness is the [`Random`] that engines use. A node gets a new one at each start, determined
+//! by the seed, the node and its start count.
 
 use std::time::Duration;
 
 use synod_engine::Random;
 
-/// One stream of chance.
+/// A stream of random numbers that can be recorded and replayed.
 ///
-/// A draw is recorded as its distance from the calmest result: 0 is the shortest delay, the fault
-/// that does not happen. A replay that asks for more than was recorded goes on with zeros.
+/// A draw is recorded as its distance from the least disruptive result: 0 means the shortest delay,
+/// or no fault. A replay continues with zeros after the recorded draws.
 #[derive(Debug)]
 pub struct Dice {
     random: Random,
@@ -27,26 +27,25 @@ enum Mode {
 }
 
 impl Dice {
-    /// Draws from a source that is determined by `seed`.
+    /// Creates a stream that is determined by `seed`.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self { random: Random::new(seed), mode: Mode::Draw }
     }
 
-    /// Like [`new`](Self::new), and keeps what was drawn.
+    /// Like [`new`](Self::new), but records the draws.
     #[must_use]
     pub fn recording(seed: u64) -> Self {
         Self { random: Random::new(seed), mode: Mode::Record(Vec::new()) }
     }
 
-    /// Repeats `draws`.
+    /// Creates a stream that replays `draws`.
     #[must_use]
     pub fn replaying(draws: Vec<u64>) -> Self {
         Self { random: Random::new(0), mode: Mode::Replay { draws, next: 0 } }
     }
 
-    /// What was drawn so far, if it was kept; of a replay, what was made use of so far, but for the zeros
-    /// at its end.
+    /// The draws so far, if recording. For a replay, the draws used so far, without trailing zeros.
     #[must_use]
     pub fn recorded(&self) -> Option<&[u64]> {
         match &self.mode {
@@ -89,7 +88,7 @@ impl Dice {
         Duration::from_nanos(self.between(low.as_nanos() as u64, high.as_nanos() as u64))
     }
 
-    /// True in `per_million` of a million draws; no draw is made for 0.
+    /// Returns true with a probability of `per_million` in a million. Makes no draw for 0.
     pub fn chance(&mut self, per_million: u32) -> bool {
         if per_million == 0 {
             return false;
@@ -129,11 +128,11 @@ impl Dice {
 /// The streams of one run.
 #[derive(Debug)]
 pub(crate) struct Streams {
-    /// Which faults this run has, and how strong.
+    /// Selects the run's faults and their intensity.
     pub(crate) setup: Dice,
     pub(crate) network: Dice,
     pub(crate) disk: Dice,
-    /// Lives, crashes, pauses, clocks, batches.
+    /// Starts, crashes, pauses, clocks and batches.
     pub(crate) process: Dice,
     /// The local users of engines.
     pub(crate) apps: Dice,

@@ -1,45 +1,45 @@
-//! A node's disk: what was written, what it says is durable, and what a crash leaves.
+//! A node's simulated disk: written records, syncs, and the records that survive a crash.
 
 use synod_engine::{Blob, Position, Record};
 
-/// Records in the order they were written, from the oldest that the newest safe checkpoint keeps on.
+/// Records in write order, starting with the oldest that the newest safe checkpoint keeps.
 ///
-/// Positions count all records ever written on this disk that were not lost; they go on where the
-/// last life ended.
+/// Positions count all records ever written to this disk and not lost. They continue across
+/// restarts.
 pub(crate) struct Disk<R> {
     records: Vec<R>,
     /// The position of the first of `records`.
     first: u64,
-    /// The position before the first record that the engine of this life counts.
+    /// The position before the record that the running engine numbers 1.
     counted_from: u64,
-    /// Up to where the disk has said that all is durable.
+    /// The position up to which the disk has reported records as durable.
     told: u64,
-    /// Up to where a crash takes nothing; behind `told` only if the disk lies.
+    /// The position up to which records survive a crash. Less than `told` only after a false sync.
     safe: u64,
-    /// Up to where the sync under way reaches; `None` if none is.
+    /// The position that the sync in progress covers; `None` if there is none.
     syncing: Option<u64>,
-    /// Which sync is under way, or was the last; what ends an earlier one comes too late.
+    /// Number of the current or last sync. Completions of earlier syncs are ignored.
     pub(crate) sync: u32,
-    /// Where the checkpoints lie that are not yet safe.
+    /// Positions of the checkpoints that are not yet safe.
     checkpoints: Vec<u64>,
     /// This node's usual time for a sync, in nanoseconds.
     pub(crate) latency: u64,
-    /// A sync does not end before this.
+    /// No sync completes before this virtual time.
     pub(crate) stalled_until: u64,
-    /// It has little space left before this: nothing comes in that would fill it.
+    /// The disk is nearly full until this virtual time. Messages that would fill it are dropped.
     pub(crate) full_until: u64,
-    /// A sync never ends.
+    /// Whether syncs never complete.
     pub(crate) never_syncs: bool,
-    /// Millionths of syncs that only pretend.
+    /// Share of syncs that report success without making data durable, in parts per million.
     pub(crate) lie_ppm: u32,
 }
 
-/// What a crash did to a disk.
+/// The effect of a crash on a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Loss {
     /// Records written and not reported durable.
     pub(crate) unsynced: u64,
-    /// Records lost, lied about ones included.
+    /// Records lost, including those falsely reported durable.
     pub(crate) lost: u64,
 }
 
@@ -62,18 +62,18 @@ impl<R: Record> Disk<R> {
         }
     }
 
-    /// Everything from the oldest record on that the newest safe checkpoint keeps.
+    /// All records, starting with the oldest that the newest safe checkpoint keeps.
     pub(crate) fn records(&self) -> &[R] {
         &self.records
     }
 
-    /// A life begins with what there is; its engine counts the records from the first of these on.
+    /// Restarts record numbering for a new engine, which counts from the first retained record.
     pub(crate) fn count(&mut self) {
         self.counted_from = self.first;
     }
 
-    /// The durable records from `first` to `last`, as the engine of this life counts them; `None` if not
-    /// all are here.
+    /// The durable records from `first` to `last`, in the running engine's numbering. `None` if any
+    /// is missing.
     pub(crate) fn counted(&self, first: u64, last: u64) -> Option<&[R]> {
         let from = (self.counted_from + first - 1).checked_sub(self.first)?;
         let to = self.counted_from + last;
@@ -88,12 +88,12 @@ impl<R: Record> Disk<R> {
         self.records.push(record);
     }
 
-    /// Everything written so far.
+    /// The position after all written records.
     pub(crate) fn written(&self) -> Position {
         Position(self.first + self.records.len() as u64)
     }
 
-    /// Everything reported durable.
+    /// The position up to which records are reported durable.
     pub(crate) fn durable(&self) -> Position {
         Position(self.told)
     }
@@ -118,8 +118,8 @@ impl<R: Record> Disk<R> {
         self.syncing.is_some() && self.sync == sync
     }
 
-    /// What becomes durable when the sync under way ends, or when a crash leaves this many records
-    /// that were at risk.
+    /// The records that become durable when the current sync ends, or when `survivors` at-risk
+    /// records survive a crash.
     pub(crate) fn to_come(&self, survivors: Option<u64>) -> Vec<R> {
         let upto = match survivors {
             Some(survivors) => (self.safe + survivors).min(self.written().0),
@@ -129,8 +129,8 @@ impl<R: Record> Disk<R> {
         self.records.get(place(self.told)..place(upto)).unwrap_or_default().to_vec()
     }
 
-    /// The sync ends: all it covers is reported durable, and is, unless this is a `lie`. Gives the
-    /// blobs to which only records refer that a durable checkpoint has made dead.
+    /// Completes the sync and reports its records durable. With `lie`, a crash can still lose them.
+    /// Returns the blobs that no record refers to after a durable checkpoint dropped older records.
     pub(crate) fn end_sync(&mut self, lie: bool) -> Vec<Blob> {
         self.told = self.syncing.take().expect("a sync that ends was begun");
         if lie {
@@ -155,8 +155,8 @@ impl<R: Record> Disk<R> {
         dropped.into_iter().filter(|blob| !kept(blob)).collect()
     }
 
-    /// Loses what is not safe, but for a prefix of at most `survivors` records. What is left counts
-    /// as durable: a log is synced before its node starts.
+    /// Drops the records that are not safe, except for a prefix of at most `survivors`. The
+    /// remaining records count as durable, because a log is synced before its node starts.
     pub(crate) fn crash(&mut self, survivors: u64) -> Loss {
         let written = self.written().0;
         let unsynced = written - self.told;
@@ -170,7 +170,7 @@ impl<R: Record> Disk<R> {
         Loss { unsynced, lost: written - kept }
     }
 
-    /// Loses everything. What ends a sync that was begun before comes too late.
+    /// Erases the disk. The completion of an earlier sync is ignored.
     pub(crate) fn lose_all(&mut self) {
         self.records.clear();
         self.checkpoints.clear();
@@ -184,12 +184,12 @@ impl<R: Record> Disk<R> {
         !self.never_syncs && self.stalled_until <= now
     }
 
-    /// Whether only what is needed to go on voting may still be written.
+    /// Whether the disk is so full that only records needed for voting may be written.
     pub(crate) fn is_full(&self, now: u64) -> bool {
         self.full_until > now
     }
 
-    /// Records that a crash may take.
+    /// The number of records that a crash may lose.
     pub(crate) fn at_risk(&self) -> u64 {
         self.written().0 - self.safe
     }

@@ -1,4 +1,4 @@
-//! What is due in its turn: messages, syncs, links, everything that was put off.
+//! Handlers for scheduled events: messages, syncs, links and deferred actions.
 
 use synod_engine::{Engine, Input, Invariants, LinkState, Message as _};
 
@@ -9,10 +9,10 @@ use crate::sim::Sim;
 use crate::workload::{ClientId, Outside, Workload};
 use crate::world::{Flight, Later};
 
-/// How long a blob waits for a disk that stands still before it asks again.
+/// Retry interval for a blob write on a stalled disk.
 const DISK_RETRY_NANOS: u64 = 100_000_000;
 
-/// How many inputs may wait for a node; beyond that, messages are lost.
+/// Maximum number of inputs queued for a node. Further messages are lost.
 const MAX_INBOX: usize = 10_000;
 
 impl<E, A, I, W> Sim<E, A, I, W>
@@ -84,7 +84,8 @@ where
         self.give(to, Input::Message { from, message });
     }
 
-    /// A message finds a full inbox: it is lost, and with it the session of an ordered one.
+    /// Drops a message because the inbox is full. For an ordered message, this also ends the
+    /// session.
     fn turn_away(&mut self, from: u32, to: u32, route: Route) {
         self.world.counts.lost += 1;
         self.world.sometimes.reached("inbox full");
@@ -98,7 +99,7 @@ where
         }
     }
 
-    /// Lets a node that is up have an input.
+    /// Passes an input to a node, if it is up.
     pub(crate) fn give(&mut self, node: u32, input: Input<E>) {
         let it = &mut self.nodes[node as usize];
         if it.engine.is_some() {
@@ -137,7 +138,7 @@ where
         self.give(node, Input::Link { peer, state });
     }
 
-    /// Sees to something that was put off, once its node is not busy.
+    /// Performs a deferred action once its node is not busy.
     pub(crate) fn put_off(&mut self, later: Later<E, A>) {
         let later = match later {
             Later::Answer { caller, answer } => return self.answered(caller, answer),
@@ -251,7 +252,7 @@ where
         }
     }
 
-    /// Performs the held effects that need wait no longer.
+    /// Performs the held effects whose records are now durable.
     fn release(&mut self, node: u32) {
         self.nodes[node as usize].body.durable_news = false;
         while let Some(held) = {

@@ -1,5 +1,5 @@
-//! What may go wrong: [`Mix`]es to draw from, and the [`Faults`] drawn for one run. The mixes that have
-//! a name are in `mixes.rs`.
+//! Fault models: [`Mix`]es to draw from, and the [`Faults`] drawn for one run. The predefined mixes
+//! are in `mixes.rs`.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use crate::Dice;
 /// A range of times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// The shortest.
+    /// The shortest time.
     pub low: Duration,
-    /// The longest.
+    /// The longest time.
     pub high: Duration,
 }
 
@@ -36,10 +36,11 @@ impl Span {
     }
 }
 
-/// A fault that may strike any message or sync: in which share of runs at all, and how likely then.
+/// A fault that may affect any message or sync: the share of runs that enable it, and its
+/// probability in those runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Odds {
-    /// In how many of a million runs it is possible.
+    /// Share of runs that enable the fault, in parts per million.
     pub runs_ppm: u32,
     /// The least likelihood in such a run, in millionths.
     pub low_ppm: u32,
@@ -60,14 +61,15 @@ impl Odds {
     }
 }
 
-/// A fault that comes again and again and lasts: in which share of runs, how often, how long.
+/// A recurring fault with a duration: the share of runs that enable it, its frequency and its
+/// length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Often {
-    /// In how many of a million runs it comes.
+    /// Share of runs that enable the fault, in parts per million.
     pub runs_ppm: u32,
-    /// The mean time between two of them in the whole cluster, itself drawn per run.
+    /// The mean time between two occurrences in the whole cluster, drawn per run.
     pub gap: Span,
-    /// How long each lasts.
+    /// The duration of each occurrence.
     pub length: Span,
 }
 
@@ -86,65 +88,66 @@ impl Often {
 /// A recurring fault of one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recurring {
-    /// The mean time between two of them.
+    /// The mean time between two occurrences.
     pub gap: Duration,
-    /// How long each lasts.
+    /// The duration of each occurrence.
     pub length: Span,
 }
 
-/// A named mix of faults, from which each run draws its own: many classes are off in many runs,
-/// since a fault that is always there hides what happens without it.
+/// A named mix of faults, from which each run draws its own. Many runs disable many kinds of fault,
+/// because a fault that is always present hides the behaviour without it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mix {
     /// Its name.
     pub name: &'static str,
     /// The usual delay of a link, drawn per link and direction.
     pub delay: Span,
-    /// How much longer any message may take, drawn per run.
+    /// Maximum extra delay of any message, drawn per run.
     pub jitter: Span,
     /// Messages that come late, overtaken by others unless they are ordered.
     pub late: Odds,
-    /// How late, at most; drawn per run.
+    /// Maximum delay of a late message, drawn per run.
     pub late_by: Span,
-    /// Whether of the messages between nodes only those come late that [count](synod_engine::Message::counts):
-    /// what is answered, not what is asked.
+    /// Whether, between nodes, only messages that [count](synod_engine::Message::counts) can be
+    /// late. This delays responses but not requests.
     pub late_answers_only: bool,
-    /// Datagrams, and words of clients, that are lost.
+    /// Loss of datagrams, client calls and answers.
     pub loss: Odds,
     /// Datagrams that come twice.
     pub duplicate: Odds,
     /// Ordered messages that are lost, and end their session.
     pub session_loss: Odds,
-    /// How long it takes until an end notices that its session is over.
+    /// The delay until an end notices that its session is over.
     pub notice: Span,
-    /// How long an attempt to begin a session takes.
+    /// The duration of an attempt to begin a session.
     pub reconnect: Span,
     /// Partitions: a random split or one node alone, in both directions or one.
     pub partition: Often,
-    /// Of a million partitions, how many have another shape: a chain, a star around one node that does
-    /// not lead, a star around a node that was cut off before (Omni-Paxos, section 2).
+    /// Share of partitions with a special shape, in parts per million: a chain, a star around a
+    /// node that does not lead, a star around a previously isolated node (Omni-Paxos, section 2),
+    /// or a partition that follows the leaders.
     pub shapes_ppm: u32,
     /// Links that hold everything back for a while, in one direction.
     pub clog: Often,
-    /// Some links, chosen anew each time, are clogged one by one and let go in another order.
+    /// Rounds in which random links are clogged one by one and released in another order.
     pub swizzle: Often,
     /// Crashes; the length is the time until the restart.
     pub crash: Often,
-    /// Nodes that stand still.
+    /// Node pauses.
     pub pause: Often,
-    /// How long a batch of inputs keeps a node busy, at most; drawn per run.
+    /// Maximum time that a batch of inputs keeps a node busy, drawn per run.
     pub busy: Span,
-    /// How many inputs a batch has, at most; drawn per run.
+    /// Maximum number of inputs in a batch, drawn per run.
     pub batch: (u32, u32),
-    /// How far clocks run fast or slow, at most, in parts per million. Half of them go all the way, and
-    /// a pause may change the pace.
+    /// Maximum clock drift, in parts per million. Half of the clocks drift at this bound. A pause
+    /// may change a clock's drift.
     pub drift_ppm: u32,
-    /// How much further than that they really go. No lease survives this.
+    /// Extra drift beyond `drift_ppm`, in parts per million. No lease survives this.
     pub beyond_ppm: u32,
-    /// Of a million pauses, in how many the clock stands still too, as on a machine that is suspended.
+    /// Share of pauses that also stop the clock, as on a suspended machine, in parts per million.
     /// No lease survives this.
     pub suspend_ppm: u32,
-    /// Clocks that jump ahead, as far as the length says. No lease survives this.
+    /// Forward clock jumps; the length is the size of the jump. No lease survives this.
     pub step: Often,
     /// The usual time of a sync, drawn per node.
     pub sync: Span,
@@ -193,7 +196,7 @@ impl Mix {
     }
 }
 
-/// What may go wrong in one run. Plain times are in nanoseconds.
+/// The faults of one run. Times given as integers are in nanoseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Faults {
     pub(crate) delay: Span,
@@ -226,7 +229,7 @@ pub(crate) struct Faults {
 }
 
 impl Faults {
-    /// From here on nothing goes wrong any more.
+    /// Disables all further faults.
     pub(crate) fn stop(&mut self) {
         self.late_ppm = 0;
         self.loss_ppm = 0;

@@ -1,9 +1,10 @@
 //! Runs engines in virtual time, under every fault they claim to survive.
 //!
-//! A [`Sim`] is a cluster of nodes. Each has an engine, rebuilt from its disk in every life, and a
-//! local user above it, its [`App`]. Clients are one [`Workload`] outside. What happens is decided
-//! by a [`Plan`]: a seed, a [`Mix`] of faults from which each run draws its own, how messages travel.
-//! After every step the protocol's invariants are checked. Equal seeds give equal runs, to the byte.
+//! A [`Sim`] is a cluster of nodes. Each node has an engine, rebuilt from its disk at every start,
+//! and a local user above it, its [`App`]. The clients form one [`Workload`] outside the cluster. A
+//! [`Plan`] determines the run: a seed, a [`Mix`] from which the run draws its faults, and a
+//! transport. The protocol's invariants are checked after every step. Equal seeds give equal runs,
+//! to the byte.
 //!
 //! ```text
 //!   Workload ── call ──▶ App ── request, applied, task done ──▶ ┐
@@ -14,7 +15,8 @@
 //!
 //! # A run
 //!
-//! The engine here is a beacon that tells everyone a number that grows, and says what it hears.
+//! The engine in this example broadcasts an increasing number and keeps the highest one it
+//! receives.
 //!
 //! ```
 //! # use std::{fmt, hash::Hasher, time::Duration};
@@ -72,37 +74,41 @@
 //! assert!(sim.engines().any(|(_, beacon)| beacon.seen > 10));
 //! ```
 //!
-//! Many runs: [`Swarm`]. A replicated log with a state machine and clients: [`replicated`]. A story
-//! told by hand: [`Sim::run_for`], [`Sim::crash`], [`Sim::isolate`], [`Sim::stall_disk`] and their
-//! like, with [`Mix::CALM`]. In the end everything must work again: [`Sim::calm`].
+//! [`Swarm`] runs many seeds. [`replicated`] adds a state machine and clients to a replicated log.
+//! Scripted tests use [`Mix::CALM`] with [`Sim::run_for`], [`Sim::crash`], [`Sim::isolate`],
+//! [`Sim::stall_disk`] and similar methods. [`Sim::calm`] stops all faults, after which the cluster
+//! must recover.
 //!
-//! # What a run is like
+//! # The model
 //!
-//! - **Time** is virtual, in nanoseconds. Each node has a clock of its own, that starts anywhere in
-//!   each life and runs at its own pace within [a bound](Mix::drift_ppm). A batch of inputs may keep a
-//!   node busy; what arrives meanwhile is taken in by the next batch. A pause is a long such time: when
-//!   it ends, the clock has gone on, timers are late, and everything comes at once.
-//! - **Disk**: records written in a batch are synced together, after a time that differs from node
-//!   to node. Held effects wait in a [`HeldQueue`](synod_engine::HeldQueue). A crash takes what was
-//!   not synced, but for a random prefix; a record torn in half is gone, as a checksum would find.
-//!   At start a node has everything from its newest durable checkpoint on. A disk that is full takes
-//!   nothing that [may be refused](synod_engine::Message::fills_disk); what is left is for votes.
-//! - **A wiped node** comes back as another incarnation that remembers nothing. Peers hear it, but take
-//!   no [promise](synod_engine::Message::counts) of it until they are [told](Desk::contacts) of it, and
-//!   nothing reaches it that was meant for the one before.
+//! - **Time** is virtual, in nanoseconds. Each node has its own clock, which begins at a random
+//!   value at each start and drifts within [a bound](Mix::drift_ppm). A batch of inputs may keep a
+//!   node busy; inputs that arrive meanwhile wait for the next batch. A pause is a long busy
+//!   period. When it ends, the clock has advanced, timers are late, and all inputs arrive at once.
+//! - **Disk**: records written in a batch are synced together, with a latency that differs between
+//!   nodes. Held effects wait in a [`HeldQueue`](synod_engine::HeldQueue). A crash loses the
+//!   unsynced records, except for a random prefix. A torn record is lost, since a checksum would
+//!   detect it. A starting node has all records from its newest durable checkpoint on. A full disk
+//!   accepts nothing that [may be refused](synod_engine::Message::fills_disk); the remaining space
+//!   is reserved for votes.
+//! - **A wiped node** restarts as a new incarnation without any data. Peers receive its messages,
+//!   but accept no [promise](synod_engine::Message::counts) from it until they are
+//!   [notified](Desk::contacts) of the incarnation. Messages sent to the previous incarnation are
+//!   dropped.
 //! - **Links**: ordered messages travel in sessions, first in, first out in each lane. A loss ends
-//!   the session: what is sent from then on is lost, both ends see it end, each in its own time, and
-//!   only then does a new one begin. Datagrams are lost, repeated, overtaken. With
-//!   [`Transport::Datagrams`] everything is a datagram.
-//! - **Chance** comes in independent streams ([`Dice`]) that can be recorded and replayed:
+//!   the session, and later messages are lost too. Each end notices after its own delay, and only
+//!   then does a new session begin. Datagrams may be lost, duplicated or reordered. With
+//!   [`Transport::Datagrams`] every message is a datagram.
+//! - **Randomness** comes in independent streams ([`Dice`]) that can be recorded and replayed:
 //!   [`Decisions`].
-//! - **Blobs** are durable once [`App::written`] says so. An attachment leaves the sender's disk when
-//!   its message is sent (if it is no longer there, the message is lost), and is on the receiver's
-//!   before the message is delivered. A blob goes once a durable checkpoint has made dead the last
-//!   record that names it; one that no record names goes when its node restarts.
+//! - **Blobs** are durable once [`App::written`] is called. An attachment is read from the sender's
+//!   disk when its message is sent; if the blob is gone, the message is lost. The blob is on the
+//!   receiver's disk before the message is delivered. A blob is deleted once a durable checkpoint
+//!   drops the last record that refers to it. A blob that no record refers to is deleted when its
+//!   node restarts.
 //!
-//! What it does not do: damage records that were synced, run out of the space that is kept for votes,
-//! set clocks back (engines see monotonic time only).
+//! The simulator does not corrupt synced records, exhaust the space reserved for votes, or set
+//! clocks back (engines see only monotonic time).
 
 mod acquaintances;
 mod app;

@@ -1,4 +1,4 @@
-//! How nodes start, crash and come back.
+//! Node starts, crashes and wipes.
 
 use synod_engine::{Engine, Input, Invariants, Random};
 
@@ -10,12 +10,14 @@ use crate::report::Verdict;
 use crate::sim::Sim;
 use crate::workload::Workload;
 
-/// How a node loses all that it has.
+/// The way in which a node loses all its data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wipe {
-    /// By order: it founds nothing from then on, which its incarnation shows.
+    /// An operator repaired the node. Its new incarnation is marked as a newcomer and founds no
+    /// group.
     Repaired,
-    /// Behind its back, of which nothing remains: it takes itself for the founder that it was.
+    /// The data directory was emptied without a trace. The node still assumes that it is a founding
+    /// member.
     Emptied,
 }
 
@@ -84,7 +86,7 @@ where
         if loss.lost > 0 {
             body.mark = None;
         } else if mark.is_some() && world.dice.disk.chance(750_000) {
-            // Else there is an older one, or none.
+            // Otherwise the node keeps an older mark, or none.
             body.mark = mark;
         }
         world.counts.crashes += 1;
@@ -117,7 +119,7 @@ where
         }
     }
 
-    /// A node dies and loses all that it had; its next life is another incarnation's.
+    /// Crashes a node and erases its data. The node restarts as a new incarnation.
     pub(crate) fn wipe_now(&mut self, node: u32, wipe: Wipe, config: E::Config) {
         self.crash_now(node, "wiped");
         let it = &mut self.nodes[node as usize];
@@ -133,7 +135,7 @@ where
         world.trace.befell(world.now, Some(it.body.id), format_args!("lost all that it had"));
     }
 
-    /// A client, in its part as operator, had this node wiped; it comes back after a while.
+    /// Wipes a node at the workload's request, and schedules its restart.
     pub(crate) fn wipe_by_order(&mut self, node: u32, wipe: Wipe) {
         if let Some(newborn) = self.newborn {
             let incarnation = self.world.network.acquaintances().next(node, wipe);

@@ -7,16 +7,16 @@ pub(crate) enum Route {
     Ordered { lane: u8, session: u32 },
 }
 
-/// One link, shared by both directions: a loss ends the session for both ends, each of which sees it
-/// in its own time.
+/// A link, shared by both directions. A loss ends the session for both ends, and each notices after
+/// its own delay.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) ends: [u32; 2],
     /// Counts sessions, from 1.
     session: u32,
-    /// Something was lost: nothing sent from here on arrives.
+    /// Whether a message was lost. No later message of this session arrives.
     broken: bool,
-    /// Which end sees the session as open.
+    /// For each end, whether it sees the session as open.
     open: [bool; 2],
     /// For each sender, when the last message of each lane arrives.
     last: [Vec<u64>; 2],
@@ -72,7 +72,7 @@ impl Links {
         self.all[self.number(a, b) as usize].broken
     }
 
-    /// When a message arrives that would like to arrive at `wish`: after those before it.
+    /// The arrival time of an ordered message: `wish`, but not before earlier messages of its lane.
     pub(crate) fn arrival(&mut self, from: u32, to: u32, lane: u8, wish: u64) -> u64 {
         let (link, end) = self.find(from, to);
         let last = &mut self.all[link as usize].last[end];
@@ -94,12 +94,12 @@ impl Links {
         Some(link.open)
     }
 
-    /// One end sees that the session is over; false if it knew.
+    /// Marks the session as closed at one end. Returns false if it already was.
     pub(crate) fn close(&mut self, link: u32, end: u8) -> bool {
         std::mem::replace(&mut self.all[link as usize].open[usize::from(end)], false)
     }
 
-    /// A node is gone and sees nothing any more.
+    /// Marks all sessions as closed at the end of a crashed node.
     pub(crate) fn close_all_of(&mut self, node: u32) {
         for link in &mut self.all {
             for end in 0..2 {

@@ -1,5 +1,4 @@
-//! Faults of nodes and disks: by hand for tests that tell a story, and by chance. Those of the network
-//! are in `shapes.rs`.
+//! Scripted and random faults of nodes and disks. Network partitions are in `shapes.rs`.
 
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ where
     I: Invariants<E>,
     W: Workload<E, A>,
 {
-    /// Crashes a node: it loses what was not durable, but for a random part of it.
+    /// Crashes a node. It loses its records that are not durable, except for a random prefix.
     pub fn crash(&mut self, node: NodeId) {
         if let Some(node) = self.world.index(node) {
             self.crash_now(node, "crash");
@@ -33,7 +32,7 @@ where
         }
     }
 
-    /// A node does nothing for this long.
+    /// Pauses a node for `length`.
     pub fn pause(&mut self, node: NodeId, length: Duration) {
         if let Some(node) = self.world.index(node) {
             self.pause_now(node, length.as_nanos() as u64);
@@ -54,48 +53,48 @@ where
         }
     }
 
-    /// This node's disk has little space left for this long: messages that would fill it are lost,
-    /// and its local user hears so from [`Desk::disk_is_full`](crate::Desk::disk_is_full).
+    /// Makes this node's disk nearly full for `length`. Messages that would fill it are lost, and
+    /// [`Desk::disk_is_full`](crate::Desk::disk_is_full) returns true.
     pub fn fill_disk(&mut self, node: NodeId, length: Duration) {
         if let Some(node) = self.world.index(node) {
             self.fill_now(node, length.as_nanos() as u64);
         }
     }
 
-    /// A node loses all it had, as when its directory is emptied. It dies, and [`restart`](Self::restart)
-    /// begins the life of another incarnation, made from `config`; nothing that was under way to or
-    /// from the lost one arrives. Peers count on the incarnation that is gone and take no
-    /// [promise](synod_engine::Message::counts) of the new one, until [`admit`](Self::admit) or until
-    /// they are [told](crate::Desk::contacts) of it.
+    /// Crashes a node and erases its data, as when its directory is emptied.
+    /// [`restart`](Self::restart) starts a new incarnation with `config`. Messages in flight to or
+    /// from the old incarnation are lost. Peers accept no [promise](synod_engine::Message::counts)
+    /// from the new one until [`admit`](Self::admit) is called or they are
+    /// [notified](crate::Desk::contacts) of it.
     pub fn wipe(&mut self, node: NodeId, wipe: Wipe, config: E::Config) {
         if let Some(node) = self.world.index(node) {
             self.wipe_now(node, wipe, config);
         }
     }
 
-    /// Peers take a node that was wiped for what it is now.
+    /// Makes peers accept the current incarnation of a wiped node.
     pub fn admit(&mut self, node: NodeId) {
         if let Some(node) = self.world.index(node) {
             self.world.network.acquaintances().admit(node, self.world.ids.len() as u32);
         }
     }
 
-    /// The clock of this node runs fast by so many millionths, from here on until its next life or
-    /// its next pause.
+    /// Makes this node's clock run fast by `drift_ppm` parts per million, until its next restart or
+    /// pause.
     pub fn set_pace(&mut self, node: NodeId, drift_ppm: i32) {
         if let Some(node) = self.world.index(node) {
             self.set_pace_now(node, drift_ppm);
         }
     }
 
-    /// From here on messages and disks fare as in a run of this mix, drawn anew. What comes again and again
-    /// comes only if it did before.
+    /// Draws new message and disk faults from `mix`. A recurring fault continues only if it was
+    /// already active.
     pub fn remix(&mut self, mix: &Mix) {
         self.world.faults = mix.draw(&mut self.world.dice.setup);
     }
 
-    /// From here on nothing goes wrong: heals the network and all disks, restarts what is down.
-    /// What a protocol promises to do in the end, it must do now.
+    /// Stops all faults, heals the network and all disks, and restarts stopped nodes. The
+    /// protocol's liveness guarantees must hold from now on.
     pub fn calm(&mut self) {
         self.world.faults.stop();
         self.world.trace.befell(
@@ -119,8 +118,7 @@ where
         }
     }
 
-    /// From here on nothing goes wrong [again](Self::calm) among these nodes, and the others stay away until
-    /// then: down, or up and cut off.
+    /// [Stops all faults](Self::calm) among the `core` nodes. The other nodes stay down, or up and partitioned, until the next `calm`.
     pub fn calm_core(&mut self, core: &[NodeId], others_are_up: bool) {
         self.calm();
         let others = self.world.ids.iter().copied().filter(|node| !core.contains(node));
@@ -135,7 +133,7 @@ where
         }
     }
 
-    /// Whether the victim of a fault leads, for the points that count such faults.
+    /// Counts a fault's coverage point, and also `of_the_leader` if the node leads.
     fn reach(&mut self, node: u32, point: &'static str, of_the_leader: &'static str) {
         self.world.sometimes.reached(point);
         if self.nodes[node as usize].app.as_ref().is_some_and(A::leads) {
@@ -197,8 +195,7 @@ where
         self.world.trace.befell(self.world.now, Some(body.id), what);
     }
 
-    /// A pace within the bound for the clock of a node: as fast or as slow as may be in half of the
-    /// draws.
+    /// Draws a clock drift within the bound. Half of the draws are at the bound.
     pub(crate) fn draw_pace(&mut self) -> i32 {
         let (most, dice) = (self.world.faults.drift_ppm, &mut self.world.dice.process);
         let drift = match dice.below(4) {
@@ -217,7 +214,7 @@ where
         self.arm(node);
     }
 
-    /// A pause by chance: it may change the pace of the clock, or stop it.
+    /// Injects a random pause, which may also change the clock's drift or stop the clock.
     fn pause_by_chance(&mut self, node: u32, length: u64) {
         if self.nodes[node as usize].engine.is_none() {
             return;
@@ -255,8 +252,8 @@ where
         self.arm(node);
     }
 
-    /// Some links are clogged one by one in the first half of this time, and let go one by one in the second,
-    /// in another order.
+    /// Clogs random links one by one in the first half of `length`, and releases them in another
+    /// order in the second half.
     fn swizzle(&mut self, length: u64) {
         let (count, now, half) = (self.nodes.len() as u32, self.world.now, length / 2);
         for (from, to) in (0..count).flat_map(|from| (0..count).map(move |to| (from, to))) {
@@ -271,8 +268,8 @@ where
         self.world.sometimes.reached("swizzled clogging");
     }
 
-    /// Who mends the network restarts a node besides: it has forgotten whom it heard when those who were cut
-    /// off ask it.
+    /// Sometimes restarts a random node when a partition heals. That node has then forgotten its
+    /// recent contacts when the reconnected nodes query it.
     pub(crate) fn restart_by_chance(&mut self) {
         const OF_PARTITIONS_PPM: u32 = 250_000;
         const DOWN: Span = Span::millis(0, 50);
@@ -292,7 +289,8 @@ where
         }
     }
 
-    /// Schedules the next fault of this kind; gives how long the present one lasts.
+    /// Schedules the next fault of this kind. Returns the duration of the current one, in
+    /// nanoseconds.
     fn plot(&mut self, mischief: Mischief) -> Option<u64> {
         let (faults, dice) = (&self.world.faults, &mut self.world.dice);
         let (fault, dice) = match mischief {
@@ -328,7 +326,7 @@ where
         match mischief {
             Mischief::Crash => {
                 let all = dice.chance(50_000);
-                // Some are back before anybody has noticed.
+                // Some nodes restart before their peers notice the crash.
                 let length = if dice.chance(300_000) { length / 32 } else { length };
                 for node in (0..count as u32).filter(|node| all || *node == victim) {
                     self.crash_now(node, "crash");
@@ -352,7 +350,7 @@ where
     }
 }
 
-/// As long as a reader wants to know.
+/// Rounds down to whole milliseconds, for display.
 fn in_millis(nanos: u64) -> Duration {
     Duration::from_millis(nanos / 1_000_000)
 }

@@ -1,4 +1,4 @@
-//! The mixes of faults that have a name.
+//! The predefined fault mixes.
 
 use std::time::Duration;
 
@@ -8,13 +8,14 @@ const MOST: u32 = 800_000;
 const HALF: u32 = 500_000;
 const FEW: u32 = 250_000;
 
-/// Ends notice late that a session is over, each in its own time.
+/// The delay until each end notices that a session is over.
 const NOTICE: Span = Span { low: Duration::ZERO, high: Duration::from_nanos(299_999_999) };
-/// An attempt to begin a session; not at once, or the calmest draws would try for ever at one moment.
+/// The delay of a connection attempt. Never zero, or all-zero draws would retry forever at one
+/// instant.
 const RECONNECT: Span = Span { low: Duration::from_millis(1), high: Duration::from_millis(200) };
 
 impl Mix {
-    /// Nothing goes wrong; delays and disks differ a little.
+    /// No faults. Message delays and disk latencies vary slightly.
     pub const CALM: Self = Self {
         name: "calm",
         delay: Span::micros(100, 2_000),
@@ -106,7 +107,7 @@ impl Mix {
         lie: Odds::NEVER,
     };
 
-    /// Links that lose, repeat, delay and part; nodes that mostly live.
+    /// Frequent message loss, duplication, delay and partitions, with few crashes.
     pub const LOSSY: Self = Self {
         name: "lossy",
         late: Odds { runs_ppm: MOST, low_ppm: 1_000, high_ppm: 200_000 },
@@ -137,7 +138,7 @@ impl Mix {
         ..Self::DEFAULT
     };
 
-    /// Disks that take long, each in its own way, stall, and are full now and then.
+    /// Slow disks with widely varying latency, which also stall and sometimes fill up.
     pub const SLOW_DISKS: Self = Self {
         name: "slow-disks",
         sync: Span::micros(50, 200_000),
@@ -150,8 +151,8 @@ impl Mix {
         ..Self::DEFAULT
     };
 
-    /// Clocks that run as much as a tenth too fast or too slow, in a network that parts: what leases
-    /// with such a bound must survive.
+    /// Clock drift of up to 10 %, with frequent partitions. Leases with that drift bound must
+    /// survive this.
     pub const DRIFTING: Self = Self {
         name: "drifting",
         drift_ppm: 100_000,
@@ -160,7 +161,8 @@ impl Mix {
         ..Self::DEFAULT
     };
 
-    /// Clocks that jump ahead now and then: who trusts no clock must not care. Nobody may trust a lease here.
+    /// Clocks that sometimes jump ahead. Protocols that do not rely on clocks must survive this.
+    /// Leases are unsafe here.
     pub const STEPPING: Self = Self {
         name: "stepping",
         step: Often {
@@ -171,15 +173,16 @@ impl Mix {
         ..Self::DEFAULT
     };
 
-    /// A planted fault: disks that say durable and lose it in a crash. It must be found.
+    /// An injected bug: disks report data as durable and lose it in a crash. The checkers must
+    /// detect it.
     pub const LYING_DISK: Self = Self {
         name: "lying-disk",
         lie: Odds { runs_ppm: 1_000_000, low_ppm: 500_000, high_ppm: 1_000_000 },
         ..Self::CRASHY
     };
 
-    /// A planted fault: clocks that run far beyond their bound, jump, and stand still in pauses. Who trusts a
-    /// lease must be found; who does not must not care.
+    /// An injected bug: clocks drift far beyond their bound, jump, and stop during pauses. The
+    /// checkers must catch protocols that rely on leases. Other protocols must be unaffected.
     pub const BAD_CLOCKS: Self = Self {
         name: "bad-clocks",
         beyond_ppm: 500_000,
@@ -193,7 +196,7 @@ impl Mix {
         ..Self::DRIFTING
     };
 
-    /// All mixes that have a name.
+    /// All predefined mixes.
     pub const NAMED: [Self; 9] = [
         Self::CALM,
         Self::DEFAULT,

@@ -7,7 +7,7 @@ use crate::acquaintances::Acquaintances;
 use crate::dice::mix;
 use crate::faults::Faults;
 
-/// What the network is like at this moment.
+/// The current state of the network.
 #[derive(Debug, Default)]
 pub(crate) struct Network {
     partition: Option<Cut>,
@@ -17,16 +17,16 @@ pub(crate) struct Network {
     acquaintances: Acquaintances,
 }
 
-/// Who does not hear whom.
+/// The shape of a partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Cut {
-    /// Nodes of different sides do not hear each other; `one_way` silences only side `true`.
+    /// Nodes on different sides cannot communicate. `one_way` blocks only sends from side `true`.
     Sides { side: Vec<bool>, one_way: bool },
-    /// Each of these nodes is alone.
+    /// Each marked node is isolated from all others.
     Alone { cut: Vec<bool> },
-    /// Only neighbours in this order hear each other.
+    /// Only neighbours in this order can communicate.
     Chain { place: Vec<u32> },
-    /// All hear this one, and it hears all; the others do not hear each other.
+    /// Nodes can communicate only with the hub.
     Star { hub: u32 },
 }
 
@@ -54,19 +54,20 @@ struct Clog {
 }
 
 impl Network {
-    /// Begins a partition, which ends any other; gives its number.
+    /// Starts a partition, replacing any other. Returns its number.
     pub(crate) fn part(&mut self, cut: Cut) -> u32 {
         self.partition = Some(cut);
         self.partitions += 1;
         self.partitions
     }
 
-    /// The partition of this number, if it lasts still.
+    /// The partition with this number, if it is still active.
     pub(crate) fn cut(&self, number: u32) -> Option<&Cut> {
         self.partition.as_ref().filter(|_| self.partitions == number)
     }
 
-    /// Gives the partition of this number another shape, if it lasts still; true if it does.
+    /// Changes the shape of the partition with this number. Returns false if it is no longer
+    /// active.
     pub(crate) fn reshape(&mut self, number: u32, cut: Cut) -> bool {
         let lasts = self.partitions == number && self.partition.is_some();
         if lasts {
@@ -75,7 +76,7 @@ impl Network {
         lasts
     }
 
-    /// Ends the partition of this number, if it lasts still; true if it did.
+    /// Ends the partition with this number. Returns false if it was no longer active.
     pub(crate) fn heal(&mut self, number: u32) -> bool {
         self.partitions == number && self.partition.take().is_some()
     }
@@ -86,7 +87,7 @@ impl Network {
         self.clogs.clear();
     }
 
-    /// Nothing that `from` sends to `to` within this time arrives before its end.
+    /// Delays all messages that `from` sends to `to` during `within` until after that period.
     pub(crate) fn clog(&mut self, now: u64, from: u32, to: u32, within: Range<u64>) {
         self.clogs.retain(|clog| clog.until > now);
         self.clogs.push(Clog { from, to, since: within.start, until: within.end });
@@ -97,28 +98,28 @@ impl Network {
         self.partition.as_ref().is_some_and(|cut| cut.blocks(from, to))
     }
 
-    /// Who is known to whom.
+    /// The incarnations that each node expects of its peers.
     pub(crate) fn acquaintances(&mut self) -> &mut Acquaintances {
         &mut self.acquaintances
     }
 
-    /// Whether `node` is the incarnation that `observer` counts on.
+    /// Whether `node` has the incarnation that `observer` expects.
     pub(crate) fn knows(&self, observer: u32, node: u32) -> bool {
         self.acquaintances.knows(observer, node)
     }
 
-    /// Whether one of them refuses the other: it takes itself for the founder that the other counts on, and
-    /// is not.
+    /// Whether either node refuses the other for falsely claiming to be the expected founding
+    /// member.
     pub(crate) fn refuses(&self, a: u32, b: u32) -> bool {
         self.acquaintances.refuses(a, b) || self.acquaintances.refuses(b, a)
     }
 
-    /// Changes whenever one of the two loses all that it had: what was sent before is not for it.
+    /// A counter that changes when either node is wiped. Messages sent before a wipe are dropped.
     pub(crate) fn generation(&self, from: u32, to: u32) -> u64 {
         self.acquaintances.generation(from, to)
     }
 
-    /// When a message that is sent now arrives.
+    /// The arrival time of a message that is sent now.
     pub(crate) fn arrival(
         &self,
         now: u64,

@@ -1,4 +1,4 @@
-//! A node: its engine, its local user, and everything a crash takes or leaves.
+//! A simulated node: its engine, its local user, and its volatile and durable state.
 
 use std::collections::VecDeque;
 
@@ -11,7 +11,7 @@ use crate::disk::Disk;
 use crate::links::Route;
 use crate::timers::Timers;
 
-/// One node. `engine` and `app` are there while it is up.
+/// A simulated node. `engine` and `app` are `Some` while it is up.
 pub(crate) struct Node<E: Engine, A: App<E>> {
     pub(crate) engine: Option<E>,
     pub(crate) app: Option<A>,
@@ -19,10 +19,10 @@ pub(crate) struct Node<E: Engine, A: App<E>> {
     pub(crate) config: E::Config,
 }
 
-/// What a node has beside its engine and its local user.
+/// A node's state apart from its engine and its local user.
 pub(crate) struct Body<E: Engine> {
     pub(crate) id: NodeId,
-    /// Which life this is; what an earlier one began finds nobody.
+    /// Start count. Deferred actions from earlier starts are dropped.
     pub(crate) life: u32,
     pub(crate) clock: Clock,
     pub(crate) random: Random,
@@ -32,15 +32,15 @@ pub(crate) struct Body<E: Engine> {
     pub(crate) held: HeldQueue<Held<E>>,
     pub(crate) disk: Disk<E::Record>,
     pub(crate) blobs: Blobs,
-    /// The disk has reported something that was not acted on.
+    /// Whether a sync has completed whose held effects are not yet released.
     pub(crate) durable_news: bool,
-    /// How far it had come when it last wrote that down.
+    /// The last progress mark that the node saved: see `Marks`.
     pub(crate) mark: Option<u64>,
-    /// It takes no step before this virtual time.
+    /// The node takes no step before this virtual time.
     pub(crate) busy_until: u64,
-    /// It stays down, whoever starts it.
+    /// Whether the node stays down and ignores attempts to start it.
     pub(crate) is_gone: bool,
-    /// The earliest wake in the queue that counts.
+    /// Virtual time of the node's current wake-up event. Other queued wake-ups are stale.
     pub(crate) armed: u64,
 }
 
@@ -91,7 +91,7 @@ impl<E: Engine> Body<E> {
         }
     }
 
-    /// Forgets what was only in memory.
+    /// Drops all volatile state.
     pub(crate) fn forget(&mut self) {
         self.timers.clear();
         self.inbox.clear();
@@ -101,7 +101,7 @@ impl<E: Engine> Body<E> {
         self.armed = u64::MAX;
     }
 
-    /// Loses even what was durable. The node is down.
+    /// Erases the durable state too. The node must be down.
     pub(crate) fn lose_all(&mut self) {
         self.disk.lose_all();
         self.mark = None;
@@ -113,7 +113,7 @@ impl<E: Engine> Body<E> {
         !self.disk.is_clean() || !self.held.is_empty()
     }
 
-    /// When it has something to do, as far as it knows.
+    /// The earliest virtual time at which the node may have work.
     pub(crate) fn wants_wake(&self) -> u64 {
         let idle = self.inbox.is_empty() && !self.durable_news;
         let work = if idle { self.timers.soonest() } else { 0 };

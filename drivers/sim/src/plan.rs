@@ -1,32 +1,33 @@
-//! What a run is made from.
+//! The parameters of a run.
 
 use std::time::Duration;
 
 use crate::{Decisions, Mix};
 
-/// Everything about a run but the engines.
+/// All parameters of a run except the engines.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// Determines the run, with the engines and the code.
     pub seed: u64,
-    /// Which faults are drawn.
+    /// The mix from which faults are drawn.
     pub mix: Mix,
-    /// How messages travel.
+    /// The transport for messages.
     pub transport: Transport,
-    /// The run ends after this many events: inputs of engines (flushes not counted), syncs, faults,
-    /// words of clients.
+    /// The run ends after this many events: engine inputs (except flushes), syncs, faults, and
+    /// client calls and answers.
     pub max_events: u64,
     /// The run ends at this virtual time, if not before.
     pub max_time: Duration,
-    /// A run in which more than this comes due, events or not, is given up as undecided.
+    /// The run ends as undecided after this many queue entries, whether or not they count as
+    /// events.
     pub give_up_after: u64,
-    /// Everything is checked after every so many events.
+    /// The number of events between full invariant checks.
     pub checkpoint_every: u64,
-    /// Whether to write the trace down.
+    /// Whether to record the trace as text.
     pub trace: bool,
-    /// Whether to keep every step, so that it can be told where another run [parts](crate::parting).
+    /// Whether to keep every step, to find where another run [diverges](crate::parting).
     pub keep_steps: bool,
-    /// Where chance comes from.
+    /// The source of random draws.
     pub chance: Chance,
 }
 
@@ -48,30 +49,31 @@ impl Default for Plan {
 }
 
 impl Plan {
-    /// The same plan, but its run is the one of these decisions.
+    /// Returns this plan, set to replay the decisions in `log`.
     #[must_use]
     pub fn replaying(self, log: Decisions) -> Self {
         Self { chance: Chance::Replayed(log), ..self }
     }
 }
 
-/// How messages travel.
+/// The delivery model for messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Transport {
-    /// As their class says. Every pair of nodes has a link, whose sessions the engines see.
+    /// Each message travels according to its class. Every pair of nodes has a link, whose sessions
+    /// the engines see.
     Sessions,
-    /// All as datagrams, whatever their class. There are no links, and engines hear of none: what
-    /// large groups need, and what a protocol that assumes no order must survive.
+    /// Every message is a datagram, whatever its class. There are no links and no link events.
+    /// Large groups need this mode, and a protocol that assumes no ordering must survive it.
     Datagrams,
 }
 
-/// Where chance comes from.
+/// The source of a run's random draws.
 #[derive(Clone, Debug)]
 pub enum Chance {
-    /// From the seed.
+    /// Drawn from the seed.
     Drawn,
-    /// From the seed, and kept: see [`Sim::decisions`](crate::Sim::decisions).
+    /// Drawn from the seed and recorded: see [`Sim::decisions`](crate::Sim::decisions).
     Recorded,
-    /// From an earlier run; its seed counts, not the plan's.
+    /// Replayed from an earlier run, whose seed replaces the plan's.
     Replayed(Decisions),
 }

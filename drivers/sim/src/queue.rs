@@ -1,11 +1,11 @@
-//! What will happen, in the order of virtual time.
+//! The queue of scheduled events, ordered by virtual time.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
 use crate::life::Wipe;
 
-/// One thing that will happen; small, so that the heap moves little.
+/// A scheduled event. Kept small so that heap operations are cheap.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Due {
     /// A message in flight arrives.
@@ -14,7 +14,7 @@ pub(crate) enum Due {
     Wake(u32),
     /// This sync of a node's disk ends.
     Synced { node: u32, sync: u32 },
-    /// Something put off, by its number in the slab.
+    /// A deferred action, by its number in the slab.
     Later(u32),
     /// A node starts or comes back.
     Start(u32),
@@ -24,11 +24,11 @@ pub(crate) enum Due {
     Reconnect(u32),
     /// A partition ends.
     Heal(u32),
-    /// The node that this partition cuts off becomes the only one that all others hear.
+    /// The partition turns into a star, with the isolated node as its hub.
     Turn { partition: u32, hub: u32 },
     /// A partition that follows the leaders takes its next shape.
     Follow(u32),
-    /// A node loses all that it had.
+    /// A node loses all its data.
     Wipe(u32, Wipe),
     /// A fault of this kind is due.
     Mischief(Mischief),
@@ -36,7 +36,7 @@ pub(crate) enum Due {
     Client(u32),
 }
 
-/// The faults that come again and again.
+/// The kinds of recurring faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Mischief {
     Crash,
@@ -49,7 +49,7 @@ pub(crate) enum Mischief {
     Step,
 }
 
-/// A heap in the order of time, and of entry where times are equal.
+/// A heap ordered by time, then by insertion order.
 #[derive(Default)]
 pub(crate) struct Queue {
     heap: BinaryHeap<Entry>,

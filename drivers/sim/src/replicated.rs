@@ -1,7 +1,7 @@
 //! The local user of a replicated log: a state machine, and the clients that wait for it.
 //!
-//! A [`Replica`] is both halves of `synod_replica` on one node, with a lag between them: what is simulated is what
-//! serves. A promise that the log breaks to its user ends the run.
+//! A [`Replica`] runs both halves of `synod_replica` on one node, with a delay between them, so the
+//! simulator tests the production code. The run ends if the log breaks a guarantee to its user.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,20 +21,19 @@ mod calls;
 use calls::Asker;
 pub use calls::{Answer, Call};
 
-/// What a [`Replica`] is made from.
+/// The configuration of a [`Replica`].
 #[derive(Clone, Debug)]
 pub struct Replicated<S> {
     /// The state before all entries.
     pub empty: S,
-    /// How long applying lags behind, at most: each event waits for a time up to this. Zero applies
-    /// at once.
+    /// Maximum random delay before each event is applied. Zero applies events immediately.
     pub lag: Duration,
-    /// In how many of a million calls the caller gives up before the answer.
+    /// Share of calls that the caller cancels unless answered first, in parts per million.
     pub cancel_ppm: u32,
 }
 
 impl<S> Replicated<S> {
-    /// Applies at once; callers are patient.
+    /// A configuration without apply delay and without cancellations.
     pub fn new(empty: S) -> Self {
         Self { empty, lag: Duration::ZERO, cancel_ppm: 0 }
     }
@@ -46,30 +45,30 @@ pub struct Replica<S: StateMachine, D: Duties<S> = ()> {
     callers: Callers<S, Asker>,
     leadership: Leadership,
     members: Arc<Membership>,
-    /// The requests of callers who will give up unless they are answered before, by the number of the call.
+    /// The tokens of requests that will be cancelled unless answered first, by call number.
     impatient: BTreeMap<u64, Token>,
-    /// What follows from the log and was not done yet; with the bytes of a snapshot, since a newer one
-    /// may make its blob dead before its turn comes.
+    /// Work that waits for the apply delay. A snapshot's bytes are kept with it, because a newer
+    /// snapshot may delete its blob in the meantime.
     behind: VecDeque<(Work<S, Asker>, Option<Pieces>)>,
     lag: Duration,
     cancel_ppm: u32,
-    /// When the duties are to be looked after next.
+    /// The next scheduled run of the duties.
     attended: Option<Instant>,
     /// The snapshot that is being written.
     writing: Option<(TaskId, Index, Blob)>,
 }
 
-/// The alarm for the next work that is behind.
+/// The alarm tag for the next delayed work.
 const BEHIND: u64 = 0;
-/// The alarm for the duties; all others are calls that somebody gives up.
+/// The alarm tag for the duties. All other tags are numbers of calls to cancel.
 const DUTIES: u64 = u64::MAX;
-/// How long it takes to read old log, at most, and in how many of a million times it fails.
+/// Maximum time to read old log entries. The constant below is the share of reads that fail.
 const READ_TIME: Duration = Duration::from_millis(20);
 const READ_FAILS_PPM: u32 = 30_000;
-/// When a caller that gives up does so, at most.
+/// Maximum delay before a caller cancels.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// What a replica needs to know of the log beneath it.
+/// The engine types that a replica requires of its log.
 pub trait Log:
     Engine<Request = Request, Event = Event, Task = Task, Output = Output, Record: LogRecord>
 {
@@ -80,11 +79,11 @@ impl<E> Log for E where
 {
 }
 
-/// What the desk of a replica is called here.
+/// Shorthand for a replica's `Desk`.
 type At<'a, 'b, S, D, E> = &'a mut Desk<'b, E, Replica<S, D>>;
 
 impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
-    /// The state as it is.
+    /// The current state.
     pub fn state(&self) -> &S {
         self.machine.state()
     }
@@ -253,7 +252,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         desk.alarm(after, BEHIND);
     }
 
-    /// Does what follows from the log now, or after the work that is behind.
+    /// Performs work now, or queues it behind earlier work if there is an apply delay.
     fn in_turn<E: Log>(
         &mut self,
         desk: At<'_, '_, S, D, E>,
@@ -320,7 +319,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         }
     }
 
-    /// Lets the leader's duties do what is due.
+    /// Runs the due work of the leader duties.
     fn attend<E: Log>(&mut self, desk: At<'_, '_, S, D, E>) {
         let now = Instant::START + desk.now();
         let callers = &mut self.callers;
@@ -341,8 +340,8 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         desk.answer(asker.caller, asker.hears(answer));
     }
 
-    /// A read that was asked at this time is answered by a node that does not lead, or by a leader of
-    /// several that cannot have asked any of them since.
+    /// Counts coverage points for a read that arrived at `asked`. A leader of several voters that
+    /// answers in the same instant must have used a lease.
     fn reach_reader<E: Log>(&self, desk: At<'_, '_, S, D, E>, asked: Duration) {
         let seat = self.members.member(desk.node()).map(|member| member.seat);
         match (self.role(), seat) {
@@ -358,7 +357,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
     }
 }
 
-/// The log broke a promise to its user.
+/// Ends the run because the log broke a guarantee to its user.
 fn broken<S, D, E>(desk: At<'_, '_, S, D, E>, Violation { invariant, detail }: Violation)
 where
     S: StateMachine + Clone,

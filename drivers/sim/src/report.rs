@@ -1,4 +1,4 @@
-//! What a run came to.
+//! The results of a run.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -6,31 +6,31 @@ use std::time::Duration;
 
 use synod_engine::{Corrupt, NodeId, Sometimes, Violation};
 
-/// What one run came to.
+/// The result of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// Its seed.
     pub seed: u64,
     /// The name of its mix of faults.
     pub mix: &'static str,
-    /// How it ended.
+    /// The run's verdict.
     pub verdict: Verdict,
-    /// How much happened.
+    /// The number of events.
     pub events: u64,
-    /// How long it took in virtual time.
+    /// The run's duration in virtual time.
     pub elapsed: Duration,
-    /// The hash of all that happened: equal for equal runs.
+    /// The hash of all events. Equal runs have equal hashes.
     pub trace_hash: u64,
-    /// How often which interesting point was reached.
+    /// Counts of the coverage points reached.
     pub sometimes: Sometimes,
-    /// What went wrong how often.
+    /// Counts of faults and deliveries.
     pub counts: Counts,
 }
 
-/// How a run ended.
+/// The outcome of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Everything held.
+    /// All checks passed.
     Sound,
     /// An invariant was broken.
     Violated(Violation),
@@ -38,28 +38,29 @@ pub enum Verdict {
     Corrupt(NodeId, Corrupt),
     /// The code under test panicked.
     Panicked(String),
-    /// Nothing went wrong any more, and what must come did not: this is missing.
+    /// The expected progress did not happen after faults stopped. The text describes what is
+    /// missing.
     Stuck(String),
-    /// Nobody can say: a judge gave up, or what did not come could not be demanded.
+    /// No result: a checker gave up, or the missing progress could not be required.
     Undecided(String),
-    /// The same run took another way when it was made again.
+    /// A repetition of the run diverged from the original.
     Parted(String),
 }
 
-/// What sort of verdict it is: those of one kind are followed in the same way.
+/// The category of a verdict. Verdicts of one category are investigated in the same way.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Kind {
-    /// Everything held.
+    /// All checks passed.
     Ok,
-    /// Nobody can say. Never to be taken for [`Ok`](Self::Ok).
+    /// No result. Must never be treated as [`Ok`](Self::Ok).
     Undecided,
-    /// What must come in the end did not.
+    /// Required progress did not happen.
     Liveness,
     /// A panic, or a node that could not be rebuilt.
     Crash,
-    /// The same run took two ways: nothing else that it says can be relied on.
+    /// A repetition of the run diverged, so none of its other results is reliable.
     Nondeterministic,
-    /// What must never happen did.
+    /// A safety property was violated.
     Safety,
 }
 
@@ -79,13 +80,13 @@ impl Kind {
 }
 
 impl Verdict {
-    /// Whether everything held.
+    /// Whether all checks passed.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         *self == Self::Sound
     }
 
-    /// Does this; a panic is a verdict.
+    /// Calls `run` and turns a panic into a verdict.
     ///
     /// # Errors
     /// [`Verdict::Panicked`].
@@ -97,7 +98,7 @@ impl Verdict {
         })
     }
 
-    /// What sort of verdict it is.
+    /// The verdict's category.
     #[must_use]
     pub fn kind(&self) -> Kind {
         match self {
@@ -110,7 +111,8 @@ impl Verdict {
         }
     }
 
-    /// Its kind, and the property that is broken: what a run keeps that is the same failure, but smaller.
+    /// The verdict's kind and the broken invariant, if any. Shrinking a failure preserves this
+    /// name.
     #[must_use]
     pub fn name(&self) -> String {
         match self {
@@ -128,12 +130,12 @@ impl From<Result<(), Violation>> for Verdict {
     }
 }
 
-/// What went wrong how often, and what went well.
+/// Counts of the faults, deliveries and syncs in a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Messages that reached a node.
     pub delivered: u64,
-    /// Messages and words of clients that did not.
+    /// Lost messages, including client calls and answers.
     pub lost: u64,
     /// Datagrams that came twice.
     pub duplicated: u64,
@@ -143,7 +145,7 @@ pub struct Counts {
     pub partitions: u64,
     /// Links that were clogged.
     pub clogs: u64,
-    /// Times that links were clogged one by one, and let go in another order.
+    /// Rounds in which links were clogged one by one and released in another order.
     pub swizzles: u64,
     /// Nodes that crashed.
     pub crashes: u64,
@@ -155,18 +157,18 @@ pub struct Counts {
     pub stalls: u64,
     /// Disks that filled up.
     pub full_disks: u64,
-    /// Nodes that lost all they had.
+    /// Nodes that lost all their data.
     pub wipes: u64,
-    /// Syncs that ended well.
+    /// Syncs that succeeded.
     pub syncs: u64,
     /// Syncs that failed and stopped their node.
     pub failed_syncs: u64,
-    /// Records that crashes took.
+    /// Records lost in crashes.
     pub records_lost: u64,
 }
 
 impl Counts {
-    /// Adds what another run counted.
+    /// Adds the counts of another run.
     pub fn merge(&mut self, other: &Self) {
         for ((_, mine), (_, theirs)) in self.fields_mut().into_iter().zip(other.fields()) {
             *mine += theirs;

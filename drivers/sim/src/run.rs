@@ -1,25 +1,25 @@
-//! A run that is over, with all that was kept of it.
+//! A finished run and its recorded data.
 
 use synod_engine::{Engine, Invariants};
 
 use crate::{App, Decisions, Report, Sim, Step, Verdict, Workload, parting};
 
-/// A run that was made.
+/// A finished run.
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// What it came to.
+    /// The run's result.
     pub report: Report,
-    /// All that happened, if the plan asked for it.
+    /// The text trace, if the plan asked for it.
     pub trace: Option<String>,
-    /// All that was drawn, if the plan asked for it.
+    /// The random draws, if the plan asked for them.
     pub decisions: Option<Decisions>,
-    /// Every step, if the plan asked for it.
+    /// All steps, if the plan asked for them.
     pub steps: Vec<Step>,
 }
 
 impl Run {
-    /// What it came to, if it is the same when it is made `again`; where the two part is the verdict otherwise.
-    /// Both should have kept their steps.
+    /// Compares this run with its repetition `again`. Returns the report, with the point of
+    /// divergence as the verdict if they differ. Both runs should have kept their steps.
     #[must_use]
     pub fn and_again(self, again: &Self) -> Report {
         let (one, two) = (self.report, &again.report);
@@ -37,7 +37,7 @@ where
     I: Invariants<E>,
     W: Workload<E, A>,
 {
-    /// All that is known of the run so far.
+    /// Collects all data recorded about the run so far.
     #[must_use]
     pub fn made(&self) -> Run {
         Run {

@@ -1,13 +1,13 @@
-//! Partitions: by hand, by chance, and the shapes in which protocols come to a standstill although a
-//! majority could talk (Omni-Paxos, EuroSys 2023, section 2).
+//! Scripted and random partitions. Some shapes can stall a protocol although a majority could
+//! communicate (Omni-Paxos, EuroSys 2023, section 2):
 //!
-//! - *Chained*: nodes in a row, each of which hears only its neighbours.
-//! - *Quorum loss*: all hear one node, and it does not lead; nobody else hears anybody, so that the
-//!   leader has no majority and only one node could have one.
-//! - *Constrained*: the same, but that one node was cut off before and its log is behind.
+//! - *Chained*: the nodes form a row, and each reaches only its neighbours.
+//! - *Quorum loss*: all nodes reach only one hub, which does not lead. The leader has no majority,
+//!   and only the hub could have one.
+//! - *Constrained*: like quorum loss, but the hub was isolated before, so its log is behind.
 //!
-//! One more *follows the leaders*: who leads is cut off with a minority, and once another leads, that one
-//! with another minority, again and again. So leaders come back that have what nobody else has.
+//! A further shape *follows the leaders*: it repeatedly cuts off the newest leader with a minority.
+//! Former leaders then return with entries that no other node has.
 
 use synod_engine::{Engine, Invariants, NodeId, all};
 
@@ -25,32 +25,32 @@ where
     I: Invariants<E>,
     W: Workload<E, A>,
 {
-    /// Parts these nodes from all others, until [`heal`](Self::heal).
+    /// Partitions these nodes from all others, until [`heal`](Self::heal).
     pub fn isolate(&mut self, nodes: &[NodeId]) {
         self.part_sides(nodes, false);
     }
 
-    /// Cuts each of these nodes off by itself, and no others, until [`heal`](Self::heal): they hear nobody,
-    /// not even each other.
+    /// Isolates each of these nodes, also from each other, until [`heal`](Self::heal). Other nodes
+    /// stay connected.
     pub fn unplug(&mut self, nodes: &[NodeId]) {
         let cut = self.world.ids.iter().map(|id| nodes.contains(id)).collect();
         self.part(Cut::Alone { cut });
     }
 
-    /// Lets nothing that these nodes send reach the others, until [`heal`](Self::heal).
+    /// Blocks all messages from these nodes to the others, until [`heal`](Self::heal).
     pub fn silence(&mut self, nodes: &[NodeId]) {
         self.part_sides(nodes, true);
     }
 
-    /// Lets only neighbours in this row hear each other, until [`heal`](Self::heal). Nodes that are
-    /// not named stand at its end.
+    /// Lets only neighbours in `row` communicate, until [`heal`](Self::heal). Unlisted nodes share
+    /// the position after its end.
     pub fn chain(&mut self, row: &[NodeId]) {
         let place = |id: &NodeId| row.iter().position(|node| node == id).unwrap_or(row.len());
         let place = self.world.ids.iter().map(|id| place(id) as u32).collect();
         self.part(Cut::Chain { place });
     }
 
-    /// Lets all nodes hear this one and no other, until [`heal`](Self::heal).
+    /// Lets nodes communicate only with `hub`, until [`heal`](Self::heal).
     pub fn star(&mut self, hub: NodeId) {
         if let Some(hub) = self.world.index(hub) {
             self.part(Cut::Star { hub });
@@ -151,7 +151,8 @@ where
         }
     }
 
-    /// One of these leaders, or the victim if there is none, with others that make no majority.
+    /// A cut that separates a minority containing one of `leaders`, or `victim` if there is no
+    /// leader.
     fn minority_of(&mut self, leaders: &[u32], victim: u32) -> Cut {
         let count = self.nodes.len();
         let dice = &mut self.world.dice.network;
@@ -167,15 +168,15 @@ where
         Cut::Sides { side, one_way: false }
     }
 
-    /// A partition looks for a new leader soon.
+    /// Schedules the partition's next check for a new leader.
     fn follow_later(&mut self, number: u32) {
         const LOOK_EVERY: Span = Span::micros(100, 20_000);
         let after = LOOK_EVERY.draw(&mut self.world.dice.network);
         self.world.queue.push(self.world.now + after, Due::Follow(number));
     }
 
-    /// A partition that follows the leaders cuts off the next one, if there is one on the other side: often
-    /// so soon that the first thing which that one says reaches few.
+    /// May move a leader-following partition to a new leader on the other side. This often happens
+    /// so early that the leader's first message reaches few nodes.
     pub(crate) fn follow_leaders(&mut self, number: u32) {
         const AT_ONCE_PPM: u32 = 300_000;
         let Some(Cut::Sides { side, .. }) = self.world.network.cut(number) else { return };
@@ -190,7 +191,7 @@ where
         self.follow_later(number);
     }
 
-    /// A partition by chance, that strikes `victim`.
+    /// Starts a random partition that affects `victim`.
     pub(crate) fn part_by_chance(&mut self, victim: u32, length: u64) {
         let count = self.nodes.len() as u32;
         let number = if count >= 3 && self.world.dice.network.chance(self.world.faults.shapes_ppm) {
@@ -212,8 +213,8 @@ where
         self.world.queue.push(self.world.now + length, Due::Heal(number));
     }
 
-    /// One of the shapes; the victim stands anywhere in a chain, and at the rim of a star. Those that
-    /// follow the leaders come more often: they find the most.
+    /// Starts a partition of a random shape. The victim is anywhere in a chain, and never the hub
+    /// of a star. Leader-following partitions are more likely, because they find the most bugs.
     fn shape_by_chance(&mut self, victim: u32, length: u64) -> u32 {
         let count = self.nodes.len() as u32;
         let dice = &mut self.world.dice.network;

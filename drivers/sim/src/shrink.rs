@@ -1,30 +1,31 @@
-//! Makes a failure small: delta debugging of its decisions.
+//! Shrinks a failing run by delta debugging its decision log.
 //!
-//! A draw of 0 is the calmest, and a stream that ends goes on with zeros. So a part of a log that is set to
-//! zeros is a part of the run in which nothing happens by chance; what fails with most of them at zero is
-//! told by the few that are left. Parts are tried from the largest to the single draw, in all streams side
-//! by side, so that a budget that ends early has bought the most. What is then left is halved.
+//! A draw of 0 is the least disruptive result, and an exhausted stream continues with zeros.
+//! Zeroing part of a log therefore removes the random events from that part of the run, and the
+//! remaining draws explain the failure. Parts are tried from the largest down to single draws, in
+//! all streams side by side, to gain the most from a limited budget. The remaining draws are then
+//! halved.
 
 use crate::Decisions;
 
-/// The streams in the order in which they are calmed: first what decides which faults there are at all,
-/// since without them all later draws of other streams fall into place.
+/// The order in which streams are shrunk. The streams that select faults come first, since removing
+/// a fault also removes the draws that it causes in other streams.
 const ORDER: [usize; 6] = [0, 3, 2, 1, 5, 4];
 
-/// What came of a smaller log.
+/// The result of replaying a smaller log.
 #[derive(Clone, Debug)]
 pub enum Attempt {
-    /// It fails in the same way. This part of it was made use of: what
-    /// [`Sim::decisions`](crate::Sim::decisions) says of its replay.
+    /// The run fails in the same way. Holds the part of the log that the replay used, from
+    /// [`Sim::decisions`](crate::Sim::decisions).
     Fails(Decisions),
-    /// It does not.
+    /// The run does not fail in the same way.
     Passes,
-    /// It was not tried, nor is any other to be: the budget is spent.
+    /// The budget is spent. This log was not tried, and no other will be.
     Stop,
 }
 
-/// A log that fails like `log` and is no larger; a small one, if `attempt` makes enough runs. It depends on
-/// nothing but what `attempt` says.
+/// Returns a log that fails like `log` and is no larger. The result is small if `attempt` allows
+/// enough runs, and depends only on the answers of `attempt`.
 pub fn shrink(log: Decisions, attempt: impl FnMut(&Decisions) -> Attempt) -> Decisions {
     let mut shrinking = Shrinking { best: log, attempt, is_over: false };
     loop {
@@ -46,7 +47,7 @@ struct Shrinking<F> {
 }
 
 impl<F: FnMut(&Decisions) -> Attempt> Shrinking<F> {
-    /// Takes the change if the run still fails; whether it does.
+    /// Keeps the change if the run still fails. Returns whether it was kept.
     fn change(&mut self, change: impl FnOnce(&mut Decisions)) -> bool {
         let mut changed = self.best.clone();
         change(&mut changed);
@@ -64,7 +65,7 @@ impl<F: FnMut(&Decisions) -> Attempt> Shrinking<F> {
         true
     }
 
-    /// Cuts the end of a stream off, as much as may go.
+    /// Truncates a stream as far as the run still fails.
     fn cut(&mut self, stream: usize) {
         let mut step = self.best.streams[stream].len();
         while step > 0 && !self.is_over {
@@ -76,7 +77,8 @@ impl<F: FnMut(&Decisions) -> Attempt> Shrinking<F> {
         }
     }
 
-    /// Changes draws that can be changed: all of a stream, half of them, a quarter, down to each alone.
+    /// Applies `change` to all eligible draws of a stream, then to halves, quarters, and finally
+    /// single draws.
     fn in_parts(&mut self, change: impl Fn(u64) -> Option<u64>) {
         let mut parts = 1;
         loop {

@@ -1,4 +1,4 @@
-//! A run, and what can be seen of it. Read on in `due.rs`, then `step.rs`.
+//! The simulator's main type and its accessors. Read on in `due.rs`, then `step.rs`.
 
 use std::time::Duration;
 
@@ -19,28 +19,28 @@ use crate::trace::{Step, Trace};
 use crate::workload::{ClientId, Outside, Workload};
 use crate::world::{Later, World};
 
-/// Makes of a node's configuration the one of its next incarnation, which is this one.
+/// Derives the configuration of a wiped node from its old configuration and its new incarnation.
 pub type Newborn<C> = fn(&C, Wipe, Incarnation) -> C;
 
-/// What a node writes down beside its records, not synced: how far it had come, which the next life is told before
-/// it starts, if nothing that was persisted by then is lost.
+/// Hooks for a progress mark that a node saves beside its records, without a sync. The mark is
+/// restored before the next start, unless the crash lost records.
 pub struct Marks<E> {
-    /// How far an engine has come.
+    /// Reads an engine's progress.
     pub of: fn(&E) -> u64,
-    /// Tells that to the engine of a new life.
+    /// Restores the progress in a rebuilt engine.
     pub recall: fn(&mut E, u64),
 }
 
-/// Adds to a story what a step came to.
+/// Adds the outcome of a step to a narrative.
 pub(crate) type Teller<E> = fn(&Scene<'_, E>, &mut Tale);
 
 /// A cluster of engines in virtual time.
 ///
-/// [`run`](Self::run) does a whole run under the faults of its plan. Tests that tell a story drive
-/// it themselves: [`run_for`](Self::run_for), and the faults by hand.
+/// [`run`](Self::run) executes a whole run under the faults of its plan. Scripted tests instead
+/// call [`run_for`](Self::run_for) and inject faults explicitly.
 pub struct Sim<E: Engine, A: App<E>, I, W> {
     pub(crate) plan: Plan,
-    /// The seed that counts: the plan's, or the one of the log that is replayed.
+    /// The effective seed: that of the replayed log, or else the plan's.
     pub(crate) seed: u64,
     pub(crate) nodes: Vec<Node<E, A>>,
     pub(crate) world: World<E, A>,
@@ -49,13 +49,13 @@ pub struct Sim<E: Engine, A: App<E>, I, W> {
     pub(crate) app: A::Config,
     pub(crate) verdict: Verdict,
     pub(crate) effects: Vec<Effect<E>>,
-    /// The configuration of a node that comes back after it lost all that it had.
+    /// Builds the configuration of a node that restarts after a wipe.
     pub(crate) newborn: Option<Newborn<E::Config>>,
     pub(crate) marks: Option<Marks<E>>,
-    /// Tells of a step, if the run is narrated.
+    /// Describes a step, if the run is narrated.
     pub(crate) teller: Option<Teller<E>>,
     next_checkpoint: u64,
-    /// How much came due.
+    /// The number of queue entries processed.
     turns: u64,
 }
 
@@ -111,22 +111,22 @@ where
         sim
     }
 
-    /// Nodes may be wiped by the workload, and come back with what `newborn` makes of their
-    /// configuration: see [`Wipe`]. Without this, [`Outside::wipe`] does nothing.
+    /// Allows the workload to wipe nodes: see [`Wipe`]. A wiped node restarts with the
+    /// configuration that `newborn` returns. Without this, [`Outside::wipe`] does nothing.
     #[must_use]
     pub fn with_wipes(mut self, newborn: Newborn<E::Config>) -> Self {
         self.newborn = Some(newborn);
         self
     }
 
-    /// Nodes leave such marks to their next lives. Without this they leave only records.
+    /// Makes nodes save progress marks across restarts. Without this, they save only records.
     #[must_use]
     pub fn with_marks(mut self, marks: Marks<E>) -> Self {
         self.marks = Some(marks);
         self
     }
 
-    /// From here on, what happens is told in sentences: see [`story`](Self::story).
+    /// Records a narrative of the run from now on: see [`story`](Self::story).
     pub fn narrate(&mut self)
     where
         E: Tells,
@@ -154,21 +154,19 @@ where
         self.report()
     }
 
-    /// [`finish`](Self::finish), where a panic is a verdict.
+    /// Like [`finish`](Self::finish), but turns a panic into a verdict.
     pub fn judge(&mut self) {
         self.guarded(Self::finish);
     }
 
-    /// Runs until the plan's end or the first fault of the code under test; what the clients saw is
-    /// not judged yet.
+    /// Runs until the plan's end or the first failure of the code under test. The clients'
+    /// observations are not checked yet.
     pub fn run_events(&mut self) {
         let end = self.plan.max_time.as_nanos() as u64;
         self.guarded(|sim| while sim.world.events < sim.plan.max_events && sim.step_before(end) {});
     }
 
-    /// From here on [nothing goes wrong](Self::calm): what the protocol promises to do in the end, it
-    /// must do now. Runs until nothing is `missing`; if something still is after this time, the run is
-    /// [stuck](Verdict::Stuck).
+    /// [Stops all faults](Self::calm) and checks liveness. Runs until `missing` returns `None`. If that takes longer than `within`, the run is [stuck](Verdict::Stuck).
     pub fn recover(&mut self, within: Duration, missing: impl Fn(&Self) -> Option<String>) {
         self.guarded(Self::calm);
         if let Some(detail) = self.still_missing(within, missing) {
@@ -176,8 +174,8 @@ where
         }
     }
 
-    /// Runs until nothing is `missing`, but no longer than this, nor beyond the end of the run; gives what
-    /// still is.
+    /// Runs until `missing` returns `None`, `within` has passed, or the run fails. Returns what is
+    /// still missing.
     pub fn still_missing(
         &mut self,
         within: Duration,
@@ -198,18 +196,18 @@ where
         still.filter(|_| self.verdict.is_sound())
     }
 
-    /// The run is over: what must come did not.
+    /// Ends the run with a liveness failure.
     pub fn stuck(&mut self, missing: String) {
         self.world.trace.say(self.world.now, None, format_args!("missing: {missing}"));
         self.verdict = Verdict::Stuck(missing);
     }
 
-    /// Counts an interesting point.
+    /// Counts a coverage point.
     pub fn reached(&mut self, point: &'static str) {
         self.world.sometimes.reached(point);
     }
 
-    /// A panic of the code under test is a verdict.
+    /// Turns a panic of the code under test into a verdict.
     fn guarded(&mut self, run: impl FnOnce(&mut Self)) {
         if let Err(panicked) = Verdict::guard(|| run(self)) {
             self.verdict = panicked;
@@ -223,7 +221,7 @@ where
         self.world.now = end;
     }
 
-    /// Runs until `done`, but no longer than `time`; whether it was done.
+    /// Runs until `done` returns true, for at most `time`. Returns whether it did.
     pub fn run_until(&mut self, time: Duration, mut done: impl FnMut(&Self) -> bool) -> bool {
         let end = self.world.now + time.as_nanos() as u64;
         while !done(self) {
@@ -234,7 +232,7 @@ where
         true
     }
 
-    /// Checks everything now, and what the clients saw. The run should not go on.
+    /// Checks all invariants and the clients' observations. The run should not continue afterwards.
     pub fn finish(&mut self) {
         if self.verdict.is_sound() {
             self.checkpoint();
@@ -244,13 +242,13 @@ where
         }
     }
 
-    /// Whether everything held so far.
+    /// The verdict so far.
     #[must_use]
     pub fn verdict(&self) -> &Verdict {
         &self.verdict
     }
 
-    /// What the run has come to so far.
+    /// The report of the run so far.
     #[must_use]
     pub fn report(&self) -> Report {
         Report {
@@ -277,8 +275,8 @@ where
         self.world.trace.text()
     }
 
-    /// What happened since this was last asked, in sentences, a line for each, if it is
-    /// [narrated](Self::narrate). What would be longer than this is told without details.
+    /// Returns the narrative since the last call, one sentence per line, if the run is
+    /// [narrated](Self::narrate). Omits details if it would be longer than `lines`.
     pub fn story(&mut self, lines: usize) -> Option<String> {
         Some(self.world.trace.tale(self.world.now)?.outline(lines).join("\n"))
     }
@@ -289,7 +287,7 @@ where
         self.world.trace.steps(&self.world.ids)
     }
 
-    /// Every draw so far, if the plan asked to record or to replay them. What ran is not told yet.
+    /// All draws so far, if the plan records or replays them. The `config` field is left empty.
     #[must_use]
     pub fn decisions(&self) -> Option<Decisions> {
         self.world.dice.decisions(self.seed, self.verdict.name())
@@ -319,7 +317,7 @@ where
         self.world.index(node).map_or(&[], |node| self.nodes[node as usize].body.disk.records())
     }
 
-    /// How many blobs a node has on its disk.
+    /// The number of blobs on a node's disk.
     #[must_use]
     pub fn blobs(&self, node: NodeId) -> usize {
         self.world.index(node).map_or(0, |node| self.nodes[node as usize].body.blobs.len())
@@ -336,26 +334,27 @@ where
         &self.workload
     }
 
-    /// The clients, to tell them something.
+    /// Mutable access to the clients.
     pub fn workload_mut(&mut self) -> &mut W {
         &mut self.workload
     }
 
-    /// The invariants, with what they have seen.
+    /// The invariant checker, with its recorded history.
     #[must_use]
     pub fn invariants(&self) -> &I {
         &self.invariants
     }
 
-    /// Asks the engine of `node` for something, past its local user. Nothing happens if it is down.
+    /// Passes a request directly to the engine of `node`, bypassing its local user. Does nothing if
+    /// the node is down.
     pub fn request(&mut self, node: NodeId, token: Token, request: E::Request) {
         if let Some(node) = self.world.index(node) {
             self.give(node, Input::Request { token, request });
         }
     }
 
-    /// Asks the local user of `node` something at once, as who sits beside it; the answer travels. Nothing
-    /// happens if it is down.
+    /// Delivers a call to the local user of `node` without network delay. The answer crosses the
+    /// simulated network. Does nothing if the node is down.
     pub fn call(&mut self, client: ClientId, node: NodeId, call: A::Call) {
         if let Some(node) = self.world.index(node) {
             let caller = self.world.caller(client);
@@ -363,8 +362,8 @@ where
         }
     }
 
-    /// Asks the engine of `node` for all of this at one moment, past its local user: so many of them are one
-    /// batch as the mix lets a batch have.
+    /// Passes several requests at once to the engine of `node`, bypassing its local user. They are
+    /// batched up to the mix's batch size.
     pub fn request_all(
         &mut self,
         node: NodeId,
@@ -380,7 +379,7 @@ where
         }
     }
 
-    /// Asks the engine of `node` for something after this long, if it lives that long.
+    /// Passes a request to the engine of `node` after a delay, unless the node crashes first.
     pub fn request_after(
         &mut self,
         after: Duration,
@@ -395,8 +394,8 @@ where
         }
     }
 
-    /// Does the next thing that is due, if it is due by `end`; false if nothing is, or the run is
-    /// over.
+    /// Processes the next queue entry if it is due by `end`. Returns false if none is, or if the
+    /// run is over.
     fn step_before(&mut self, end: u64) -> bool {
         if !self.verdict.is_sound() || self.world.queue.next_at().is_none_or(|at| at > end) {
             return false;

@@ -1,6 +1,6 @@
-//! A place to keep things that the event queue names by number.
+//! Storage for values that the event queue refers to by number.
 
-/// Values under small numbers that are used again; a number stays valid until its value is taken.
+/// Stores values under small, reused numbers. A number stays valid until its value is taken.
 pub(crate) struct Slab<T> {
     slots: Vec<Option<T>>,
     free: Vec<u32>,

@@ -1,4 +1,4 @@
-//! Batches, steps, and what becomes of their effects.
+//! Input batches, engine steps, and the execution of their effects.
 
 use synod_engine::{
     Context, Effect, Engine, Input, Invariants, Scene, Stepped, To, Violation, When,
@@ -21,7 +21,7 @@ where
     I: Invariants<E>,
     W: Workload<E, A>,
 {
-    /// Lets a node take in what waits for it, batch after batch, until it is busy or has no more.
+    /// Processes a node's pending inputs in batches, until the node is busy or has none left.
     pub(crate) fn pump(&mut self, node: u32) {
         for _ in 0..ENDLESS {
             if !self.batch(node) {
@@ -33,7 +33,7 @@ where
         self.world.violated(Violation { invariant: "time passes", detail });
     }
 
-    /// One batch: some inputs, then the flush, then the disk.
+    /// Processes one batch: some inputs, a flush, and the start of a sync.
     fn batch(&mut self, node: u32) -> bool {
         let Some(first) = self.next_input(node) else { return false };
         self.step(node, first);
@@ -53,7 +53,7 @@ where
         true
     }
 
-    /// What the node takes in next: a timer that is due or the first of its inbox.
+    /// The node's next input: a due timer or the front of its inbox.
     fn next_input(&mut self, node: u32) -> Option<Input<E>> {
         let it = &mut self.nodes[node as usize];
         if it.engine.is_none()
@@ -122,7 +122,7 @@ where
         self.effects = effects;
     }
 
-    /// The one place where effects are told apart.
+    /// Dispatches an effect by its kind.
     fn perform(&mut self, node: u32, effect: Effect<E>) {
         let it = &mut self.nodes[node as usize];
         let body = &mut it.body;
@@ -166,7 +166,7 @@ where
         }
     }
 
-    /// Performs an effect now, or once what was persisted before it is durable.
+    /// Performs an effect now, or once the records before it are durable.
     fn hold(&mut self, node: u32, when: When, effect: Held<E>) {
         let body = &mut self.nodes[node as usize].body;
         if when == When::Held && body.must_hold() {
@@ -176,7 +176,7 @@ where
         }
     }
 
-    /// Performs an effect that waits no longer.
+    /// Performs an effect that no longer waits for the disk.
     pub(crate) fn perform_held(&mut self, node: u32, effect: Held<E>) {
         let id = self.nodes[node as usize].body.id;
         self.took_place(node, &effect.as_asked(id, &self.world.ids));
@@ -200,8 +200,8 @@ where
         }
     }
 
-    /// Tells the invariants what becomes durable when the sync under way ends, or when a crash
-    /// leaves this many records that were at risk.
+    /// Reports to the invariant checker the records that become durable when the current sync ends,
+    /// or when `survivors` at-risk records survive a crash.
     pub(crate) fn made_durable(&mut self, node: u32, survivors: Option<u64>) {
         for record in self.nodes[node as usize].body.disk.to_come(survivors) {
             self.took_place(node, &Effect::Persist(record));

@@ -1,4 +1,4 @@
-//! Many runs on many threads, and what they came to together.
+//! Runs many seeds on several threads and summarizes the results.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,30 +16,30 @@ use crate::tally::Tally;
 /// A batch of runs, one per seed.
 #[derive(Clone, Debug)]
 pub struct Swarm {
-    /// Which seeds.
+    /// The seeds to run.
     pub seeds: Range<u64>,
-    /// On how many threads.
+    /// The number of threads.
     pub jobs: NonZeroUsize,
-    /// No new run begins after so many failures.
+    /// No new run begins after this many failures.
     pub max_failures: usize,
     /// No new run begins after this moment.
     pub until: Option<Instant>,
 }
 
 impl Swarm {
-    /// All of these seeds on as many threads as the machine has, but no more than 10 failures.
+    /// Runs `seeds` on as many threads as the machine has, and stops after 10 failures.
     #[must_use]
     pub fn new(seeds: Range<u64>) -> Self {
         let jobs = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         Self { seeds, jobs, max_failures: 10, until: None }
     }
 
-    /// Makes the runs. `run` makes the one of a seed, in whatever thread calls it.
+    /// Runs the batch. `run` executes one seed and is called from worker threads.
     pub fn run(&self, run: impl Fn(u64) -> Report + Sync) -> Summary {
         self.run_while(|| true, run)
     }
 
-    /// The same; no new run begins once `goes_on` says no.
+    /// Like `run`, but starts no new run once `goes_on` returns false.
     pub fn run_while(
         &self,
         goes_on: impl Fn() -> bool + Sync,
@@ -75,31 +75,31 @@ impl Swarm {
     }
 }
 
-/// What many runs came to.
+/// The combined results of many runs.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
-    /// How many runs were made.
+    /// The number of runs.
     pub runs: u64,
-    /// How much happened in all of them.
+    /// The total number of events.
     pub events: u64,
     /// The runs that were not sound, by seed.
     pub failures: Vec<Report>,
-    /// How often the interesting points were reached.
+    /// Counts of the coverage points reached.
     pub sometimes: Sometimes,
-    /// What went wrong how often.
+    /// Counts of faults and deliveries.
     pub counts: Counts,
-    /// How the runs of each mix spread, by its name.
+    /// Statistics for each fault mix, by name.
     pub mixes: BTreeMap<&'static str, Tally>,
 }
 
 impl Summary {
-    /// Those of `points` that no run reached: what this batch has not tested.
+    /// The `points` that no run reached, and that this batch has therefore not tested.
     #[must_use]
     pub fn missed<'a>(&self, points: &[&'a str]) -> Vec<&'a str> {
         points.iter().copied().filter(|point| self.sometimes.count(point) == 0).collect()
     }
 
-    /// The worst that happened.
+    /// The most severe kind of verdict among the runs.
     #[must_use]
     pub fn worst(&self) -> Kind {
         self.failures.iter().map(|report| report.verdict.kind()).max().unwrap_or(Kind::Ok)

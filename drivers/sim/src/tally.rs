@@ -1,4 +1,4 @@
-//! What runs of one kind came to: how many, and how they spread.
+//! Statistics over the runs of one fault mix.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use crate::report::Report;
 /// Runs under one mix of faults.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
-    /// How many.
+    /// The number of runs.
     pub runs: u64,
-    /// How many were not sound.
+    /// The number of runs that were not sound.
     pub failures: u64,
     /// Events of a run.
     pub events: Spread,
@@ -41,7 +41,7 @@ impl Tally {
     }
 }
 
-/// Numbers, of which only mean and deviation are kept.
+/// The mean and standard deviation of a series of numbers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Spread {
     count: f64,
@@ -60,13 +60,13 @@ impl Spread {
         self.squares += part.squares;
     }
 
-    /// The mean; 0 of nothing.
+    /// The mean; 0 for an empty series.
     #[must_use]
     pub fn mean(&self) -> f64 {
         self.sum / self.count.max(1.0)
     }
 
-    /// The standard deviation; 0 of nothing.
+    /// The standard deviation; 0 for an empty series.
     #[must_use]
     pub fn deviation(&self) -> f64 {
         (self.squares / self.count.max(1.0) - self.mean() * self.mean()).max(0.0).sqrt()

@@ -1,7 +1,7 @@
 //! The timers that an engine has set.
 
-/// A handful of named deadlines. Setting one is cheap: the driver is armed for the soonest deadline
-/// it ever heard of and looks again when that comes.
+/// A small set of named deadlines. Setting one is cheap: the driver wakes at the earliest deadline
+/// that was set, even if it has since moved, and then checks again.
 pub(crate) struct Timers<T> {
     set: Vec<(u64, T)>,
     /// No timer is due before this.

@@ -1,4 +1,4 @@
-//! What happened, as a rolling hash always, and as text or step by step when asked.
+//! The trace of a run: always a rolling hash, and on request text or a list of steps.
 
 use std::fmt::{self, Write};
 use std::time::Duration;
@@ -12,18 +12,18 @@ pub(crate) struct Trace {
     hash: u64,
     text: Option<String>,
     steps: Option<Vec<(u64, u32, u64)>>,
-    /// What happened in sentences, if it is narrated.
+    /// The narrative of the run, if enabled.
     tale: Option<Tale>,
 }
 
-/// One thing that happened, as far as the hash knows it.
+/// An event of a run, reduced to the fields that enter the trace hash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Step {
-    /// When, in virtual time.
+    /// The virtual time of the event.
     pub at: Duration,
-    /// To which node; `None` if to none of them.
+    /// The affected node, if any.
     pub node: Option<NodeId>,
-    /// What: the kind of the event, and what goes with it.
+    /// The kind of the event and its details, packed into one number.
     pub what: u64,
 }
 
@@ -35,7 +35,7 @@ impl fmt::Display for Step {
     }
 }
 
-/// Where two runs part that should be one; `None` if they do not.
+/// Describes the first step at which two runs differ; `None` if they are identical.
 #[must_use]
 pub fn parting(one: &[Step], two: &[Step]) -> Option<String> {
     let same = one.iter().zip(two).take_while(|(one, two)| one == two).count();
@@ -50,7 +50,7 @@ impl Trace {
         Self { hash: 0, text, steps, tale: None }
     }
 
-    /// Takes an event into the hash.
+    /// Adds an event to the hash.
     pub(crate) fn event(&mut self, now: u64, node: u32, what: u64) {
         self.hash = (self.hash.rotate_left(23) ^ now).wrapping_mul(0x9E37_79B9_7F4A_7C15)
             ^ (u64::from(node) << 48 ^ what).wrapping_mul(0xD6E8_FEB8_6659_FD93);
@@ -67,7 +67,7 @@ impl Trace {
         self.text.is_some()
     }
 
-    /// Whether anybody will read what happened.
+    /// Whether a text trace or a narrative is being recorded.
     pub(crate) fn is_read(&self) -> bool {
         self.has_text() || self.tale.is_some()
     }
@@ -85,19 +85,19 @@ impl Trace {
         self.steps.iter().flatten().map(step).collect()
     }
 
-    /// From here on, what happens is told in sentences.
+    /// Enables the narrative from now on.
     pub(crate) fn narrate(&mut self) {
         self.tale.get_or_insert_default();
     }
 
-    /// The story so far, to go on with, if there is one.
+    /// The narrative, if enabled, with its time set to `now`.
     pub(crate) fn tale(&mut self, now: u64) -> Option<&mut Tale> {
         let tale = self.tale.as_mut()?;
         tale.at(Duration::from_nanos(now));
         Some(tale)
     }
 
-    /// Adds to the story, if there is one, what befell a node, or all of them.
+    /// Adds an event of one node, or of the whole cluster, to the narrative if it is enabled.
     pub(crate) fn befell(&mut self, now: u64, node: Option<NodeId>, what: fmt::Arguments<'_>) {
         match (self.tale(now), node) {
             (None, _) => {}

@@ -9,17 +9,17 @@ use crate::queue::Due;
 use crate::world::World;
 use crate::{App, Dice, Verdict};
 
-/// A client of the cluster, numbered by the workload as it likes.
+/// A client of the cluster. The workload chooses the numbers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ClientId(pub u32);
 
-/// All clients of a run. They talk to [`App`]s over links that delay and lose; virtual time orders
-/// what they see, so histories can be recorded here.
+/// All clients of a run. They reach [`App`]s over links that delay and lose messages. Virtual time
+/// orders their observations, so histories can be recorded here.
 pub trait Workload<E: Engine, A: App<E>> {
-    /// The run begins: wake the clients that shall act.
+    /// Called when the run begins, to schedule the clients' first actions.
     fn begin(&mut self, outside: &mut Outside<'_, E, A>);
 
-    /// The time for which a client asked by [`Outside::wake`] has come.
+    /// Called when a delay set by [`Outside::wake`] has passed.
     fn woken(&mut self, outside: &mut Outside<'_, E, A>, client: ClientId);
 
     /// An answer reaches a client. A call may be answered late, twice or never.
@@ -31,13 +31,13 @@ pub trait Workload<E: Engine, A: App<E>> {
         answer: A::Answer,
     );
 
-    /// The run is over: judge what the clients saw.
+    /// Checks the clients' observations at the end of the run.
     fn finish(&mut self) -> Verdict {
         Verdict::Sound
     }
 }
 
-/// What the world lends a [`Workload`] for the length of one call.
+/// A [`Workload`]'s access to the simulation for the duration of one callback.
 pub struct Outside<'a, E: Engine, A: App<E>> {
     pub(crate) world: &'a mut World<E, A>,
 }
@@ -49,7 +49,7 @@ impl<E: Engine, A: App<E>> Outside<'_, E, A> {
         Duration::from_nanos(self.world.now)
     }
 
-    /// Chance, of the stream that all clients share.
+    /// The random stream that all clients share.
     pub fn dice(&mut self) -> &mut Dice {
         &mut self.world.dice.clients
     }
@@ -60,8 +60,8 @@ impl<E: Engine, A: App<E>> Outside<'_, E, A> {
         &self.world.ids
     }
 
-    /// Asks the app of `node` something; the call travels, and may be lost. Its number comes back
-    /// with the answer.
+    /// Sends a call to the app of `node`. The call may be delayed or lost. Returns the call's
+    /// number, which the answer carries.
     pub fn call(&mut self, client: ClientId, node: NodeId, call: A::Call) -> u64 {
         self.world.call(client, node, call)
     }
@@ -71,28 +71,29 @@ impl<E: Engine, A: App<E>> Outside<'_, E, A> {
         self.world.wake_client(client, after.as_nanos() as u64);
     }
 
-    /// Has a node lose all that it had, at once: see [`Sim::wipe`](crate::Sim::wipe). It comes back by
-    /// itself, as [`Sim::with_wipes`](crate::Sim::with_wipes) says, and counts again for those who are
-    /// [told](crate::Desk::contacts) of its new incarnation.
+    /// Erases all data of a node immediately: see [`Sim::wipe`](crate::Sim::wipe). The node
+    /// restarts automatically, as configured by [`Sim::with_wipes`](crate::Sim::with_wipes). Peers
+    /// count it in quorums again once they are [notified](crate::Desk::contacts) of its new
+    /// incarnation.
     pub fn wipe(&mut self, node: NodeId, wipe: Wipe) {
         if let Some(node) = self.world.index(node) {
             self.world.queue.push(self.world.now, Due::Wipe(node, wipe));
         }
     }
 
-    /// Which life of its directory a node has now.
+    /// The current incarnation of a node's data directory.
     #[must_use]
     pub fn incarnation(&mut self, node: NodeId) -> Option<Incarnation> {
         let node = self.world.index(node)?;
         Some(self.world.network.acquaintances().incarnation(node))
     }
 
-    /// Counts an interesting point.
+    /// Counts a coverage point.
     pub fn reached(&mut self, point: &'static str) {
         self.world.sometimes.reached(point);
     }
 
-    /// Ends the run: something happened that must never happen.
+    /// Ends the run with an invariant violation.
     pub fn violated(&mut self, violation: Violation) {
         self.world.violated(violation);
     }

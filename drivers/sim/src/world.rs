@@ -1,4 +1,4 @@
-//! Everything that nodes share: time, the queue of what will happen, the network, chance, the trace.
+//! The state that all nodes share: time, the event queue, the network, randomness and the trace.
 
 use synod_engine::{
     Blob, Class, Engine, Incarnation, Input, Message, NodeId, Record, Sometimes, Violation,
@@ -18,12 +18,12 @@ use crate::slab::Slab;
 use crate::trace::Trace;
 use crate::workload::ClientId;
 
-/// How long a byte of an attachment takes.
+/// Transfer time per byte of an attachment.
 const NANOS_PER_BYTE: u64 = 10;
 
 pub(crate) struct World<E: Engine, A: App<E>> {
     pub(crate) now: u64,
-    /// How much has happened.
+    /// The number of events so far.
     pub(crate) events: u64,
     pub(crate) queue: Queue,
     pub(crate) ids: Vec<NodeId>,
@@ -41,18 +41,18 @@ pub(crate) struct World<E: Engine, A: App<E>> {
     calls: u64,
 }
 
-/// A message under way.
+/// A message in flight.
 pub(crate) struct Flight<E: Engine> {
     pub(crate) from: u32,
     pub(crate) to: u32,
     pub(crate) route: Route,
-    /// What the network said of the two when it was sent: see [`Network::generation`].
+    /// The value of [`Network::generation`] for the two nodes when the message was sent.
     pub(crate) generation: u64,
     pub(crate) message: E::Message,
     pub(crate) attachment: Option<Box<(Blob, Pieces)>>,
 }
 
-/// Something put off.
+/// A deferred action.
 pub(crate) enum Later<E: Engine, A: App<E>> {
     Input { node: u32, life: u32, input: Input<E> },
     Alarm { node: u32, life: u32, tag: u64 },
@@ -93,7 +93,7 @@ impl<E: Engine, A: App<E>> World<E, A> {
         }
     }
 
-    /// Counts something that happened and takes it into the trace's hash.
+    /// Counts an event and adds it to the trace hash.
     pub(crate) fn event(&mut self, node: u32, what: u64) {
         self.events += 1;
         self.trace.event(self.now, node, what);
@@ -103,13 +103,13 @@ impl<E: Engine, A: App<E>> World<E, A> {
         self.violation.get_or_insert(violation);
     }
 
-    /// Puts something off.
+    /// Schedules an action `after` nanoseconds from now.
     pub(crate) fn later(&mut self, after: u64, later: Later<E, A>) {
         let slot = self.laters.insert(later);
         self.queue.push(self.now.saturating_add(after), Due::Later(slot));
     }
 
-    /// How long a sync of this disk takes that begins now, if the disk works.
+    /// Draws the duration in nanoseconds of a sync that begins now on a working disk.
     pub(crate) fn sync_time<R: Record>(&mut self, disk: &Disk<R>) -> u64 {
         1 + disk.latency + self.dice.disk.below(disk.latency / 2 + 1)
     }
@@ -123,8 +123,8 @@ impl<E: Engine, A: App<E>> World<E, A> {
         self.ids.binary_search(&id).ok().map(|index| index as u32)
     }
 
-    /// The way a message takes that is sent, or held to be sent, at this moment; `None` if it is
-    /// ordered and there is no session for it to travel in.
+    /// The route of a message that is sent or held now. `None` for an ordered message without an
+    /// open session.
     pub(crate) fn route(&self, from: u32, to: u32, message: &E::Message) -> Option<Route> {
         match (self.transport, message.class()) {
             (Transport::Sessions, Class::Ordered { lane }) => {
@@ -136,7 +136,7 @@ impl<E: Engine, A: App<E>> World<E, A> {
         }
     }
 
-    /// Sends a message on its way, unless that way is gone.
+    /// Sends a message, or drops it if its route no longer exists.
     pub(crate) fn send(
         &mut self,
         from: u32,
@@ -220,7 +220,7 @@ impl<E: Engine, A: App<E>> World<E, A> {
         }
     }
 
-    /// A node was told which incarnations of its peers are meant.
+    /// Sets the incarnations that `node` expects of its peers.
     pub(crate) fn told_contacts(
         &mut self,
         node: u32,
@@ -231,7 +231,7 @@ impl<E: Engine, A: App<E>> World<E, A> {
         self.network.acquaintances().told(node, contacts.into_iter());
     }
 
-    /// Ends a session: both ends will see it, and later a new one.
+    /// Ends a session. Schedules the notification of both ends, and then a reconnect.
     pub(crate) fn end_session(&mut self, link: u32) {
         let Some(open) = self.links.end(link) else { return };
         self.counts.sessions_lost += 1;
@@ -252,7 +252,7 @@ impl<E: Engine, A: App<E>> World<E, A> {
         self.queue.push(self.now + nanos + attempt, Due::Reconnect(link));
     }
 
-    /// Whose call the next one is.
+    /// Assigns a number to the next call of `client`.
     pub(crate) fn caller(&mut self, client: ClientId) -> Caller {
         self.calls += 1;
         Caller { client, call: self.calls }
@@ -274,7 +274,7 @@ impl<E: Engine, A: App<E>> World<E, A> {
         self.queue.push(self.now.saturating_add(after), Due::Client(client.0));
     }
 
-    /// What clients say and hear is delayed and lost like a datagram.
+    /// Delays or drops a client's call or answer, like a datagram.
     fn travel(&mut self, words: Later<E, A>) {
         if self.dice.clients.chance(self.faults.loss_ppm) {
             self.counts.lost += 1;

@@ -13,7 +13,7 @@ const B: NodeId = NodeId(2);
 const C: NodeId = NodeId(3);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Three nodes that do nothing unless asked, in a calm world.
+/// Three idle nodes, without faults.
 fn calm() -> Sim<Toy, (), Unchecked, ()> {
     let plan = Plan { mix: Mix::CALM, trace: true, ..Plan::default() };
     let mut sim = Sim::new(plan, toy::idle(3), (), Unchecked, ());

@@ -81,7 +81,7 @@ fn dice_replay_what_they_recorded() {
     assert_eq!(roll(&mut Dice::replaying(recording.recorded().unwrap().to_vec())), rolled);
 }
 
-/// A client that looks at something outside of the run, once.
+/// A non-deterministic client that reads state from outside the run.
 struct Peeping<'a>(&'a AtomicU64);
 
 impl Workload<Toy, ()> for Peeping<'_> {

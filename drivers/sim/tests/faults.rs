@@ -1,4 +1,4 @@
-//! Each kind of fault does what it says, and comes by chance where a mix has it.
+//! Each kind of fault has its documented effect, and occurs in the mixes that include it.
 
 use crate::toy;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const D: NodeId = NodeId(4);
 const E: NodeId = NodeId(5);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Nodes that do nothing unless asked, in a calm world.
+/// Idle nodes, without faults.
 fn calm(nodes: u64, transport: Transport) -> Sim<Toy, (), Promises, ()> {
     let plan = Plan { mix: Mix::CALM, transport, ..Plan::default() };
     let mut sim = Sim::new(plan, toy::idle(nodes), (), Promises::default(), ());
@@ -23,7 +23,7 @@ fn calm(nodes: u64, transport: Transport) -> Sim<Toy, (), Promises, ()> {
     sim
 }
 
-/// Who has heard of each node's newest number, after every node has told the others one.
+/// Makes every node broadcast a number. Returns, for each node, the nodes that received its number.
 fn hearers(sim: &mut Sim<Toy, (), Promises, ()>, nodes: &[NodeId]) -> Vec<Vec<NodeId>> {
     let number = 1 + sim.now().as_nanos() as u64;
     nodes.iter().for_each(|node| sim.request(*node, Token(number), Ask::Keep(number)));
@@ -51,7 +51,7 @@ fn in_a_star_only_the_hub_is_heard() {
     assert_eq!(hearers(&mut sim, &all), [vec![C], vec![C], vec![A, B, D, E], vec![C], vec![C]]);
 }
 
-/// A node that writes a blob and keeps an eye on its disk.
+/// An app that writes a blob and records whether its disk is full.
 struct Porter {
     blob: Blob,
     full: bool,
@@ -126,7 +126,7 @@ fn a_wiped_node_remembers_nothing_and_counts_for_nobody_until_it_is_admitted() {
     }
 }
 
-/// How far the clocks of all nodes went in a minute, in the order of their ids.
+/// The time that each node's clock advances in one virtual minute, in id order.
 fn minute(sim: &mut Sim<Toy, (), Unchecked, ()>) -> Vec<Duration> {
     let read = |sim: &Sim<Toy, (), Unchecked, ()>| -> Vec<u64> {
         [A, B, C].iter().map(|node| sim.engine(*node).expect("up").pings).collect()

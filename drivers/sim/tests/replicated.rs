@@ -1,5 +1,5 @@
-//! A state machine above a log: nothing acknowledged is lost, and a log that breaks its word is
-//! found out.
+//! Tests a state machine on a log: no acknowledged write is lost, and a log that breaks its
+//! guarantees is detected.
 
 use std::time::Duration;
 
@@ -44,11 +44,11 @@ impl StateMachine for Count {
     }
 }
 
-/// One client, one call at a time: what it was told never gets less.
+/// A single client with one call at a time. Checks that the returned count never decreases.
 #[derive(Default)]
 struct Client {
     call: u64,
-    /// When it gives up waiting, and asks again.
+    /// The virtual time at which the client times out and calls again.
     patience: Duration,
     told: u64,
     done: u64,

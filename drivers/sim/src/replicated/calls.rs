@@ -1,4 +1,4 @@
-//! What clients ask of a [`Replica`](super::Replica), and what they hear.
+//! The calls that clients send to a [`Replica`](super::Replica), and their answers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,68 +10,68 @@ use synod_replica::Answer as Ended;
 
 use crate::Caller;
 
-/// What a client asks.
+/// A client's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call<Q> {
     /// Replicate and apply this command.
     Write(Bytes),
-    /// Answer this from a state that has everything that was committed before.
+    /// Answer this query from a state that includes everything committed before the request.
     Read(Q),
-    /// Change who belongs to the group.
+    /// Change the group's membership.
     Change(Vec<Change>),
-    /// Hand leadership over.
+    /// Transfer leadership.
     Transfer(Option<NodeId>),
-    /// Answer this from the state as it is, old or not.
+    /// Answer this query from the local state, which may be stale.
     Stale(Q),
-    /// Say what you are and who the members are.
+    /// Report the node's role and the membership.
     Ask,
 }
 
-/// What a client hears.
+/// The answer to a client's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer<R, A> {
-    /// Of a write: what the state machine responded.
+    /// The outcome of a write, with the state machine's response.
     Written(Outcome<R>),
-    /// Of a read.
+    /// The outcome of a read.
     Read(Outcome<A>),
-    /// Of a change of members.
+    /// The outcome of a membership change.
     Changed(Outcome<()>),
-    /// Of a transfer of leadership.
+    /// The outcome of a leadership transfer.
     Transferred(Outcome<()>),
-    /// Of a question that any state answers.
+    /// The result of a stale read.
     Stale {
-        /// Which life of the node answers; within one, its state never goes back.
+        /// The node's start count. Between two restarts, its state never goes back.
         life: u32,
         /// The last entry in that state.
         applied: Index,
-        /// What it says.
+        /// The query's result.
         answer: A,
     },
-    /// What a node says of itself.
+    /// A node's report of its status.
     Told {
         /// Its role.
         role: Role,
-        /// Who leads, as far as it knows.
+        /// The leader, if known.
         leader: Option<NodeId>,
-        /// In which epoch.
+        /// The node's epoch.
         epoch: Epoch,
         /// The members, as far as it knows.
         members: Arc<Membership>,
     },
 }
 
-/// Who asked, and when.
+/// The caller and time of a request.
 #[derive(Clone, Copy)]
 pub(super) struct Asker {
     pub(super) caller: Caller,
     /// Virtual time since the run began.
     pub(super) since: Duration,
-    /// Whether it was for another leader: else an operation is a change of members.
+    /// Whether the request is a leadership transfer. Other operations are membership changes.
     pub(super) transfers: bool,
 }
 
 impl Asker {
-    /// What it hears.
+    /// Converts a replica's answer into the client's answer.
     pub(super) fn hears<S: StateMachine>(
         &self,
         answer: Ended<S>,

@@ -12,17 +12,17 @@ use synod_engine::{
     Blob, Class, Context, Corrupt, Engine, Input, Instant, Message, Record, Sound, TaskId, Token,
 };
 
-/// How a log can break its word.
+/// A bug to inject into the log.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Bug {
     None,
-    /// Some committed entries are not told.
+    /// Some committed entries are not reported.
     Gap,
     /// Some requests end twice.
     Twice,
     /// Reads are ready before their index.
     EarlyRead,
-    /// Commits are told before they are durable.
+    /// Commits are reported before they are durable.
     NotHeld,
 }
 

@@ -1,7 +1,8 @@
-//! A toy protocol: every node keeps numbers, and promises the others that it does.
+//! A toy protocol: every node stores numbers, and promises the others that it does.
 //!
-//! A request is persisted, promised to all others in two lanes, and told to oneself and to the local
-//! user: all held. Pings go out now. Nothing depends on any of it, so tests see what the driver does.
+//! A requested number is persisted, promised to all peers in two lanes, and reported to the node
+//! itself and to its local user. All of these effects are held. Pings are sent immediately. No
+//! logic depends on any of them, so tests observe only the driver.
 
 #![allow(dead_code, unreachable_pub, reason = "an example uses a part, too")]
 
@@ -20,7 +21,7 @@ use synod_engine::{
 pub struct Toy {
     pub config: Config,
     pub kept: Vec<u64>,
-    /// Which of them it knows to be durable, since it told itself.
+    /// The numbers known to be durable, from the node's messages to itself.
     pub durable: Vec<u64>,
     /// The last number promised by each peer in each lane of this session.
     pub heard: BTreeMap<(NodeId, u8), u64>,
@@ -29,7 +30,7 @@ pub struct Toy {
     pub pings: u64,
     pub pinged: u64,
     pub carried: Vec<Blob>,
-    /// Whether something came after the last flush.
+    /// Whether an input arrived after the last flush.
     pub dirty: bool,
     next: u64,
 }
@@ -38,11 +39,11 @@ pub struct Toy {
 pub struct Config {
     pub me: NodeId,
     pub peers: Vec<NodeId>,
-    /// How often to ping all others.
+    /// Interval between pings to all peers.
     pub beat: Duration,
-    /// Keep a number of one's own at every so many beats; 0 for never.
+    /// Number of ping intervals between numbers that the node stores unasked; 0 for never.
     pub keep_every: u64,
-    /// Whether the numbers kept so far are one checkpoint after so many; 0 for never.
+    /// Number of stored numbers between checkpoints; 0 for never.
     pub checkpoint_every: usize,
 }
 
@@ -246,11 +247,12 @@ impl fmt::Display for Event {
     }
 }
 
-/// What was promised is never lost; in a session it comes in order and without a hole.
+/// Checks that promised numbers are never lost, and arrive in order and without gaps within a
+/// session.
 #[derive(Default)]
 pub struct Promises {
     pub heard: BTreeMap<NodeId, BTreeSet<u64>>,
-    /// What took place on each disk.
+    /// The numbers that became durable on each disk.
     pub durable: BTreeMap<NodeId, Vec<u64>>,
     /// Whether messages travel in sessions.
     pub ordered: bool,
