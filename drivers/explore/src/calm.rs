@@ -1,4 +1,4 @@
-//! What becomes of a cluster as long as nothing goes wrong.
+//! Fault-free runs of a cluster, used to settle it and to check its goal.
 
 use synod_engine::NodeId;
 
@@ -8,13 +8,14 @@ use crate::state::State;
 use crate::trail::End;
 use crate::turn::Turn;
 
-/// More than any protocol needs to come to its goal from anywhere.
+/// Maximum number of moves in a fault-free run. No protocol needs this many to reach its goal.
 const PATIENCE: usize = 20_000;
 
-/// A bad end that a history comes to though nothing goes wrong any more.
+/// A failure that a history reaches without further faults.
 pub(crate) struct Outlook {
     end: End,
-    /// Whether a timer must fire first. If none must, the search comes to it by itself, and tells each step.
+    /// Whether a timer must fire first. Otherwise the search itself reaches the failure and reports
+    /// each step.
     pub(crate) is_out_of_reach: bool,
 }
 
@@ -42,7 +43,7 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
         (state, commands)
     }
 
-    /// What is wrong with a history that ends here, if anything is.
+    /// The failure of a history that ends in `state`, if any.
     pub(crate) fn end(&self, state: &State<E, I>) -> Option<End> {
         match &state.broken {
             Some(broken) => Some(End::Broken((**broken).clone())),
@@ -50,20 +51,22 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
         }
     }
 
-    /// What comes of a history that goes on from here, if it is bad. The goal must be reached when all nodes are up, all
-    /// disks sync, each message arrives, in the order in which they were sent, and timers fire when nothing is under
-    /// way, the earliest first; also if no datagram arrives that is under way here.
+    /// The failure of a fault-free continuation from `state`, if any. In that continuation, all
+    /// nodes are up, all disks sync, and messages arrive in send order. Timers fire in deadline
+    /// order when no message is in flight. The goal must also be reached if all datagrams now in
+    /// flight are lost.
     pub(crate) fn outlook(&self, state: &State<E, I>) -> Option<Outlook> {
         let goal = self.goal.as_ref()?;
         self.settle(goal, state.clone()).or_else(|| {
-            // Datagrams that were ignored are still under way. They must not be what helps in the end.
+            // Ignored datagrams are still in flight. Reaching the goal must not depend on them.
             let has_late = self.network == Network::Datagrams && !state.flights.is_empty();
             let all_lost = || State { flights: Vec::new(), ..state.clone() };
             has_late.then(all_lost).and_then(|state| self.settle(goal, state))
         })
     }
 
-    /// Lets the cluster go on from here until the goal is reached; if it is not, what happens instead.
+    /// Runs the cluster without faults until it reaches the goal. Returns the failure if it does
+    /// not.
     fn settle(&self, goal: &Goal<E>, state: State<E, I>) -> Option<Outlook> {
         let mut has_fired = false;
         let mut turn = Turn::new(self, state, 0);
@@ -92,7 +95,7 @@ fn is_reached<E: Explored, I>(goal: fn(&[(NodeId, &E)]) -> bool, state: &State<E
     up.len() == state.nodes.len() && goal(&up)
 }
 
-/// What happens next where all goes well.
+/// The next move of a fault-free run.
 fn next<E: Explored, I>(state: &State<E, I>) -> Option<What> {
     let is_down = |at: &usize| state.nodes[*at].node.engine.is_none();
     let is_still = |at: &usize| state.nodes[*at].node.unsynced.is_some();

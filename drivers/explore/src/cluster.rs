@@ -1,4 +1,4 @@
-//! A cluster whose engine is forgotten: one search, compiled once, serves them all.
+//! A cluster with its engine type erased, so that the search is compiled once for all engines.
 
 use std::any::Any;
 use std::hash::{Hash, Hasher};
@@ -11,17 +11,18 @@ use crate::scope::{Budget, Explored, Folds, Scope};
 use crate::state::State;
 use crate::trail::{End, Followed, Impossible};
 
-/// What a search asks of a [`Scope`].
+/// The operations that a search needs from a [`Scope`].
 pub(crate) trait Cluster: Send + Sync {
     fn first(&self) -> Moment;
 
-    /// All that may happen next.
+    /// Appends all possible moves.
     fn moves(&self, moment: &Moment, moves: &mut Vec<Move>);
 
-    /// What comes of it, and what was reached on the way; see [`Scope::after`].
+    /// The state after a move, and the coverage points reached; see [`Scope::after`].
     fn after(&self, moment: &Moment, it: Move) -> Option<(Moment, Sometimes)>;
 
-    /// Whether the goal is reached from here; `None` where more may go wrong, or this one is not followed.
+    /// Whether the goal is reached from this state. `None` if more faults can happen, or if the
+    /// state is not sampled for this check.
     fn ends_well(&self, moment: &Moment) -> Option<bool>;
 
     fn has_goal(&self) -> bool;
@@ -30,11 +31,11 @@ pub(crate) trait Cluster: Send + Sync {
 
     fn follow(&self, commands: &[String]) -> Result<Followed, Impossible>;
 
-    /// What the nodes do when they start, before anything else happens.
+    /// Describes the nodes' actions at start, before the first move.
     fn beginning(&self) -> Vec<String>;
 }
 
-/// A state of it. Equal ones have the same future.
+/// A type-erased cluster state. Equal states have the same future.
 #[derive(Clone)]
 pub(crate) struct Moment {
     pub(crate) print: u64,
@@ -90,7 +91,7 @@ impl<E: Explored, I: Folds<E>> Cluster for Scope<E, I> {
             self.moves(state, &mut moves);
             moves.into_iter().any(|it| self.after(state, it).is_some())
         };
-        // Where messages are sent for ever, something is always left to happen.
+        // A protocol that sends messages forever always has a move left.
         let is_over = state.left == Budget::NONE || !goes_on();
         is_over.then(|| !self.outlook(state).is_some_and(|bad| bad.is_out_of_reach))
     }

@@ -1,23 +1,26 @@
-//! Runs small clusters of engines in every order in which things can happen.
+//! Runs small clusters of engines in every possible order of events.
 //!
-//! The simulator draws one history after the other; the explorer looks at all of them, within a
-//! [`Budget`] of timeouts, crashes, losses, duplicates and disks that stand still. What breaks is told by the
-//! shortest history that leads there, as a scenario ([`Trail`]). If nothing does, nothing of this size can.
+//! The simulator samples histories at random. The explorer checks all of them, within a [`Budget`]
+//! of timeouts, crashes, losses, duplicates and disk stalls. A failure is reported as the shortest
+//! history that leads to it, written as a scenario ([`Trail`]). If the search finds none, no
+//! history of this size fails.
 //!
-//! # What a step is
+//! # Steps and states
 //!
-//! A message arrives, a timer fires, a user asks, a node crashes or starts: the node takes it in, flushes, and goes
-//! on as long as its own effects give it more; then the next step. Two states are the same if the
-//! [fingerprints](synod_engine::Engine::fingerprint) of their engines are, and what is under way, set, asked and written,
-//! and what the invariants remember of the past.
+//! A step begins when a message arrives, a timer fires, a user makes a request, or a node crashes
+//! or starts. The node processes the input, flushes, and continues while its own effects produce
+//! more inputs. Two states are equal if they agree in the
+//! [fingerprints](synod_engine::Engine::fingerprint) of their engines, the messages in flight, the
+//! timers, the requests made, the written records, and the invariant checker's history.
 //!
-//! # What is left out
+//! # Limitations
 //!
-//! - Chance: all draws of an engine are the same. Timeouts need none here, since any may come first.
+//! - Randomness is not explored: an engine's draws are always the same. Timeouts need no randomness
+//!   here, since any of them may fire first.
 //! - Tasks never finish.
-//! - Fingerprints have 64 bits: among ten million states two are taken for one in one search of 300,000.
+//! - Fingerprints have 64 bits. With ten million states, one search in 300,000 has a collision.
 //!
-//! The search itself is [stateright](https://docs.rs/stateright)'s.
+//! The search itself is done by [stateright](https://docs.rs/stateright).
 //!
 //! Read on: [`Scope`], [`Exploration`], `moves.rs`, `turn.rs`, `search.rs`.
 

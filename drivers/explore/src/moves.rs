@@ -1,4 +1,4 @@
-//! What may happen next, and what comes of it.
+//! The moves that are possible in a state, and their results.
 
 use std::sync::Arc;
 
@@ -8,22 +8,22 @@ use crate::scope::{Explored, Folds, Network, Scope};
 use crate::state::{Node, State};
 use crate::turn::Turn;
 
-/// One thing that may happen.
+/// A possible transition between two states.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Move {
     pub(crate) what: What,
-    /// The disk of the node that it happens to stands still from here on.
+    /// Whether the disk of the affected node stalls from this move on.
     pub(crate) stalls: bool,
 }
 
-/// Nodes, messages and requests are named by their places.
+/// The kind of a move. Nodes, messages and requests are identified by index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum What {
     Deliver(usize),
-    /// Delivers it, and it stays under way.
+    /// Delivers the message and keeps a copy in flight.
     Repeat(usize),
     Lose(usize),
-    /// Which of the node's timers.
+    /// Fires a timer, given by node index and timer index.
     Fire(usize, usize),
     Ask(usize, usize),
     Crash(usize),
@@ -32,7 +32,7 @@ pub(crate) enum What {
 }
 
 impl<E: Explored, I: Folds<E>> Scope<E, I> {
-    /// All that may happen in this state.
+    /// Appends all moves that are possible in `state`.
     pub(crate) fn moves(&self, state: &State<E, I>, moves: &mut Vec<Move>) {
         if state.broken.is_some() {
             return;
@@ -48,7 +48,7 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
             let before = &state.flights[..place];
             let waits = match self.network {
                 Network::Links | Network::Lanes => before.iter().any(|it| it.is_ahead_of(flight)),
-                // One of two that are alike stands for both.
+                // Of two identical datagrams, only the first needs exploring.
                 Network::Datagrams => before.iter().any(|it| it.print == flight.print),
             };
             if waits {
@@ -96,8 +96,8 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
         }
     }
 
-    /// The state after this; `None` if it is as good as the one before: the disk stands still and nothing was written, or
-    /// a datagram was ignored, which may as well be late.
+    /// The state after a move. Returns `None` for a redundant move: a disk stalled with nothing
+    /// written, or a datagram was ignored, which is equivalent to it being late.
     pub(crate) fn after(&self, state: &State<E, I>, it: Move) -> Option<Turn<'_, E, I>> {
         let mut turn = Turn::new(self, state.clone(), 0);
         let at = turn.make(it);
@@ -111,7 +111,7 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
             || matches!(it.what, What::Crash(_) | What::Restart(_));
         turn.state.reprint(self, (!all_changed).then_some(at));
         if turn.state.memory == state.memory {
-            // They remember the same: one copy serves both states.
+            // The checker's state is unchanged, so both states share one copy.
             turn.state.invariants = Arc::clone(&state.invariants);
         }
         let is_datagram = self.network == Network::Datagrams && matches!(it.what, What::Deliver(_));
@@ -121,7 +121,7 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
 }
 
 impl<E: Explored, I: Folds<E>> Turn<'_, E, I> {
-    /// Lets this happen; the place of the node that it happened to.
+    /// Performs a move. Returns the index of the affected node.
     pub(crate) fn make(&mut self, Move { what, stalls }: Move) -> usize {
         let state = &mut self.state;
         let at = match what {
@@ -181,7 +181,7 @@ impl<E: Explored, I: Folds<E>> Turn<'_, E, I> {
         self.take(at, Input::Message { from, message })
     }
 
-    /// The time of this timer has come, or is long past.
+    /// Fires a timer. In timed mode, advances the clock to its deadline unless that has passed.
     fn fire(&mut self, at: usize, place: usize) -> Result<(), Violation> {
         let timers = &mut self.state.node(at).timers;
         let (timer, due) =

@@ -1,4 +1,4 @@
-//! What is explored: a few nodes, what their users ask, and how much may go wrong.
+//! The scope of a search: a few nodes, their users' requests, and a fault budget.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +11,7 @@ use synod_engine::{Engine, HeldQueue, Instant, Invariants, NodeId};
 use crate::state::{Node, Slot, State};
 use crate::turn::Turn;
 
-/// An engine whose states can be told apart and handed from thread to thread.
+/// An engine whose states can be hashed and shared between threads.
 pub trait Explored:
     Engine<
         Config: Send + Sync,
@@ -44,7 +44,8 @@ impl<E> Explored for E where
 {
 }
 
-/// Invariants whose past can be told apart, too: what was done before decides what may be done next.
+/// An invariant checker that can be hashed. Its history is part of the state, because past actions
+/// determine which later ones are allowed.
 pub trait Folds<E: Engine>: Invariants<E> + Clone + Hash + Send + Sync + 'static {}
 
 impl<E: Engine, I: Invariants<E> + Clone + Hash + Send + Sync + 'static> Folds<E> for I {}
@@ -54,55 +55,59 @@ impl<E: Engine, I: Invariants<E> + Clone + Hash + Send + Sync + 'static> Folds<E
 pub struct Scope<E: Engine, I> {
     /// Its nodes.
     pub nodes: Vec<(NodeId, E::Config)>,
-    /// What must always hold, with nothing done yet.
+    /// The invariant checker in its initial state.
     pub invariants: I,
-    /// What local users ask, each once at most, at any time.
+    /// The local users' requests. Each is made at most once, at any time.
     pub asks: Vec<Ask<E>>,
-    /// How messages travel.
+    /// The delivery model for messages.
     pub network: Network,
-    /// How much may go wrong in one history.
+    /// The maximum number of faults in one history.
     pub budget: Budget,
-    /// Whether histories begin once the goal is reached with nothing going wrong, and not when all nodes have started.
+    /// Whether histories begin after a fault-free run to the goal, instead of right after all nodes
+    /// start.
     pub is_settled: bool,
-    /// Whether the engine compares instants. If not, time stands still, and any timer may fire that is set;
-    /// if so, it goes on with each timer that fires, and of those of one node the earliest fires first.
+    /// Whether the engine compares instants. If false, time stands still and any pending timer may
+    /// fire. If true, each timer that fires advances the clock, and a node's timers fire in
+    /// deadline order.
     pub is_timed: bool,
-    /// The position that a local user has taken in with this event.
+    /// Returns the applied position that a local user reports after this event, if any.
     pub applied: fn(&E::Event) -> Option<u64>,
-    /// What must come about once nothing goes wrong any more.
+    /// The liveness goal, which must be reached once faults stop.
     pub goal: Option<Goal<E>>,
 }
 
-/// Something that a local user asks.
+/// A request that a local user may make.
 #[derive(Clone, Debug)]
 pub struct Ask<E: Engine> {
-    /// What.
+    /// The request.
     pub request: E::Request,
-    /// The command that asks it in a [scenario](crate::Trail), with `*` for the node.
+    /// The request as a [scenario](crate::Trail) command, with `*` for the node.
     pub words: String,
-    /// Which node; `None` for any.
+    /// The node that receives the request; `None` for any.
     pub node: Option<NodeId>,
-    /// Whether a node is one to ask now.
+    /// Whether a node in this state may receive the request.
     pub is_for: fn(&E) -> bool,
 }
 
-/// What must come about.
+/// A liveness goal.
 #[derive(Clone, Copy, Debug)]
 pub struct Goal<E> {
-    /// Whether it has, all nodes being up.
+    /// Whether the goal is reached. Called only when all nodes are up.
     pub is_reached: fn(&[(NodeId, &E)]) -> bool,
-    /// One of so many histories that ended is followed further, to see.
+    /// Sampling rate: one in this many finished histories is continued to check the goal.
     pub of: u64,
 }
 
-/// How messages travel.
+/// The delivery model for messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Network {
-    /// Each link keeps their order. A crash ends its links: what is on them is lost, and the other ends are told.
+    /// Each link preserves order. A crash closes the node's links: their messages are lost, and the
+    /// other ends are notified.
     Links,
-    /// The same, but each lane of a link keeps an order of its own: heartbeats overtake entries.
+    /// Like `Links`, but order is preserved only within each lane, so heartbeats can overtake
+    /// entries.
     Lanes,
-    /// In any order, late as they may be. Nobody is told anything.
+    /// Messages arrive in any order and with any delay. There are no link events.
     Datagrams,
 }
 
@@ -127,36 +132,36 @@ impl FromStr for Network {
     }
 }
 
-/// How often things may go wrong in one history.
+/// The maximum number of timeouts and faults of each kind in one history.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Budget {
     /// Timers that fire.
     pub timeouts: u8,
     /// Nodes that crash; they may start again at any time.
     pub crashes: u8,
-    /// Datagrams that are lost. (One that never arrives needs none.)
+    /// Datagrams that are lost. A datagram that merely stays in flight uses no budget.
     pub losses: u8,
     /// Datagrams that arrive twice.
     pub duplicates: u8,
-    /// Disks that stand still, from a write on until they sync or their node crashes.
+    /// Disk stalls. Each lasts from a write until the disk syncs or its node crashes.
     pub stalls: u8,
 }
 
 impl Budget {
-    /// Nothing goes wrong, and no timer fires.
+    /// No faults, and no timer fires.
     pub const NONE: Self = Self { timeouts: 0, crashes: 0, losses: 0, duplicates: 0, stalls: 0 };
 }
 
 impl<E: Explored, I: Folds<E>> Scope<E, I> {
-    /// The moment after all nodes started.
+    /// The state after all nodes have started.
     ///
     /// # Panics
-    /// If something is broken then already.
+    /// If an invariant is already violated in that state.
     pub(crate) fn first(&self) -> State<E, I> {
         self.started(None).0
     }
 
-    /// The same, and what the nodes did when they started, if there is something to write that into.
+    /// Like `first`, but also appends the nodes' start actions to `said`, if given.
     pub(crate) fn started(&self, said: Option<Vec<String>>) -> (State<E, I>, Option<Vec<String>>) {
         let slot = |(id, config): &(NodeId, E::Config)| {
             let survivor = Some(Arc::new(E::new(config.clone())));

@@ -1,4 +1,4 @@
-//! The search: every state that can be reached, each looked at once, the nearest first.
+//! The breadth-first search, which visits every reachable state once.
 
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -17,40 +17,41 @@ use crate::trail::{End, Followed, Impossible, Trail};
 #[derive(Clone)]
 pub struct Exploration(pub(crate) Arc<dyn Cluster>);
 
-/// How long and on how many threads to search.
+/// The resource limits of a search.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Threads.
+    /// The number of threads.
     pub jobs: NonZeroUsize,
-    /// No state is looked at after so many; each takes one to three kilobytes while it waits.
+    /// The search stops after this many states. Each queued state takes one to three kilobytes.
     pub states: usize,
-    /// Or after so long.
+    /// The search stops after this time.
     pub time: Duration,
 }
 
-/// What a search has come to.
+/// The result of a search.
 #[derive(Clone, Debug)]
 pub struct Findings {
-    /// Different states.
+    /// The number of distinct states.
     pub states: usize,
-    /// Ways from one to the next.
+    /// The number of transitions.
     pub steps: usize,
-    /// How many steps the farthest is away.
+    /// The distance to the farthest state, in steps.
     pub depth: usize,
-    /// Histories that ended and were followed until the goal was reached.
+    /// The number of finished histories that were continued to check the goal.
     pub followed: u64,
-    /// Whether there is nothing else within the budget.
+    /// Whether all states within the budget were explored without a failure.
     pub is_complete: bool,
-    /// What happened on the way, and in how many steps.
+    /// The coverage points reached, with their counts.
     pub reached: Sometimes,
-    /// The shortest history that ends badly, if there is one.
+    /// The shortest failing history, if there is one.
     pub broken: Option<Trail>,
 }
 
 struct Search {
     cluster: Arc<dyn Cluster>,
     is_over: AtomicBool,
-    /// Whether a bad end was found. The checker keeps the last that it is told; the first is the nearest.
+    /// Whether a failure was found. Only the first, nearest one is reported, because the checker
+    /// keeps the last report.
     is_broken: AtomicBool,
     followed: AtomicU64,
     reached: Mutex<Sometimes>,
@@ -98,8 +99,8 @@ impl<E: Explored, I: Folds<E>> From<Scope<E, I>> for Exploration {
 }
 
 impl Exploration {
-    /// Looks at every state that can be reached, until something breaks. `progress` is told now and then how many
-    /// there are.
+    /// Visits every reachable state until a check fails. Periodically calls `progress` with the
+    /// number of states.
     #[must_use]
     pub fn explore(&self, limits: Limits, progress: &mut dyn FnMut(usize)) -> Findings {
         self.explore_while(limits, &mut |states| {
@@ -108,7 +109,8 @@ impl Exploration {
         })
     }
 
-    /// The same, until `goes_on` says no, which is told now and then how many states there are.
+    /// Like `explore`, but stops when `goes_on` returns false. It is called periodically with the
+    /// number of states.
     #[must_use]
     pub fn explore_while(
         &self,
@@ -119,7 +121,7 @@ impl Exploration {
         if found.broken.is_none() || limits.jobs.get() == 1 {
             return found;
         }
-        // Several threads find a short history; one alone finds the shortest.
+        // A parallel search finds a short history. Only a single thread finds the shortest.
         let alone = self.search(Limits { jobs: NonZeroUsize::MIN, ..limits }, goes_on);
         if alone.broken.is_some() { alone } else { found }
     }
@@ -155,7 +157,8 @@ impl Exploration {
         let mut found = checker.discoveries().into_iter();
         let broken = found.next().map(|(_, path)| {
             let (commands, end) = search.cluster.trail(&path.into_actions());
-            // It was found bad. A twin whose timers are due in another order, and that ends well, may have taken its place since.
+            // The search found this path stuck. An equal state with another timer order, which
+            // reaches the goal, may have replaced it since.
             Trail { commands, end: end.unwrap_or(End::Stuck) }
         });
         Findings {
@@ -169,22 +172,23 @@ impl Exploration {
         }
     }
 
-    /// Whether something must come about in the end. If not, its histories cannot begin with that either.
+    /// Whether the scope has a liveness goal. Without one, histories cannot begin from a settled
+    /// state either.
     #[must_use]
     pub fn has_goal(&self) -> bool {
         self.0.has_goal()
     }
 
-    /// What the nodes do when they start: every history begins after that.
+    /// Describes the nodes' actions at start. Every history begins after them.
     #[must_use]
     pub fn beginning(&self) -> Vec<String> {
         self.0.beginning()
     }
 
-    /// Lets a history happen again, and tells what comes of each command.
+    /// Replays a history and describes the result of each command.
     ///
     /// # Errors
-    /// [`Impossible`] if it is one of another cluster.
+    /// [`Impossible`] if a command cannot happen in this cluster.
     pub fn follow(&self, commands: &[String]) -> Result<Followed, Impossible> {
         self.0.follow(commands)
     }

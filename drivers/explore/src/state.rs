@@ -1,4 +1,4 @@
-//! One moment of a cluster: what its future depends on, and nothing else.
+//! The state of a cluster, reduced to the data that determines its future.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -14,15 +14,15 @@ use crate::scope::{Budget, Explored, Network, Scope};
 pub(crate) struct State<E: Engine, I> {
     pub(crate) now: Instant,
     pub(crate) nodes: Vec<Slot<E>>,
-    /// What is under way, in the order in which it was sent.
+    /// Messages in flight, in send order.
     pub(crate) flights: Vec<Flight<E>>,
-    /// Which requests were made, a bit for each.
+    /// A bit for each request that was already made.
     pub(crate) asked: u64,
     pub(crate) left: Budget,
     pub(crate) invariants: Arc<I>,
-    /// The print of what they remember.
+    /// The hash of the invariant checker's state.
     pub(crate) memory: u64,
-    /// What broke, if something did: nothing happens after that.
+    /// The violation, if any. A state with a violation has no successors.
     pub(crate) broken: Option<Arc<Violation>>,
     pub(crate) print: u64,
 }
@@ -37,21 +37,22 @@ pub(crate) struct Slot<E: Engine> {
 
 #[derive(Clone)]
 pub(crate) struct Node<E: Engine> {
-    /// While it is up.
+    /// The running engine; `None` while the node is down.
     pub(crate) engine: Option<E>,
-    /// What it would be after a crash: rebuilt from what is durable. `None` if nothing can crash any more.
+    /// The engine as rebuilt from its durable records after a crash. `None` if no crash is left in
+    /// the budget.
     pub(crate) survivor: Option<Arc<E>>,
     pub(crate) timers: BTreeMap<E::Timer, Instant>,
-    /// What its disk, that stands still, has not synced; `None` for a disk that syncs at once.
+    /// The unsynced records of a stalled disk; `None` for a disk that syncs immediately.
     pub(crate) unsynced: Option<Vec<E::Record>>,
     pub(crate) held: HeldQueue<Effect<E>>,
 }
 
-/// A message under way.
+/// A message in flight.
 pub(crate) struct Flight<E: Engine> {
-    /// Places of its ends among the nodes.
+    /// The node indices of the sender and the receiver.
     pub(crate) link: (u8, u8),
-    /// In which it overtakes nothing.
+    /// The lane within which messages keep their order.
     pub(crate) lane: u8,
     pub(crate) message: Arc<E::Message>,
     pub(crate) print: u64,
@@ -78,25 +79,25 @@ impl<E: Explored> Flight<E> {
         Self { link, lane, message, print }
     }
 
-    /// Whether this one, which was sent earlier, must arrive earlier.
+    /// Whether this message must arrive before `later`, which was sent after it.
     pub(crate) fn is_ahead_of(&self, later: &Self) -> bool {
         (self.link, self.lane) == (later.link, later.lane)
     }
 }
 
-/// What there is to know of timers that are set.
+/// The level of detail at which pending timers enter a state's hash.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Timers {
-    /// None will fire any more.
+    /// No timer will fire any more.
     Idle,
-    /// Any of them may fire.
+    /// Any pending timer may fire.
     Set,
-    /// They fire as they come due.
+    /// Timers fire in deadline order.
     Timed,
 }
 
 impl<E: Explored> Node<E> {
-    /// Its print at this time, if time matters.
+    /// Hashes the node's state, with times relative to `now`.
     fn print(&self, now: Instant, timers: Timers) -> u64 {
         print(|hasher| {
             for engine in [self.engine.as_ref(), self.survivor.as_deref()] {
@@ -109,7 +110,7 @@ impl<E: Explored> Node<E> {
                 Timers::Idle => {}
                 Timers::Set => self.timers.keys().for_each(|timer| timer.hash(hasher)),
                 Timers::Timed => {
-                    // Of those that are late, only the order matters.
+                    // For overdue timers, only the order matters.
                     let mut timers: Vec<_> =
                         self.timers.iter().map(|(it, due)| (due, it)).collect();
                     timers.sort_unstable();
@@ -123,7 +124,7 @@ impl<E: Explored> Node<E> {
             for effect in self.held.iter() {
                 match effect {
                     Effect::Send { to, message, .. } => (to, message).hash(hasher),
-                    // Few, and not all can be hashed.
+                    // Hash the text: these effects are rare, and not all implement `Hash`.
                     other => write!(Written(hasher), "{other}").expect("a hasher takes all"),
                 }
             }
@@ -131,7 +132,7 @@ impl<E: Explored> Node<E> {
     }
 }
 
-/// A hasher that is written to.
+/// Adapts a hasher to `fmt::Write`.
 struct Written<'a, H>(&'a mut H);
 
 impl<H: Hasher> fmt::Write for Written<'_, H> {
@@ -142,12 +143,13 @@ impl<H: Hasher> fmt::Write for Written<'_, H> {
 }
 
 impl<E: Explored, I: Hash> State<E, I> {
-    /// The node in this place, to be changed.
+    /// Mutable access to the node at this index.
     pub(crate) fn node(&mut self, at: usize) -> &mut Node<E> {
         Arc::make_mut(&mut self.nodes[at].node)
     }
 
-    /// Whether nothing came of a datagram that this node took in, but that it is gone.
+    /// Whether delivering a datagram to this node had no effect except removing it from the
+    /// network.
     pub(crate) fn has_ignored(&self, before: &Self, at: usize) -> bool {
         let (slot, was) = (&self.nodes[at], &before.nodes[at]);
         self.flights.len() < before.flights.len()
@@ -157,11 +159,11 @@ impl<E: Explored, I: Hash> State<E, I> {
             && self.broken.is_none()
     }
 
-    /// Makes the print anew after a change of this node, or of all.
+    /// Recomputes the state's hash after a change to one node, or to all if `changed` is `None`.
     pub(crate) fn reprint(&mut self, scope: &Scope<E, I>, changed: Option<usize>) {
         let timers = match (self.left.timeouts, scope.is_timed) {
             (0, _) if scope.goal.is_none() => Timers::Idle,
-            // With no timeout left, they fire once nothing goes wrong any more.
+            // With no timeouts left, timers still fire in the fault-free run towards the goal.
             (0, _) | (_, false) => Timers::Set,
             (_, true) => Timers::Timed,
         };
@@ -177,7 +179,7 @@ impl<E: Explored, I: Hash> State<E, I> {
                 print(|hasher| (before.count(), flight.print).hash(hasher))
             }
         });
-        // In whatever order they were sent: a sum has none.
+        // A sum makes the hash independent of the send order.
         let flights = flights.fold(0, u64::wrapping_add);
         self.memory = print(|hasher| self.invariants.hash(hasher));
         self.print = print(|hasher| {
@@ -188,7 +190,7 @@ impl<E: Explored, I: Hash> State<E, I> {
     }
 }
 
-/// 64 bits of what is fed to the hasher, the same in every run.
+/// A 64-bit hash with fixed seeds, so that it is the same in every run.
 fn print(feed: impl FnOnce(&mut ahash::AHasher)) -> u64 {
     let mut hasher = ahash::RandomState::with_seeds(1, 2, 3, 4).build_hasher();
     feed(&mut hasher);

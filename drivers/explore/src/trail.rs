@@ -9,7 +9,7 @@ use crate::scope::{Explored, Folds, Scope};
 use crate::state::State;
 use crate::turn::Turn;
 
-/// One history: what happened, a command a line, and what it ended in.
+/// A failing history, as one command per line, and its failure.
 ///
 /// ```text
 /// tick n1 election       a timer fires
@@ -22,18 +22,18 @@ use crate::turn::Turn;
 pub struct Trail {
     /// The commands.
     pub commands: Vec<String>,
-    /// How it ends.
+    /// The failure at the end of the history.
     pub end: End,
 }
 
-/// A bad end.
+/// The failure of a history.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum End {
-    /// Something happened that never must.
+    /// An invariant is violated.
     Broken(Violation),
-    /// Nothing goes wrong any more, and yet something happens that never must.
+    /// An invariant is violated in the fault-free continuation of the history.
     Late(Violation),
-    /// Nothing goes wrong any more, and yet the [goal](crate::Goal) is never reached.
+    /// The fault-free continuation of the history never reaches the [goal](crate::Goal).
     Stuck,
 }
 
@@ -51,21 +51,21 @@ impl fmt::Display for End {
     }
 }
 
-/// A history that was followed again.
+/// A replayed history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Followed {
-    /// Each command, with what came of it.
+    /// Each command, with a description of its effects.
     pub told: Vec<(String, Vec<String>)>,
-    /// Its end, if it is a bad one.
+    /// The failure, if the history ends in one.
     pub end: Option<End>,
 }
 
-/// A command that does not fit: nothing like it can happen there.
+/// A command that is not possible at its position in a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Impossible {
-    /// Which, counted from 0.
+    /// The command's index, from 0.
     pub command: usize,
-    /// What can happen instead.
+    /// The commands that are possible there.
     pub possible: Vec<String>,
 }
 
@@ -79,7 +79,7 @@ impl fmt::Display for Impossible {
 impl std::error::Error for Impossible {}
 
 impl<E: Explored, I: Folds<E>> Scope<E, I> {
-    /// The history that these moves make, and what is wrong with its end.
+    /// The commands for `moves`, and the failure that they lead to, if any.
     pub(crate) fn trail(&self, moves: &[Move]) -> (Vec<String>, Option<End>) {
         let (mut state, mut commands) = self.begin();
         for it in moves {

@@ -1,4 +1,4 @@
-//! One turn: a node takes something in, and whatever comes of that by itself.
+//! A turn: a node processes one input and everything that follows from it locally.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,19 +11,19 @@ use synod_engine::{
 use crate::scope::{Explored, Folds, Network, Scope};
 use crate::state::{Flight, State};
 
-/// A state on its way to the next.
+/// A state transition in progress.
 pub(crate) struct Turn<'a, E: Explored, I> {
     pub(crate) scope: &'a Scope<E, I>,
     pub(crate) state: State<E, I>,
     inbox: VecDeque<Input<E>>,
     effects: Vec<Effect<E>>,
-    /// Whether a node starts, whose links are not open yet.
+    /// Whether a node is starting, so that its links are not open yet.
     hears_nobody: bool,
     random: Random,
     pub(crate) reached: Sometimes,
-    /// What happened, line by line, if somebody wants to know.
+    /// A line-by-line description of the turn, if requested.
     pub(crate) said: Option<Vec<String>>,
-    /// Whether time goes on with a timer that fires.
+    /// Whether firing a timer advances the clock.
     pub(crate) is_timed: bool,
 }
 
@@ -32,7 +32,7 @@ type Sound = Result<(), Violation>;
 const OPENED: LinkState = LinkState::Opened;
 
 impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
-    /// The chance of a turn is always the same, unless `seed` is another one.
+    /// Begins a turn. Its random draws depend only on `seed`.
     pub(crate) fn new(scope: &'a Scope<E, I>, state: State<E, I>, seed: u64) -> Self {
         Self {
             scope,
@@ -74,7 +74,7 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
         Ok(())
     }
 
-    /// Tells both ends of all links of a node.
+    /// Notifies both ends of all links of a node.
     fn links_of(&mut self, it: usize, state: LinkState) -> Sound {
         (0..self.state.nodes.len()).try_for_each(|at| match at == it {
             true => (0..self.state.nodes.len()).try_for_each(|peer| self.link(it, peer, state)),
@@ -82,7 +82,7 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
         })
     }
 
-    /// A node is told of a link to another one, if it is up and there are links.
+    /// Notifies a node of a link's state, if the node is up and the network has links.
     fn link(&mut self, at: usize, peer: usize, state: LinkState) -> Sound {
         let is_up = |at: usize| self.state.nodes[at].node.engine.is_some();
         let is_meant = at != peer && is_up(at) && (state == LinkState::Closed || is_up(peer));
@@ -98,7 +98,7 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
         self.take(at, Input::Link { peer, state })
     }
 
-    /// A node dies, with what its disk had not synced.
+    /// Crashes a node, which loses its unsynced records.
     pub(crate) fn crash(&mut self, at: usize) -> Sound {
         let node = self.state.node(at);
         (node.engine, node.unsynced, node.held) = (None, None, Default::default());
@@ -118,7 +118,7 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
         self.links_of(at, LinkState::Closed)
     }
 
-    /// A node takes this in, flushes, and goes on as long as its own effects give it more.
+    /// Steps a node with `input` and flushes. Repeats while its own effects produce more inputs.
     pub(crate) fn take(&mut self, at: usize, input: Input<E>) -> Sound {
         self.inbox.push_back(input);
         loop {
@@ -133,7 +133,7 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
         }
     }
 
-    /// A disk that stood still has synced.
+    /// Completes the sync of a stalled disk.
     pub(crate) fn sync(&mut self, at: usize) -> Sound {
         let unsynced = self.state.node(at).unsynced.take().unwrap_or_default();
         unsynced.into_iter().try_for_each(|record| self.durable(at, record))?;
@@ -145,7 +145,7 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
         self.take(at, next)
     }
 
-    /// What must hold of all nodes together.
+    /// Checks the invariants that span all nodes.
     pub(crate) fn checkpoint(&mut self) -> Sound {
         let State { nodes, invariants, .. } = &mut self.state;
         let mut up = nodes.iter().filter_map(|it| Some((it.id, it.node.engine.as_ref()?)));
@@ -192,7 +192,7 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
             Effect::Send { to, when: When::Now, .. } if to != To::Node(id) => {
                 return self.perform(at, effect);
             }
-            // One for each link, to end with it.
+            // Hold one copy per link, so that closing a link drops only its copy.
             Effect::Send { to: To::Others, message, when } if node.unsynced.is_some() => {
                 let others = self.scope.nodes.iter().filter(|(peer, _)| *peer != id);
                 return others.into_iter().try_for_each(|(peer, _)| {
@@ -250,7 +250,7 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
                 self.inbox.push_back(Input::Message { from: id, message });
             }
             Effect::Send { to: To::Node(to), message, .. } => {
-                // Who is no member hears nothing.
+                // Messages to non-members are dropped.
                 if let Some(peer) = self.place(to) {
                     self.send(at, peer, Arc::new(message));
                 }
@@ -261,7 +261,7 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
                 }
                 self.inbox.extend((self.scope.applied)(&event).map(Input::Applied));
             }
-            // Tasks may take longer than anybody looks.
+            // Tasks never finish, since they may take arbitrarily long.
             Effect::StartTask { .. } => {}
             Effect::Send { to: To::Others, .. }
             | Effect::Persist(_)

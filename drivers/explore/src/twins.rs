@@ -1,4 +1,4 @@
-//! Whether states that are taken for the same one are.
+//! Checks that states with equal fingerprints really are equivalent.
 
 use std::collections::hash_map::{Entry, HashMap};
 use std::collections::{BTreeSet, VecDeque};
@@ -6,8 +6,9 @@ use std::collections::{BTreeSet, VecDeque};
 use crate::search::Exploration;
 
 impl Exploration {
-    /// Two histories that end in the same fingerprints, though other things can come of the one than of the other: a
-    /// fingerprint leaves out what matters. `None` if there are none among so many states.
+    /// Finds two histories that end in equal fingerprints but have different successors, which
+    /// shows that a fingerprint omits relevant state. Returns `None` if there are none among the
+    /// first `states` states.
     #[must_use]
     pub fn twins(&self, states: usize) -> Option<[Vec<String>; 2]> {
         let cluster = &*self.0;

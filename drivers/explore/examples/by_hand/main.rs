@@ -1,5 +1,6 @@
-//! Basic Paxos with two clients and three servers, explored twice in one run: as the engine that servers run, and as a
-//! model written by hand for the checker alone. What does the one cost more, and why has it more states?
+//! Compares two explorations of Basic Paxos with two clients and three servers: the production
+//! engine, and a model written by hand for the checker. Shows how much more the engine costs, and
+//! why it has more states.
 //!
 //! `cargo run --release -p synod-explore --example by_hand [rounds]`
 
@@ -17,11 +18,11 @@ use synod_explore::{Ask, Budget, Exploration, Folds, Limits, Network, Scope};
 use synod_paxos::basic::{Config, Paxos, Request, Safety, Value};
 use synod_quorum::Voters;
 
-/// As in `synod`, for both.
+/// The allocator of the `synod` binary, used for both explorations.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// What a search came to: different states, ways between them, and the processor time it took.
+/// The result of a search: distinct states, transitions and CPU time.
 #[derive(Clone, Copy)]
 struct Found {
     states: usize,
@@ -38,7 +39,7 @@ fn main() {
     let local = Habits { has_local_users: true, ..least };
     let refuses = Habits { refuses: true, ..local };
     let learner = [NodeId(3)];
-    // Not one of the nodes: what is told to it is told to nobody.
+    // A learner outside the cluster, so messages to it are dropped.
     let nobody = [NodeId(9)];
     let searches: [(&str, Search); 7] = [
         ("by hand", Box::new(move || by_hand(least, 2))),
@@ -55,7 +56,7 @@ fn main() {
     println!("{:46} {:>9} {:>9} {:>12} {:>11}", "", "states", "steps", "states a s", "steps a s");
     let mut speeds = Vec::new();
     for (name, search) in &searches {
-        // Others use this machine, too: the best of several is the one that they disturbed least.
+        // Take the fastest round, which other load on the machine disturbed least.
         let best = (0..rounds).map(|_| search()).min_by(|a, b| a.seconds.total_cmp(&b.seconds));
         let Found { states, steps, seconds } = best.expect("at least one round");
         let speed = |count: usize| count as f64 / seconds;
@@ -66,7 +67,7 @@ fn main() {
     println!("steps by hand in the time of one of the engine: {:.2}", speeds[3] / speeds[6]);
 }
 
-/// Of this process so far. Others that use the machine lengthen it less than the time on the wall.
+/// The CPU time of this process so far. Other load affects it less than wall-clock time.
 fn processor_seconds() -> f64 {
     let used: Duration =
         clock_gettime(ClockId::ProcessCPUTime).try_into().expect("it is not negative");

@@ -1,7 +1,9 @@
-//! Basic Paxos by hand, after "Paxos Made Simple", for a checker's actors: nothing that a server would need to run.
+//! A hand-written model of Basic Paxos ("Paxos Made Simple") as stateright actors. It omits
+//! everything that only a real server needs.
 //!
-//! A server proposes what its first client asks for, is an acceptor, and knows what is chosen once a majority accepted
-//! its own proposal, or another server says so. Clients are stateright's: each writes once, then reads at another server.
+//! Each server is an acceptor and proposes its first client's value. It learns the chosen value
+//! when a majority accepts its own proposal, or from another server. The clients are stateright's:
+//! each writes once, then reads at another server.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +21,7 @@ type Ballot = (u32, Id);
 type Wish = (u64, Id, char);
 type Proposal = (Ballot, Wish);
 
-/// What servers say to each other.
+/// The messages between servers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Word {
     Prepare(Ballot),
@@ -30,12 +32,13 @@ pub(crate) enum Word {
     Chosen(Proposal),
 }
 
-/// What a server does like synod's engine, and unlike the least that can be done.
+/// Options that make the minimal model behave more like synod's engine.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Habits {
-    /// Clients sit at their servers: no message tells them, and they do not read.
+    /// Whether clients are local to their servers. If so, they get no reply message and do not
+    /// read.
     pub(crate) has_local_users: bool,
-    /// Who comes too late is told so.
+    /// Whether a request with an outdated ballot gets a refusal.
     pub(crate) refuses: bool,
 }
 
@@ -51,7 +54,7 @@ pub(crate) struct Memory {
     ballot: Ballot,
     accepted: Option<Proposal>,
     is_chosen: bool,
-    /// What it proposes.
+    /// The value that this server proposes.
     wish: Option<Wish>,
     promises: BTreeMap<Id, Option<Proposal>>,
     acceptances: BTreeSet<Id>,
@@ -119,7 +122,7 @@ impl Server {
                 let memory = memory.to_mut();
                 memory.promises.insert(from, accepted);
                 if memory.promises.len() == majority {
-                    // What may be chosen already goes first.
+                    // A value that may already be chosen takes precedence.
                     let known = memory.promises.values().flatten().max();
                     let wish = known.map(|(_, wish)| *wish).or(memory.wish);
                     memory.wish = wish;
@@ -164,7 +167,8 @@ impl Server {
     }
 }
 
-/// So many clients and three servers, whose answers must be those of one register.
+/// A model of three servers and `clients` clients, whose answers must be those of a single
+/// register.
 pub(crate) fn model(
     habits: Habits,
     clients: usize,

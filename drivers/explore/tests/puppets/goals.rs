@@ -1,4 +1,4 @@
-//! What never comes to its goal is found.
+//! Tests that the explorer finds histories that never reach their goal.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use synod_explore::{End, Exploration, Goal, Limits, Scope};
 
 use crate::puppet::{Order, Puppet, Word, puppets};
 
-/// The end of the shortest history that never comes to this.
+/// The failure of the shortest history that never reaches the goal.
 fn end(orders: &[Order], is_reached: fn(&[(NodeId, &Puppet)]) -> bool) -> Option<End> {
     let goal = Some(Goal { is_reached, of: 1 });
     let scope = Scope { goal, ..puppets(2, orders) };

@@ -1,4 +1,4 @@
-//! What becomes of messages on their way.
+//! Tests of message ordering and loss.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What the explorer sees of an engine that does as it is told.
+//! Tests of the explorer, using an engine that is controlled by requests.
 
 mod goals;
 mod links;

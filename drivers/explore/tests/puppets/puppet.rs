@@ -1,4 +1,4 @@
-//! An engine that does as it is told, and says what it was told.
+//! A test engine whose actions are controlled by requests.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -9,33 +9,33 @@ use synod_engine::{
 };
 use synod_explore::{Ask, Budget, Network, Scope};
 
-/// Takes numbers in, and shows the last of them once its timer fires, which is set at first.
+/// Stores numbers, and exposes the last one when its timer fires. The timer is set at start.
 #[derive(Clone, Debug)]
 pub(crate) struct Puppet {
-    /// Whether its fingerprint has all that it knows.
+    /// Whether the fingerprint covers the whole state.
     is_told: bool,
     last: u64,
     pub(crate) shown: Option<u64>,
 }
 
-/// What it is told.
+/// A request to the puppet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Order {
-    /// Take this number in.
+    /// Store this number.
     Take(u64),
     /// Set the timer.
     Wind,
-    /// Cancel it.
+    /// Cancel the timer.
     Unwind,
-    /// Write something, and then say this to all others.
+    /// Persist a record, then send this message to all peers.
     Say(Word),
 }
 
-/// What it says.
+/// A message between puppets.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Word {
     Hello,
-    /// Whoever gets it throws it back.
+    /// The receiver sends this message back.
     Ball,
 }
 
@@ -115,7 +115,7 @@ impl Engine for Puppet {
     }
 }
 
-/// So many puppets, the first of which is told all this, in any order.
+/// A scope of `nodes` puppets. The first one receives `orders`, in any order.
 pub(crate) fn puppets(nodes: u64, orders: &[Order]) -> Scope<Puppet, Unchecked> {
     let ask = |order: &Order| Ask {
         request: *order,

@@ -1,4 +1,4 @@
-//! A fingerprint that leaves out what matters is found.
+//! Tests that the explorer detects a fingerprint that omits relevant state.
 
 use synod_engine::NodeId;
 use synod_explore::{Budget, Exploration, Scope};
