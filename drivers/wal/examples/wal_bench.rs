@@ -1,7 +1,7 @@
-//! What a sync costs here, and what the log makes of it.
+//! Measures the cost of a sync on this machine, and the log's resulting performance.
 //!
-//! `cargo run --release -p synod-wal --example wal_bench [DIRECTORY]`; the directory should lie on the
-//! disk in question. It needs 1 GiB there, and gives it back.
+//! `cargo run --release -p synod-wal --example wal_bench [DIRECTORY]`. The directory should be on
+//! the disk to measure. The benchmark temporarily uses 1 GiB there.
 
 use std::error::Error;
 use std::fs::{File, OpenOptions};
@@ -45,7 +45,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// What it costs the thread that makes segments to keep up.
+/// Measures the cost for the segment-preparing thread to keep up with writes.
 fn supply_row(
     dir: &Path,
     label: &str,
@@ -81,7 +81,7 @@ fn supply_row(
     Ok(())
 }
 
-/// What the threads of this name have used so far.
+/// The CPU time used so far by the threads of this name, in milliseconds.
 fn processor_ms(name: &str) -> Result<u64, Box<dyn Error>> {
     let mut ticks = 0;
     for task in std::fs::read_dir("/proc/self/task")? {

@@ -1,8 +1,8 @@
-//! Records on their way to the log.
+//! A buffer of records to be written to the log.
 //!
-//! A [`Batch`] is filled where records are made and handed to [`Log::sync`](crate::Log::sync), which
-//! may run on another thread; one may be filled while another is synced. Its buffer is kept: nothing
-//! is allocated per record.
+//! A producer fills a [`Batch`] and passes it to [`Log::sync`](crate::Log::sync), which may run on
+//! another thread. One batch can be filled while another is synced. The buffer is reused, so
+//! nothing is allocated per record.
 
 use std::ops::Range;
 
@@ -11,7 +11,7 @@ use thiserror::Error;
 
 use crate::format::{BATCH_HEADER_BYTES, Kind, begin_record, end_record, first_record};
 
-/// What an empty batch holds on to of a buffer that was longer.
+/// Maximum buffer capacity that an emptied batch retains.
 const KEPT_BYTES: usize = 4 << 20;
 
 /// Records to be made durable together, in order.
@@ -19,7 +19,7 @@ const KEPT_BYTES: usize = 4 << 20;
 pub struct Batch {
     /// Room for a batch header, then records, each with position 0.
     bytes: Vec<u8>,
-    /// Where the first record stands that is not yet written.
+    /// The offset of the first record that is not yet written.
     start: usize,
     records: usize,
     max_record_bytes: usize,
@@ -81,7 +81,7 @@ impl Batch {
         Ok(())
     }
 
-    /// How many records are in it.
+    /// The number of records in the batch.
     #[must_use]
     pub fn records(&self) -> usize {
         self.records
@@ -99,8 +99,8 @@ impl Batch {
         self.bytes.len() - self.start
     }
 
-    /// The records that come next and take at most `room` bytes together, with the room for a header
-    /// before them. Empty if not even one fits.
+    /// The range of the next records that fit in `room` bytes together. Space for a header precedes
+    /// it. Empty if not even one record fits.
     pub(crate) fn piece(&self, room: usize) -> Range<usize> {
         let mut end = self.start;
         if self.bytes.len() - self.start <= room {
@@ -121,14 +121,14 @@ impl Batch {
         piece.end == self.bytes.len()
     }
 
-    /// The room for a header, the records of a piece, and `padding` bytes of zeros, which only the
-    /// last piece has. The header goes where earlier pieces stood.
+    /// Returns space for a header, the records of a piece, and `padding` zero bytes. Only the last
+    /// piece has padding. The header overwrites the end of earlier pieces.
     pub(crate) fn with_header(&mut self, piece: &Range<usize>, padding: usize) -> &mut [u8] {
         self.bytes.resize(self.bytes.len() + padding, 0);
         &mut self.bytes[piece.start - BATCH_HEADER_BYTES..piece.end + padding]
     }
 
-    /// Takes note that a piece with this many records is written.
+    /// Marks a piece with this many records as written.
     pub(crate) fn written(&mut self, piece: &Range<usize>, records: usize) {
         self.start = piece.end;
         self.records -= records;

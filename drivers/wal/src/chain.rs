@@ -1,5 +1,5 @@
-//! Following the batches from segment to segment, as far as they hang together, and judging what lies
-//! behind. Next: [`crate::recovery`] acts on it.
+//! Follows the chain of batches across segments until it ends, and classifies the data after the
+//! end. Next: [`crate::recovery`] acts on the result.
 
 use std::collections::VecDeque;
 
@@ -8,14 +8,14 @@ use crate::replay::Replay;
 use crate::scan::Image;
 use crate::segment::name;
 
-/// A place in the log.
+/// A segment and an offset in it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Place {
     pub(crate) segment: u64,
     pub(crate) offset: u64,
 }
 
-/// What is wrong, and where.
+/// The location and description of corruption.
 pub(crate) struct Damage {
     pub(crate) place: Place,
     pub(crate) why: String,
@@ -23,15 +23,15 @@ pub(crate) struct Damage {
 
 /// The batches read so far.
 pub(crate) struct Chain {
-    /// What the next batch must be; `None` before the first if segments before it are gone.
+    /// The expected next batch. `None` before the first batch if earlier segments are gone.
     expected: Option<Expected>,
-    /// Behind the last batch that belongs.
+    /// The end of the last batch in the chain.
     end: Place,
-    /// What the last batch that belongs says is needed.
+    /// The first needed segment, according to the last batch in the chain.
     floor: u64,
-    /// Batches that belong and that no mark proves: their numbers and places.
+    /// Numbers and locations of the batches in the chain that no later mark proves synced.
     unproven: VecDeque<(u64, Place)>,
-    /// Headers behind the end.
+    /// Batch headers found after the end of the chain.
     strays: Vec<(Place, BatchHeader)>,
     replay: Replay,
 }
@@ -44,17 +44,17 @@ struct Expected {
 
 /// A chain that was read to its end and found sound.
 pub(crate) struct SoundChain {
-    /// Behind the last batch.
+    /// The end of the last batch.
     pub(crate) end: Place,
     /// The number of the next batch.
     pub(crate) number: u64,
     /// The checksum of the last header.
     pub(crate) previous: u64,
-    /// No segment before this one is needed, says the last batch.
+    /// The first needed segment, according to the last batch.
     pub(crate) floor: u64,
-    /// Where the first batch starts that no mark proves, in the segment of the end.
+    /// The offset of the first batch in the final segment that no mark proves synced.
     pub(crate) unproven_from: u64,
-    /// What must be cleared: a place, and the offset up to which.
+    /// The ranges to zero, each as a start location and an end offset.
     pub(crate) strays: Vec<(Place, u64)>,
     pub(crate) replay: Replay,
 }
@@ -72,7 +72,7 @@ impl Chain {
         }
     }
 
-    /// Reads the next segment; returns where its last batch that belongs ends.
+    /// Reads the next segment. Returns the offset at which the chain ends in it.
     pub(crate) fn read(&mut self, image: &Image<'_>) -> Result<u64, Damage> {
         let segment = image.sequence;
         let mut offset = SEGMENT_HEADER_BYTES;
@@ -111,7 +111,7 @@ impl Chain {
         }
     }
 
-    /// Whether the chain ends where writing ended, or where something was lost.
+    /// Checks that the chain ends where writing ended, and that no synced data was lost.
     pub(crate) fn finish(mut self) -> Result<SoundChain, Damage> {
         let Some(Expected { number, previous }) = self.expected else {
             let why = "the first batch that is needed is not there as it was written".to_owned();
@@ -141,8 +141,8 @@ impl Chain {
         })
     }
 
-    /// Where the missing batch stood: behind the last one that belongs, or, if nothing but the start
-    /// of the next segment speaks against it, there.
+    /// The likely location of the missing batch: the end of the chain or the start of the next
+    /// segment, depending on the first stray header.
     fn suspect(&self, number: u64) -> Place {
         let next = Place { segment: self.end.segment + 1, offset: SEGMENT_HEADER_BYTES };
         match self.strays.first() {

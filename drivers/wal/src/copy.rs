@@ -1,8 +1,9 @@
-//! Copying live records out of the oldest segment.
+//! Copies live records out of the oldest segment.
 //!
-//! A group that writes little would hold its segment, and with it every later one, for ever. So while
-//! the log is large and mostly dead, each sync also carries some live records of the oldest segment to
-//! the end of the log, under their old positions. Once all are there, nothing in the segment is live.
+//! A group that writes little would pin its segment, and every later one, forever. While the log is
+//! large and mostly dead, each sync therefore also copies some live records of the oldest segment
+//! to the end of the log. The records keep their positions. Once all are copied, the segment has no
+//! live records.
 
 use std::io;
 
@@ -14,12 +15,13 @@ use crate::format::{BATCH_HEADER_BYTES, BatchHeader, SEGMENT_HEADER_BYTES, first
 use crate::ledger::Ledger;
 use crate::segment::name;
 
-/// Read from the oldest segment with one sync, by whole batches; or twice what the sync itself writes.
+/// Bytes read from the oldest segment per sync, in whole batches. Raised to twice the sync's own
+/// size if that is more.
 const READ_BYTES: u64 = 4 << 20;
-/// Copied with one sync, at most; or as much as the sync itself writes, or one longer record.
+/// Maximum bytes copied per sync. Raised to the sync's own size, or to one record, if that is more.
 const COPY_BYTES: usize = 1 << 20;
 
-/// Where the copying stands.
+/// The progress of copying forward.
 #[derive(Default)]
 pub(crate) struct Copier {
     source: Option<Source>,
@@ -28,34 +30,34 @@ pub(crate) struct Copier {
     pub(crate) records: u32,
 }
 
-/// A segment behind the current one.
+/// A segment before the current one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Older {
     pub(crate) sequence: u64,
     pub(crate) size_bytes: u64,
-    /// Where its last batch ends.
+    /// The offset at which the segment's last batch ends.
     pub(crate) end: u64,
 }
 
 struct Source {
     segment: Older,
     file: Box<dyn DiskFile>,
-    /// Where the next batch starts.
+    /// The offset of the next batch.
     offset: u64,
-    /// The records of the batch before it.
+    /// The records of the batch that is being copied.
     body: Vec<u8>,
-    /// Where in `body` the next record starts.
+    /// The offset of the next record in `body`.
     at: usize,
 }
 
 impl Copier {
-    /// Lets go of the segment with this sequence number, which is given back.
+    /// Closes the segment with this sequence number, which is being retired.
     pub(crate) fn close(&mut self, sequence: u64) {
         self.source.take_if(|source| source.segment.sequence == sequence);
     }
 
-    /// Gathers live records of `oldest` into [`copied`](Self::copied), `room` bytes at most, for a sync
-    /// that writes `written` bytes besides. True if these are the last.
+    /// Collects up to `room` bytes of live records of `oldest` into [`copied`](Self::copied), for a
+    /// sync that itself writes `written` bytes. Returns true if no live records remain to copy.
     pub(crate) fn gather(
         &mut self,
         disk: &dyn Disk,

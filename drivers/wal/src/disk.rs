@@ -1,6 +1,7 @@
-//! The directory that a log lives in, as little of it as the log needs.
+//! The minimal file system interface that the log needs.
 //!
-//! [`Directory`] is the real one. Tests put one in its place that loses, tears and fails writes.
+//! [`Directory`] is the real implementation. Tests substitute one that loses, tears and fails
+//! writes.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -9,40 +10,40 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, OFlags, fallocate, statvfs};
 
-/// One directory, no deeper. Errors are what the system says.
+/// A flat directory. Errors come from the operating system.
 pub trait Disk: Send + Sync {
-    /// Where it is, for messages.
+    /// The directory's path, for error messages.
     fn path(&self) -> &Path;
     /// The names of all files.
     fn list(&self) -> io::Result<Vec<String>>;
     /// Opens a file that exists, to read and write.
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
-    /// Makes an empty file, in place of one of the same name.
+    /// Creates an empty file, replacing any file of that name.
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
-    /// Renames a file, in place of one of the new name. Not durable before [`sync`](Self::sync).
+    /// Renames a file, replacing any file of the new name. Not durable before [`sync`](Self::sync).
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a file. Not durable before [`sync`](Self::sync).
     fn remove(&self, name: &str) -> io::Result<()>;
-    /// Makes durable which files there are and what they are called.
+    /// Makes the directory's entries durable.
     fn sync(&self) -> io::Result<()>;
     /// Bytes that may still be allocated.
     fn free_bytes(&self) -> io::Result<u64>;
 }
 
-/// One open file. Errors are what the system says.
+/// An open file. Errors come from the operating system.
 pub trait DiskFile: Send {
-    /// Its length.
+    /// The file's length in bytes.
     fn size_bytes(&self) -> io::Result<u64>;
     /// Fills `buffer` from `offset` on.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
     /// Writes all `bytes` from `offset` on.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
-    /// Writes all `bytes` from `offset` on, which nobody reads soon: past the system's memory, where that
-    /// is possible. Cheapest if both are multiples of a page and the bytes begin at one in memory.
+    /// Writes `bytes` that will not be read soon at `offset`, bypassing the page cache if possible.
+    /// Cheapest if the offset, the length and the buffer's address are multiples of the page size.
     fn fill_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.write_at(bytes, offset)
     }
-    /// Makes the file `size_bytes` long and takes all its blocks from the disk.
+    /// Extends the file to `size_bytes` and allocates all its blocks.
     fn allocate(&self, size_bytes: u64) -> io::Result<()>;
     /// Makes everything written durable.
     fn sync(&self) -> io::Result<()>;
@@ -56,10 +57,10 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Opens the directory, making it if there is none.
+    /// Opens the directory, creating it if necessary.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Any error from the operating system.
     pub fn open(path: &Path) -> io::Result<Self> {
         let path = &std::path::absolute(path)?;
         let new: Vec<&Path> = path.ancestors().take_while(|level| !level.exists()).collect();
@@ -70,7 +71,7 @@ impl Directory {
         Self::existing(path)
     }
 
-    /// Opens a directory that is there.
+    /// Opens an existing directory.
     pub(crate) fn existing(path: &Path) -> io::Result<Self> {
         Ok(Self { path: path.to_owned(), handle: File::open(path)? })
     }
@@ -101,7 +102,7 @@ impl Disk for Directory {
         let file = options.open(&path)?;
         let mut options = OpenOptions::new();
         options.write(true).custom_flags(OFlags::DIRECT.bits().cast_signed());
-        // Not every file system can.
+        // Not every file system supports direct I/O.
         let direct = options.open(path).ok();
         Ok(Box::new(NewFile { file, direct }))
     }
@@ -127,8 +128,8 @@ impl Disk for Directory {
 /// A file that is about to be filled.
 struct NewFile {
     file: File,
-    /// The same file, written to past the page cache: 64 MiB cost 10 ms of processor time that way and
-    /// 150 ms the other.
+    /// The same file, opened for direct I/O. Writing 64 MiB takes 10 ms of CPU time this way, and
+    /// 150 ms through the page cache.
     direct: Option<File>,
 }
 
@@ -150,7 +151,7 @@ impl DiskFile for NewFile {
         match direct {
             Some(Err(error)) if error.kind() != io::ErrorKind::InvalidInput => Err(error),
             Some(Ok(())) => Ok(()),
-            // Not aligned as this device wants it, or not supported after all.
+            // The write is not aligned for this device, or direct I/O is unsupported.
             Some(Err(_)) | None => DiskFile::write_at(&self.file, bytes, offset),
         }
     }

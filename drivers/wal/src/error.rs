@@ -1,18 +1,18 @@
-//! What can go wrong, and what it means for the log.
+//! The log's errors, and the state that each leaves it in.
 
 use std::io;
 use std::path::PathBuf;
 
 use thiserror::Error;
 
-/// Why a log was not opened.
+/// The reason why a log could not be opened.
 #[derive(Debug, Error)]
 pub enum OpenError {
-    /// A bound cannot hold. Nothing was touched.
+    /// The options contradict each other. Nothing was changed.
     #[error("the log's options contradict each other: {0}; nothing was changed")]
     Options(String),
-    /// Bytes that had been synced are gone or changed, or files are missing. Nothing was changed.
-    /// This node has lost what it promised: it must come back under a new incarnation.
+    /// Synced bytes are lost or changed, or files are missing. Nothing was changed. The node has
+    /// lost its promises, so it must rejoin under a new incarnation.
     #[error(
         "{file} is damaged at offset {offset}: {why}; nothing was changed; restore the file, or \
          repair the node so that it joins anew", file = file.display()
@@ -20,9 +20,9 @@ pub enum OpenError {
     Damaged {
         /// The file.
         file: PathBuf,
-        /// Where in the file, in bytes.
+        /// The offset in the file, in bytes.
         offset: u64,
-        /// What is wrong there.
+        /// A description of the damage.
         why: String,
     },
     /// Written by another version. Nothing was changed.
@@ -33,49 +33,49 @@ pub enum OpenError {
     Version {
         /// The file.
         file: PathBuf,
-        /// Its format.
+        /// The file's format version.
         found: u32,
     },
-    /// The system refused. What was durable still is.
+    /// An I/O operation failed. No durable record was lost.
     #[error("cannot {doing} {file}: {error}; no durable record was lost", file = file.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         doing: &'static str,
-        /// On which file.
+        /// The affected file.
         file: PathBuf,
-        /// What the system said.
+        /// The error from the operating system.
         #[source]
         error: io::Error,
     },
 }
 
-/// Why a batch is not durable.
+/// The reason why a batch could not be made durable.
 #[derive(Debug, Error)]
 pub enum SyncError {
-    /// There is no room, and none can be made. The records that are left in the batch were not
-    /// written; those that are not were synced. Sync again when there is space.
+    /// The log is full and cannot free space. Records left in the batch were not written; all
+    /// others were synced. Sync again when there is space.
     #[error(
         "the log is full ({0}); what is left in the batch was not written; free space and sync again"
     )]
     Full(io::Error),
-    /// The system refused. Which records of the batch are durable is unknown; the log takes no more.
-    /// Stop the node; a new start finds out.
+    /// An I/O operation failed, and the log accepts no more records. It is unknown which records of
+    /// the batch are durable. Stop the node; recovery will find out.
     #[error("cannot {doing}: {error}; the log takes no more records until it is opened again")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         doing: &'static str,
-        /// What the system said.
+        /// The error from the operating system.
         #[source]
         error: io::Error,
     },
-    /// Records that were to be copied forward can no longer be read. The log takes no more.
+    /// Records that were to be copied forward are corrupt. The log accepts no more records.
     #[error("{file} is damaged at offset {offset}: {why}; the log takes no more records", file = file.display())]
     Damaged {
         /// The file.
         file: PathBuf,
-        /// Where in the file, in bytes.
+        /// The offset in the file, in bytes.
         offset: u64,
-        /// What is wrong there.
+        /// A description of the damage.
         why: String,
     },
     /// An earlier call failed; the log takes no more records until it is opened again.

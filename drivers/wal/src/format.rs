@@ -1,4 +1,4 @@
-//! The bytes of a segment.
+//! The on-disk format of a segment.
 //!
 //! ```text
 //! segment   ├ header, 4096 bytes ┼ batch ┼ batch ┼ … ┼ zeros, or bytes of an earlier use ┤
@@ -6,27 +6,28 @@
 //! record    ├ length u32 ┼ group u32 ┼ position u64 ┼ kind u8 ┼ payload ┤      little endian
 //! ```
 //!
-//! A batch header never crosses a sector, so it is never torn, and its checksum covers it alone: it
-//! can be found and believed behind a batch that is damaged. It names the segment's sequence number
-//! (bytes of an earlier use name another), the checksum of the header before it (the chain), and
-//! what had been synced when it was written (the mark). Next: [`crate::scan`] reads this.
+//! A batch header never crosses a sector boundary, so it is never torn. Its checksum covers only
+//! the header, so it can be found and trusted even after a damaged batch. The header holds the
+//! segment's sequence number (stale bytes from an earlier use hold another), the checksum of the
+//! previous header (the chain), and the last batch synced before it was written (the mark). Next:
+//! [`crate::scan`] reads this format.
 
 use synod_codec::{hash, hash_chained};
 use synod_engine::GroupId;
 
-/// The format written; the only one read.
+/// The format version. No other version is read or written.
 pub(crate) const FORMAT: u32 = 1;
 /// Batches start at multiples of this.
 pub(crate) const SECTOR_BYTES: u64 = 512;
 /// Writes end at multiples of this where they can, so that no page must be read to be changed.
 pub(crate) const PAGE_BYTES: u64 = 4096;
-/// Where the first batch of a segment starts.
+/// The offset of a segment's first batch.
 pub(crate) const SEGMENT_HEADER_BYTES: u64 = 4096;
 /// Bytes of a batch before its records.
 pub(crate) const BATCH_HEADER_BYTES: usize = 64;
 /// Bytes of a record before its payload.
 pub(crate) const RECORD_HEADER_BYTES: usize = 25;
-/// Where a record's position stands.
+/// The offset of the position field in a record header.
 const POSITION_AT: usize = 8;
 
 const MAGIC: [u8; 8] = *b"synodwal";
@@ -34,15 +35,15 @@ const MAGIC: [u8; 8] = *b"synodwal";
 /// The first bytes of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SegmentHeader {
-    /// Drawn when the log was made; the same in all its segments.
+    /// The log's random id, the same in all its segments.
     pub(crate) log: u64,
-    /// One more than that of the segment before it.
+    /// The segment's sequence number, one more than that of the previous segment.
     pub(crate) sequence: u64,
     /// Length of the file.
     pub(crate) size_bytes: u64,
 }
 
-/// Why a segment header was refused.
+/// The reason why a segment header was refused.
 pub(crate) enum BadSegmentHeader {
     Version(u32),
     Damaged,
@@ -87,24 +88,24 @@ impl SegmentHeader {
 pub(crate) struct BatchHeader {
     /// Hash of the records.
     pub(crate) body: u64,
-    /// The segment it was written to.
+    /// The sequence number of the segment that holds the batch.
     pub(crate) sequence: u64,
-    /// Its place in the log, counted from 1.
+    /// The batch's number in the log, counted from 1.
     pub(crate) number: u64,
     /// The mark: every batch up to this number had been synced when this one was written.
     pub(crate) proven: u64,
-    /// [`checksum`](Self::checksum) of the batch before it; 0 before the first.
+    /// The checksum of the previous batch's header; 0 for the first batch.
     pub(crate) previous: u64,
     /// No segment before this one was needed any more when this batch was written.
     pub(crate) floor: u64,
     /// Bytes of the records.
     pub(crate) length: u32,
-    /// How many records.
+    /// The number of records.
     pub(crate) records: u32,
 }
 
 impl BatchHeader {
-    /// The bytes, and the checksum among them that the next batch names.
+    /// Returns the encoded header and its checksum, which the next batch refers to.
     pub(crate) fn encode(&self, log: u64) -> ([u8; BATCH_HEADER_BYTES], u64) {
         let mut bytes = [0; BATCH_HEADER_BYTES];
         bytes[8..16].copy_from_slice(&self.body.to_le_bytes());
@@ -154,19 +155,19 @@ pub(crate) fn extent(length: usize) -> u64 {
     ((BATCH_HEADER_BYTES + length) as u64).next_multiple_of(SECTOR_BYTES)
 }
 
-/// What a record is to the ones before it.
+/// The relation of a record to the earlier records of its group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// It adds to them.
+    /// The record adds to the earlier ones.
     Fact,
-    /// It replaces all earlier ones of its group but the `keeps` right before it.
+    /// The record replaces all earlier ones of its group, except the last `keeps`.
     Checkpoint {
-        /// How many.
+        /// The number of preceding records that stay live.
         keeps: u64,
     },
 }
 
-/// A record as it stands in a batch.
+/// A record as stored in a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RawRecord<'a> {
     pub(crate) group: GroupId,

@@ -1,8 +1,8 @@
-//! Which records are live, and in which segments they stand.
+//! Tracks which records are live and which segments hold them.
 //!
 //! A record is live from when it is written until a checkpoint of its group replaces it. The ledger
-//! counts bytes per group and segment; it does not know single records, so a segment of which a
-//! checkpoint keeps the last records of a group counts as live with all of that group's.
+//! counts bytes per group and segment, not single records. If a checkpoint keeps any of a group's
+//! records in a segment, all of that group's bytes there count as live.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use crate::format::Kind;
 #[derive(Default)]
 pub(crate) struct Ledger {
     groups: BTreeMap<GroupId, Group>,
-    /// Live bytes per segment; no segment without any.
+    /// Live bytes per segment. Segments without live bytes have no entry.
     segments: BTreeMap<u64, u64>,
     live_bytes: u64,
 }
@@ -29,7 +29,7 @@ struct Group {
     live: Vec<Share>,
 }
 
-/// What a group has in a segment.
+/// A group's live records in one segment.
 #[derive(Clone, Copy)]
 struct Share {
     segment: u64,
@@ -39,7 +39,7 @@ struct Share {
 }
 
 impl Ledger {
-    /// Takes note of the group's next record and names its position.
+    /// Registers the group's next record and returns its position.
     pub(crate) fn append(&mut self, group: GroupId, kind: Kind, segment: u64, bytes: u64) -> u64 {
         let entry = self
             .groups
@@ -59,12 +59,12 @@ impl Ledger {
         position
     }
 
-    /// Takes note of a group's records as a start found them.
+    /// Registers a group's range of positions, as found during recovery.
     pub(crate) fn restore(&mut self, group: GroupId, oldest_live: u64, last: u64) {
         self.groups.insert(group, Group { last, oldest_live, live: Vec::new() });
     }
 
-    /// Takes note that the live record of `group` at `position` takes `bytes` in `segment`.
+    /// Registers that the live record of `group` at `position` takes `bytes` in `segment`.
     pub(crate) fn add(&mut self, group: GroupId, position: u64, segment: u64, bytes: u64) {
         let Some(entry) = self.groups.get_mut(&group) else { return };
         match entry.live.iter_mut().rev().find(|share| share.segment == segment) {
@@ -78,7 +78,7 @@ impl Ledger {
         self.live_bytes += bytes;
     }
 
-    /// Takes note that everything live in `segment` has been copied elsewhere.
+    /// Releases `segment` after all its live records were copied elsewhere.
     pub(crate) fn abandon(&mut self, segment: u64) {
         for entry in self.groups.values_mut() {
             entry.live.retain(|share| share.segment != segment);
@@ -118,7 +118,7 @@ impl Ledger {
         self.groups.get(&group).map_or(0, |entry| entry.last)
     }
 
-    /// All groups that have live records, with how many bytes; the largest first.
+    /// All groups that have live records, with their live bytes, largest first.
     pub(crate) fn by_size(&self) -> Vec<(u64, GroupId)> {
         let size = |entry: &Group| entry.live.iter().map(|share| share.bytes).sum::<u64>();
         let sizes = self.groups.iter().map(|(group, entry)| (size(entry), *group));

@@ -1,8 +1,8 @@
-//! A segmented, checksummed write-ahead log that tells torn from damaged.
+//! A segmented, checksummed write-ahead log that distinguishes torn writes from corruption.
 //!
-//! One log for all groups of a node. Records are gathered in a [`Batch`] where they are made and
-//! become durable together by one [`Log::sync`], which may run on another thread. At a start,
-//! [`Log::open`] hands back every live record, group by group, in order.
+//! All groups of a node share one log. Records are collected in a [`Batch`] and become durable
+//! together in one [`Log::sync`], which may run on another thread. At startup, [`Log::open`]
+//! returns every live record, group by group, in order.
 //!
 //! ```
 //! use synod_engine::GroupId;
@@ -21,33 +21,35 @@
 //! # }
 //! ```
 //!
-//! # What is dead
+//! # Reclaiming space
 //!
-//! A [`Kind::Checkpoint`] record replaces all earlier records of its group but
-//! those that it keeps. A segment without live
-//! records becomes a later segment, or is removed. While the log is large and mostly dead, live
-//! records of its oldest segment are copied to its end, so that an idle group never pins it. If most of
-//! it is live, only checkpoints help: [`Log::crowding_groups`] says whose.
+//! A [`Kind::Checkpoint`] record replaces all earlier records of its group, except those that it
+//! keeps. A segment without live records is reused or removed. While the log is large and mostly
+//! dead, live records of its oldest segment are copied to its end, so that an idle group never pins
+//! the log. If most of the log is live, only checkpoints help: [`Log::crowding_groups`] lists the
+//! groups that need one.
 //!
-//! # What a crash leaves
+//! # Crash recovery
 //!
-//! Every batch carries a mark: what had been synced when it was written. A start that finds the log
-//! broken at some batch looks at everything behind it. If a later mark proves that the batch had been
-//! synced, it was damaged since: the log is refused, with file and offset, and nothing is changed.
-//! Otherwise it is the torn end of a write that nobody was told of, and is cut. What is left is
-//! synced before it is handed out, so that it counts as durable.
+//! Every batch carries a mark: the last batch that had been synced when it was written. If recovery
+//! finds a broken batch, it scans everything after it. If a later mark proves that the batch had
+//! been synced, the batch is corrupt. The log is then refused, with file and offset, and nothing is
+//! changed. Otherwise the batch is the torn tail of an unacknowledged write, and is cut off. The
+//! remaining records are synced before they are returned, so they count as durable.
 //!
-//! **A limit:** the last batch of all has no later mark behind it. If it was synced and rots before
-//! another is written, it cannot be told from a torn one, and is cut.
+//! **Limitation:** no mark follows the very last batch. If that batch is synced and then corrupted
+//! before another is written, it looks like a torn write and is cut off.
 //!
 //! # A full disk
 //!
-//! A segment always lies ready behind the current one. When the next cannot be made,
-//! [`Space::short`] is true while there is still [`Space::room_bytes`] to write to: refuse what can be
-//! refused then. [`SyncError::Full`] comes only when that is used up too, and loses nothing.
+//! A prepared segment always follows the current one. When the next cannot be created,
+//! [`Space::short`] becomes true while [`Space::room_bytes`] are still writable. The caller should
+//! then refuse all writes that can be refused. [`SyncError::Full`] occurs only when that room is
+//! used up too, and loses no data.
 //!
-//! Read on: [`Batch`], [`Log`], [`Reader`], `format` (the bytes), `recovery` (the judgement at a start),
-//! `copy` (copying forward), [`Survey`] (for those who break logs on purpose), `supply` and `segment` (files ahead of need).
+//! Read on: [`Batch`], [`Log`], [`Reader`], `format` (the on-disk format), `recovery` (validation
+//! at startup), `copy` (copying forward), [`Survey`] (for fault injection), `supply` and `segment`
+//! (preparing files).
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! The log itself: batches in, one sync for each. How it is opened: [`crate::opening`].
+//! The write path of the log: one sync per batch. Opening a log is in [`crate::opening`].
 
 use std::collections::VecDeque;
 use std::io;
@@ -21,13 +21,13 @@ use crate::reader::Reader;
 use crate::segment::{Segment, is_full};
 use crate::supply::Supply;
 
-/// Kept free at the end of each segment: room for a batch without records, which says that segments
-/// are free when that is what it takes to go on.
+/// Space reserved at the end of each segment for an empty batch. That batch records a new floor
+/// when old segments must be freed to continue.
 const FLOOR_BYTES: u64 = SECTOR_BYTES;
 
 /// A write-ahead log, open for writing.
 ///
-/// Nothing keeps a second process from opening the same directory: lock it.
+/// The log does not prevent a second process from opening the directory. The caller must lock it.
 pub struct Log {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) log: u64,
@@ -38,7 +38,7 @@ pub struct Log {
     /// The segments before the current one, oldest first.
     pub(crate) older: VecDeque<Older>,
     pub(crate) current: Segment,
-    /// Where the next batch goes in the current segment.
+    /// The offset of the next batch in the current segment.
     pub(crate) offset: u64,
     /// The number of the next batch.
     pub(crate) number: u64,
@@ -46,29 +46,30 @@ pub struct Log {
     pub(crate) previous: u64,
     /// Every batch up to this number has been synced.
     pub(crate) proven: u64,
-    /// The floor that the next batch carries.
+    /// The floor (first needed segment) that the next batch records.
     pub(crate) floor: u64,
     /// The floor of the last batch that was written, and of the last that was synced.
     pub(crate) written_floor: u64,
     pub(crate) synced_floor: u64,
     pub(crate) poisoned: bool,
-    /// How many segments the disk can spare for reuse, as it is.
+    /// The number of spare segments that the disk currently has room for.
     pub(crate) spared: usize,
 }
 
-/// How much space there is.
+/// The log's space usage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Space {
     /// Bytes of all files of the log.
     pub allocated_bytes: u64,
     /// Bytes of live records.
     pub live_bytes: u64,
-    /// Bytes that can still be written without taking anything from the disk.
+    /// Bytes that can still be written without allocating disk space.
     pub room_bytes: u64,
-    /// Bytes that the disk can still give.
+    /// Free bytes on the disk.
     pub free_bytes: u64,
-    /// Whether the next segment could not be made. Refuse what can be refused: `room_bytes` is all
-    /// there is, for what cannot. Each [`Log::sync`], of an empty batch too, tries again.
+    /// Whether the next segment could not be created. If so, refuse all writes that can be refused,
+    /// and keep `room_bytes` for those that cannot. Each [`Log::sync`] tries again, even with an
+    /// empty batch.
     pub short: bool,
 }
 
@@ -83,7 +84,8 @@ impl Log {
     /// Makes the records of `batch` durable, after all earlier ones, and empties it.
     ///
     /// # Errors
-    /// [`SyncError::Full`] leaves what was not written in the batch; the others end this log.
+    /// [`SyncError::Full`] leaves the unwritten records in the batch. After any other error, the
+    /// log accepts no more records.
     pub fn sync(&mut self, batch: &mut Batch) -> Result<(), SyncError> {
         if self.poisoned {
             return Err(SyncError::Poisoned);
@@ -117,9 +119,9 @@ impl Log {
         self.ledger().largest()
     }
 
-    /// The groups that hold three quarters of what is live, the largest first, `most` at most: their
-    /// checkpoints would make the log shorter. None while that is not needed: as long as the log is not
-    /// large, or as copying forward is enough.
+    /// The groups whose checkpoints would shorten the log: the largest ones that together hold
+    /// three quarters of the live bytes, up to `most` groups. Empty while the log is small, or
+    /// while copying forward is enough.
     #[must_use]
     pub fn crowding_groups(&self, most: usize) -> Vec<GroupId> {
         let (used, live) = (self.used_bytes(), self.ledger().live_bytes());
@@ -135,8 +137,9 @@ impl Log {
         groups.map(|(_, group)| group).collect()
     }
 
-    /// The groups whose checkpoints would give the disk room that it is short of, however short the log is.
-    /// None if there is room, or was at the last [`sync`](Self::sync), and none if the log has no file to give.
+    /// The groups whose checkpoints would free space on a nearly full disk, however short the log
+    /// is. Empty if the disk had room at the last [`sync`](Self::sync), or if the log has no older
+    /// segment to free.
     #[must_use]
     pub fn hoarding_groups(&self) -> Vec<GroupId> {
         if self.spared > 0 || self.older.is_empty() {
@@ -145,7 +148,7 @@ impl Log {
         self.ledger().by_size().into_iter().map(|(_, group)| group).collect()
     }
 
-    /// Bytes of the segments that are written, or have been.
+    /// Bytes of the current and the older segments.
     fn used_bytes(&self) -> u64 {
         self.older.iter().map(|older| older.size_bytes).sum::<u64>() + self.current.size_bytes
     }
@@ -154,10 +157,10 @@ impl Log {
         used > self.options.copy_above_bytes || self.supply.is_short()
     }
 
-    /// How much space there is.
+    /// Returns the log's space usage.
     ///
     /// # Errors
-    /// What the system says when asked for the free space of the disk.
+    /// Any error from querying the disk's free space.
     pub fn space(&self) -> io::Result<Space> {
         Ok(Space {
             allocated_bytes: self.supply.allocated_bytes(),
@@ -249,7 +252,8 @@ impl Log {
         Ok(())
     }
 
-    /// Carries some live records of the oldest segment along, if the log is large and mostly dead.
+    /// Copies some live records of the oldest segment to the end, if the log is large and mostly
+    /// dead.
     fn copy_forward(&mut self, written: usize) -> Result<(), SyncError> {
         let Some(oldest) = self.older.front().copied() else { return Ok(()) };
         let used = self.used_bytes();
@@ -311,7 +315,7 @@ impl Log {
         Ok(())
     }
 
-    /// Gives segments back that a durable floor says are not needed, and sees to the next one.
+    /// Retires the segments below the durable floor, and ensures that the next segment is prepared.
     fn reclaim(&mut self) -> Result<(), SyncError> {
         let io = |doing| move |error| SyncError::Io { doing, error };
         let needed = self.ledger().oldest_segment();
@@ -324,7 +328,7 @@ impl Log {
             && self.floor > self.synced_floor
             && self.offset + FLOOR_BYTES <= self.current.size_bytes
         {
-            // No batch may come before there is room for one: say now what is free.
+            // Space is short and another batch may not come, so record the new floor now.
             self.write_batch(&mut [0; BATCH_HEADER_BYTES], 0, 0)?;
             self.make_durable()?;
         }
@@ -339,7 +343,7 @@ impl Log {
         self.supply.replenish().map_err(io("make the next segment"))
     }
 
-    /// Keeps as much for reuse as leaves enough of the disk to others.
+    /// Limits the spare segments so that `reserve_bytes` of the disk stay free.
     fn spare_the_disk(&mut self) -> io::Result<()> {
         let Ok(free) = self.disk.free_bytes() else { return Ok(()) };
         let taken = self.used_bytes() + self.supply.ready_bytes();
@@ -347,7 +351,7 @@ impl Log {
         let room = free.saturating_add(kept).saturating_sub(self.options.reserve_bytes);
         let spared = usize::try_from(room / self.options.segment_bytes).unwrap_or(usize::MAX);
         let before = std::mem::replace(&mut self.spared, spared);
-        // One may be needed before there is room for a new one.
+        // Keep one spare, which may be needed before there is room for a new file.
         let keeps = |spared: usize| spared.max(1).min(self.options.max_spare_segments);
         if keeps(spared) == keeps(before) {
             return Ok(());
@@ -356,7 +360,7 @@ impl Log {
     }
 }
 
-/// The ledger; its readers leave it as it is.
+/// Locks the ledger. Poisoning is ignored, because readers do not modify it.
 fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
     ledger.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,4 @@
-//! Opening a log: what an earlier life left, or a new one.
+//! Opens an existing log, or creates a new one.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -18,12 +18,13 @@ use crate::replay::Entry;
 use crate::segment::{Pool, Shared, UNFINISHED, name};
 use crate::supply::{Preparation, Supply};
 
-/// What an earlier life left.
+/// The data recovered from an existing log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Recovered {
     /// Every live record: by group, in order. All are durable.
     pub entries: Vec<Entry>,
-    /// What was cut off the end, if anything was. Worth a line in the node's log: a crash explains it.
+    /// The position at which a torn tail was cut off, if any. A crash explains this, but the node
+    /// should log it.
     pub cut: Option<Cut>,
 }
 
@@ -43,8 +44,8 @@ impl Log {
         Self::open_on(Arc::new(disk), options, Preparation::Background)
     }
 
-    /// Judges the log in the directory `path` as a start would, and changes nothing; `None` if there is
-    /// none. A torn end is not cut, but told.
+    /// Validates the log in the directory `path` as a start would, without changing it. Returns
+    /// `None` if there is no log. A torn tail is reported but not cut.
     ///
     /// # Errors
     /// [`OpenError`], as [`open`](Self::open).
@@ -63,7 +64,7 @@ impl Log {
         }))
     }
 
-    /// Opens the log on a disk of the caller's making.
+    /// Opens the log on a disk that the caller provides.
     ///
     /// # Errors
     /// As [`open`](Self::open).
@@ -98,7 +99,7 @@ impl Log {
             pool.retire(*sequence, *size_bytes).map_err(io("remove a segment from"))?;
         }
         if found.ready.iter().any(|segment| segment.size_bytes != options.segment_bytes) {
-            // Written under other bounds; the records of today may not fit.
+            // These segments were created with another size, so current records may not fit.
             for segment in found.ready.drain(..).rev() {
                 disk.remove(&name(segment.sequence)).map_err(io("remove a segment from"))?;
                 shared.allocated_bytes.fetch_sub(segment.size_bytes, Ordering::Relaxed);
@@ -134,7 +135,7 @@ impl Log {
     }
 }
 
-/// A new log.
+/// Creates the first segment of a new log.
 fn first_segment(pool: &mut Pool) -> io::Result<Findings> {
     if pool.disk.list()?.iter().any(|name| name == UNFINISHED) {
         pool.disk.remove(UNFINISHED)?;

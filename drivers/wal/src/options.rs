@@ -1,10 +1,10 @@
-//! Every bound of a log.
+//! The size limits of a log.
 
 use crate::format::{BATCH_HEADER_BYTES, RECORD_HEADER_BYTES, SECTOR_BYTES, SEGMENT_HEADER_BYTES};
 
 const MIB: u64 = 1 << 20;
 
-/// The bounds of a log, checked when it is opened. They may change from one life to the next.
+/// The size limits of a log, validated when it is opened. They may change between restarts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// Length of a segment file. Default 64 MiB: half a second of a busy node, so that a roll is
@@ -12,18 +12,19 @@ pub struct Options {
     pub segment_bytes: u64,
     /// Longest payload of one record. Default 32 MiB: a checkpoint holds everything behind a snapshot.
     pub max_record_bytes: u64,
-    /// Most bytes of records under one checksum; what is synced together is cut into such batches.
-    /// Default 48 MiB.
+    /// Maximum bytes of records under one checksum. A larger sync is split into batches of this
+    /// size. Default 48 MiB.
     pub max_batch_bytes: u64,
     /// Live records are copied forward out of the oldest segment while the log takes more than this
     /// and more than half of it is dead. Default 512 MiB.
     pub copy_above_bytes: u64,
     /// The log never allocates more than this, as if the disk were full. Default 16 GiB.
     pub max_log_bytes: u64,
-    /// How many segments without live records are kept for reuse; others are removed. Default 2.
+    /// Maximum number of segments without live records that are kept for reuse. Others are removed.
+    /// Default 2.
     pub max_spare_segments: usize,
-    /// Free space of the disk that is for others: what would eat into it is not kept for reuse, but for one
-    /// segment. Default 0.
+    /// Disk space to leave free for other users. Spare segments that would use this space are
+    /// removed, except for one. Default 0.
     pub reserve_bytes: u64,
 }
 

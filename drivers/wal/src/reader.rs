@@ -1,9 +1,9 @@
-//! Reading records back while the log is written, from a thread of the caller's.
+//! Reads records on the caller's thread while the log is being written.
 //!
-//! The ledger says in which segments a group has records; within a segment the batches are walked, from
-//! where the last read of the group ended if it can go on there. Nothing is locked while files are read:
-//! a segment that is given back meanwhile is known by the sequence number in each batch, and what was
-//! read of it before is still what was written.
+//! The ledger lists the segments that hold a group's records. Within a segment, batches are scanned
+//! in order, from the end of the group's last read if possible. No lock is held while files are
+//! read. If a segment is reused meanwhile, the sequence number in each batch reveals it, and the
+//! data read before that is still valid.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,7 +17,7 @@ use crate::format::{BATCH_HEADER_BYTES, BatchHeader, SEGMENT_HEADER_BYTES, first
 use crate::ledger::Ledger;
 use crate::segment::name;
 
-/// Read from a file at a time, unless a batch is longer.
+/// Bytes read from a file at a time, unless a batch is longer.
 const WINDOW_BYTES: usize = 256 << 10;
 
 /// Reads records of a log that is open.
@@ -25,14 +25,15 @@ pub struct Reader {
     disk: Arc<dyn Disk>,
     log: u64,
     ledger: Arc<Mutex<Ledger>>,
-    /// A few for each group, the newest last.
+    /// Recent read positions for each group, newest last.
     cursors: BTreeMap<GroupId, Vec<Cursor>>,
 }
 
-/// Cursors of a group: as many of its followers can be late without being in each other's way.
+/// Maximum number of cursors per group. This many lagging followers can read without evicting each
+/// other's cursors.
 const MAX_CURSORS: usize = 4;
 
-/// Where a read of a group ended.
+/// The location at which a read of a group ended.
 #[derive(Clone, Copy)]
 struct Cursor {
     segment: u64,
@@ -46,11 +47,11 @@ impl Reader {
         Self { disk, log, ledger, cursors: BTreeMap::new() }
     }
 
-    /// The payloads of the records of `group` from position `first` to `last`, which are durable; `None`
-    /// if some of them are gone, since a checkpoint replaced them.
+    /// Reads the payloads of the durable records of `group` from position `first` to `last`.
+    /// Returns `None` if a checkpoint has replaced some of them.
     ///
     /// # Errors
-    /// What the system says; and damage, as invalid data.
+    /// Any I/O error. Corruption is reported as `InvalidData`.
     pub fn read(
         &mut self,
         group: GroupId,
@@ -97,8 +98,8 @@ impl Reader {
         cursors.push(cursor);
     }
 
-    /// Walks the batches of a segment until all that is wanted is found, or there are no more. Where the
-    /// batch begins that it ended in.
+    /// Scans a segment's batches until all wanted records are found or the batches end. Returns the
+    /// offset of the batch at which it stopped.
     fn walk(&self, segment: u64, from: u64, wanted: &mut Wanted) -> io::Result<u64> {
         let file = match self.disk.open(&name(segment)) {
             Ok(file) => file,
@@ -128,7 +129,7 @@ impl Reader {
     }
 }
 
-/// What is looked for, and what is found of it.
+/// The range of records to read, and those found so far.
 struct Wanted {
     group: GroupId,
     first: u64,
@@ -137,7 +138,7 @@ struct Wanted {
 }
 
 impl Wanted {
-    /// Takes what it wants of a batch; whether that is anything.
+    /// Collects the wanted records of a batch. Returns whether there were any.
     fn take(&mut self, mut body: &[u8]) -> bool {
         let mut any = false;
         while let Some(record) = first_record(body) {
@@ -169,7 +170,7 @@ impl Window {
         Ok(Self { file, size_bytes, offset: 0, bytes: Vec::new() })
     }
 
-    /// So many bytes of the file; `None` if it ends before.
+    /// Returns `length` bytes at `offset`; `None` if the file is too short.
     fn bytes(&mut self, offset: u64, length: usize) -> io::Result<Option<&[u8]>> {
         if offset + length as u64 > self.size_bytes {
             return Ok(None);

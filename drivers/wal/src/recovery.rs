@@ -1,11 +1,10 @@
-//! What a start makes of the files it finds.
+//! Recovery of a log from its files at startup.
 //!
-//! First everything is read and judged, and nothing is changed ([`examine`]); then the tail is made
-//! durable ([`Findings::settle`]). The judgement turns on one question: the log stops making sense at
-//! batch `n`; had batch `n` been synced? If any later header carries a mark of `n` or more, it had, and
-//! this is damage. If none does, no sync that covered batch `n` was ever followed by another write, and
-//! it is cut. Next: [`crate::chain`] follows the batches, [`crate::replay`] puts the records of each
-//! group in order.
+//! [`examine`] first reads and validates everything without changing it. [`Findings::settle`] then
+//! makes the tail durable. If the chain breaks at batch `n`, the question is whether that batch had
+//! been synced. If any later header carries a mark of `n` or more, it had, and the log is corrupt.
+//! Otherwise no write ever followed a sync that covered batch `n`, and the batch is cut off. Next:
+//! [`crate::chain`] follows the batches, and [`crate::replay`] orders the records of each group.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -21,23 +20,23 @@ use crate::replay::Replay;
 use crate::scan::{Image, read_whole};
 use crate::segment::{Segment, UNFINISHED, name, sequence};
 
-/// What was cut off the end of the log: written, never proven to have been synced.
+/// The start of a tail that was cut off the log. The tail was written but never proven synced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
     /// The file.
     pub file: PathBuf,
-    /// Where in the file, in bytes.
+    /// The offset in the file, in bytes.
     pub offset: u64,
 }
 
-/// Everything a log needs to know to go on where an earlier life stopped.
+/// The recovered state that a log needs to resume writing.
 pub(crate) struct Findings {
     pub(crate) log: u64,
-    /// The segments that the log still counts on, before the current one.
+    /// The segments before the current one that are still needed.
     pub(crate) older: VecDeque<Older>,
     /// The segment to be written next.
     pub(crate) current: Segment,
-    /// Segments behind it that are ready to be written.
+    /// Prepared segments after the current one.
     pub(crate) ready: VecDeque<Segment>,
     /// Sequence numbers and lengths of segments that are no longer needed.
     pub(crate) unneeded: Vec<(u64, u64)>,
@@ -77,7 +76,8 @@ pub(crate) fn examine(disk: &dyn Disk) -> Result<Option<Findings>, OpenError> {
         if sequence < chain.floor {
             unneeded_files.push((sequence, size_bytes));
         } else {
-            // Only a batch that is cut says that this one is free. It stays until a durable one does.
+            // Only a batch that is being cut marks this segment as free. Keep it until a durable
+            // batch does.
             older.push_back(Older { sequence, size_bytes, end: SEGMENT_HEADER_BYTES });
         }
     }
@@ -94,7 +94,7 @@ pub(crate) fn examine(disk: &dyn Disk) -> Result<Option<Findings>, OpenError> {
 }
 
 impl Findings {
-    /// What there is to know of a log that was just made.
+    /// The findings for a newly created log.
     pub(crate) fn of_a_new_log(log: u64, current: Segment) -> Self {
         let chain = SoundChain {
             end: Place { segment: 1, offset: SEGMENT_HEADER_BYTES },
@@ -116,10 +116,10 @@ impl Findings {
         }
     }
 
-    /// Makes the whole log durable, and what was cut unreadable. Safe to be interrupted and repeated.
+    /// Makes the whole log durable and the cut tail unreadable. Safe to interrupt and repeat.
     ///
-    /// Batches that no mark proves are written again before the sync: if the sync of an earlier life
-    /// failed, the system may take them for written though they are only in its memory.
+    /// Batches that no mark proves are rewritten before the sync. After a failed sync in an earlier
+    /// process, the kernel may treat their pages as clean although they are only in memory.
     pub(crate) fn settle(&self, disk: &dyn Disk) -> Result<(), OpenError> {
         let examiner = Examiner { disk };
         let io =
@@ -158,7 +158,7 @@ impl Findings {
         self.current.size_bytes + older.chain(ready).chain(unneeded).sum::<u64>()
     }
 
-    /// What was cut, if anything was.
+    /// The start of the cut tail, if any.
     pub(crate) fn cut(&self, disk: &dyn Disk) -> Option<Cut> {
         let Place { segment, offset } = self.chain.end;
         let cut = Cut { file: disk.path().join(name(segment)), offset };
@@ -170,7 +170,7 @@ fn length(from: u64, to: u64) -> usize {
     usize::try_from(to - from).expect("a segment that was read fits in memory")
 }
 
-/// The files, and how to complain about them.
+/// Reads segment files and builds errors that name them.
 struct Examiner<'a> {
     disk: &'a dyn Disk,
 }
@@ -230,8 +230,8 @@ impl Examiner<'_> {
         Ok((segment, header, bytes))
     }
 
-    /// Which log this is, and the first segment that is needed: the floor in the last segment that
-    /// holds any batch. A floor is true from when it is written, whether or not its batch survives.
+    /// Returns the log's id and the first needed segment, which is the floor in the last segment
+    /// that holds any batch. A floor is valid once written, whether or not its batch survives.
     fn floor(&self, sequences: &[u64]) -> Result<(u64, u64), OpenError> {
         let mut log = None;
         for &sequence in sequences.iter().rev() {

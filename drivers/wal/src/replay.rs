@@ -1,6 +1,6 @@
-//! The records of a log, group by group, in the order in which they were made.
+//! Collects the records of a log by group, in their original order.
 //!
-//! Copying forward changes where records stand, never their positions; so positions decide.
+//! Copying forward moves records but keeps their positions, so positions define the order.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +9,17 @@ use synod_engine::GroupId;
 use crate::format::{Kind, RECORD_HEADER_BYTES, RawRecord};
 use crate::ledger::Ledger;
 
-/// A record that an earlier life made durable.
+/// A durable record recovered from the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// Whose it is.
+    /// The group that the record belongs to.
     pub group: GroupId,
-    /// Its place among the records of its group, counted from 1 when the group was new.
+    /// The record's position in its group, counted from 1 since the group was created.
     pub position: u64,
-    /// What it is to the ones before it. A group's entries begin with the oldest that its newest
-    /// checkpoint keeps, or with that checkpoint.
+    /// The record's kind. A group's entries begin with the oldest record that its newest checkpoint
+    /// keeps, or with that checkpoint.
     pub kind: Kind,
-    /// What was appended.
+    /// The appended bytes.
     pub payload: Vec<u8>,
 }
 
@@ -44,7 +44,7 @@ struct Found {
 }
 
 impl Replay {
-    /// Takes in a record that stands in `segment`; later ones stand in the same or a later segment.
+    /// Adds a record found in `segment`. Must be called in segment order.
     pub(crate) fn take(&mut self, record: RawRecord<'_>, segment: u64) {
         let group = self.groups.entry(record.group).or_default();
         if let Kind::Checkpoint { keeps } = record.kind {
@@ -62,10 +62,10 @@ impl Replay {
         });
     }
 
-    /// Orders the records, drops copies, and sees whether any is missing.
+    /// Orders the records, drops duplicates, and checks that none is missing.
     pub(crate) fn check(&mut self) -> Result<(), String> {
         for (group, found) in &mut self.groups {
-            // Of copies the last is kept: the others' segments may be free.
+            // Keep the newest copy, because the segments of older copies may be free.
             found
                 .records
                 .sort_by_key(|record| (record.position, std::cmp::Reverse(record.segment)));
@@ -82,7 +82,7 @@ impl Replay {
         Ok(())
     }
 
-    /// The records, and the ledger that knows them.
+    /// Returns the records and a ledger of them.
     pub(crate) fn finish(self) -> (Vec<Entry>, Ledger) {
         let mut ledger = Ledger::default();
         let mut entries = Vec::new();

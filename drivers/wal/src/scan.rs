@@ -6,7 +6,7 @@ use crate::disk::DiskFile;
 use crate::format::{BATCH_HEADER_BYTES, BatchHeader, RawRecord, SECTOR_BYTES, first_record};
 use synod_codec::hash;
 
-/// The bytes of a segment, of which log it is, and which of its segments.
+/// The bytes of a segment, with its log's id and its sequence number.
 pub(crate) struct Image<'a> {
     pub(crate) bytes: &'a [u8],
     pub(crate) log: u64,
@@ -22,7 +22,7 @@ pub(crate) struct Sound<'a> {
 }
 
 impl<'a> Image<'a> {
-    /// The batch header at `offset`, whatever became of its records.
+    /// The batch header at `offset` and its checksum, even if the batch's records are damaged.
     pub(crate) fn header_at(&self, offset: u64) -> Option<(BatchHeader, u64)> {
         let bytes = self.bytes.get(usize::try_from(offset).ok()?..)?;
         BatchHeader::decode(bytes, self.log, self.sequence)

@@ -1,9 +1,9 @@
-//! One file of the log, and the pool that makes and reuses them.
+//! Segment files, and the pool that creates and reuses them.
 //!
-//! `0000000000000007.wal` is the segment with sequence number 7. A segment gets that name only once
-//! it has its full length, every block written and a durable header. A segment that is no longer
-//! needed stays as it is until its file becomes a later one: header first, then the name.
-//! [`crate::supply`] has this done ahead of need.
+//! `0000000000000007.wal` is the segment with sequence number 7. A file gets that name only once it
+//! has its full length, every block written and a durable header. An unneeded segment stays
+//! unchanged until its file is reused, which rewrites the header first and then renames it.
+//! [`crate::supply`] prepares segments ahead of need.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,7 +14,7 @@ use crate::disk::{Disk, DiskFile};
 use crate::format::{PAGE_BYTES, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::options::Options;
 
-/// The name of a segment that is being made.
+/// The file name of a segment that is being created.
 pub(crate) const UNFINISHED: &str = "unfinished.tmp";
 
 /// New segments are written and synced in pieces of this size, so that other syncs get through.
@@ -32,7 +32,7 @@ pub(crate) fn sequence(file: &str) -> Option<u64> {
     (name(sequence) == file).then_some(sequence)
 }
 
-/// Whether space is what is missing.
+/// Whether the error means that the disk or the quota is full.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
@@ -44,29 +44,29 @@ pub(crate) struct Segment {
     pub(crate) file: Box<dyn DiskFile>,
 }
 
-/// Makes segments, from files that are free or from new ones.
+/// Creates segments from spare files or new ones.
 pub(crate) struct Pool {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) log: u64,
     pub(crate) options: Options,
-    /// Segments that are no longer needed, all of the length that is wanted.
+    /// Unneeded segments kept for reuse. All have the configured length.
     pub(crate) spares: VecDeque<u64>,
     pub(crate) shared: Arc<Shared>,
 }
 
-/// What the pool shows to other threads, and is told by them.
+/// The state that the pool shares with other threads.
 #[derive(Default)]
 pub(crate) struct Shared {
     /// Bytes of all files of the log.
     pub(crate) allocated_bytes: AtomicU64,
-    /// Set when the log is closed: what is being made is no longer wanted.
+    /// Set when the log is closed, to abort the creation of a segment.
     pub(crate) closed: AtomicBool,
 }
 
 impl Pool {
-    /// Makes the segment with this sequence number.
+    /// Creates the segment with this sequence number.
     ///
-    /// Nothing that exists is harmed if it fails, a full disk included.
+    /// A failure, including a full disk, leaves existing data intact.
     pub(crate) fn prepare(&mut self, sequence: u64) -> io::Result<Segment> {
         let (file, from) = match self.spares.front() {
             Some(spare) => (self.disk.open(&name(*spare))?, name(*spare)),
@@ -129,7 +129,7 @@ impl Pool {
         Ok(())
     }
 
-    /// Keeps so many spares from here on, and removes what is too much.
+    /// Sets the maximum number of spare segments and removes the excess.
     pub(crate) fn keep_spares(&mut self, most: usize) -> io::Result<()> {
         self.options.max_spare_segments = most;
         while self.spares.len() > most
@@ -153,7 +153,7 @@ impl Pool {
 
     fn remove(&self, sequence: u64, size_bytes: u64) -> io::Result<()> {
         match self.disk.remove(&name(sequence)) {
-            // Some file systems need room to remove a file: it is done at the next start.
+            // Some file systems need free space to remove a file. The next start removes it.
             Err(error) if is_full(&error) => return Ok(()),
             removed => removed?,
         }

@@ -1,8 +1,8 @@
-//! Segments ahead of need.
+//! Prepares segments ahead of need.
 //!
-//! There is always one segment ready behind the one that is written, so that a roll costs nothing and
-//! a full disk is noticed while there is still a whole segment to write to. They are made on a thread
-//! of their own, or at once where a test wants the order of things fixed.
+//! One segment is always ready after the current one. Rolling over is therefore cheap, and a full
+//! disk is noticed while a whole segment is still writable. Segments are created on a background
+//! thread, or inline when a test needs a fixed order.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,23 +13,23 @@ use std::thread::{self, JoinHandle};
 
 use crate::segment::{Pool, Segment, Shared, is_full};
 
-/// Where segments are made.
+/// The thread on which segments are created.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Preparation {
     /// On a thread of its own, while the log is written.
     Background,
-    /// At once, on the thread that syncs: everything happens in a fixed order.
+    /// On the thread that syncs, so that all operations happen in a fixed order.
     Inline,
 }
 
-/// The segments to be written next, and who makes more.
+/// The prepared segments, and the producer of further ones.
 pub(crate) struct Supply {
     ready: VecDeque<Segment>,
     /// The sequence number of the next segment to be made.
     next: u64,
     maker: Maker,
     shared: Arc<Shared>,
-    /// What was missing at the last attempt, until one succeeds.
+    /// The out-of-space error of the last attempt, until an attempt succeeds.
     failure: Option<String>,
 }
 
@@ -39,7 +39,7 @@ enum Maker {
         /// `None` once the log is closed.
         orders: Option<Sender<Order>>,
         made: Receiver<io::Result<Segment>>,
-        /// Whether one is being made.
+        /// Whether a segment is being created.
         pending: bool,
         thread: Option<JoinHandle<()>>,
     },
@@ -52,7 +52,8 @@ enum Order {
 }
 
 impl Supply {
-    /// With these segments ready, the last of them before sequence number `next`.
+    /// Creates a supply from prepared segments. `next` is the sequence number after the last of
+    /// them.
     pub(crate) fn new(
         pool: Pool,
         ready: VecDeque<Segment>,
@@ -79,7 +80,7 @@ impl Supply {
         Ok(Self { ready, next, maker, shared, failure: None })
     }
 
-    /// Sees to it that a segment is ready or being made. Fails only where the disk is worse than full.
+    /// Ensures that a segment is ready or being created. A full disk is not an error here.
     pub(crate) fn replenish(&mut self) -> io::Result<()> {
         if let Maker::Background { made, pending, .. } = &mut self.maker
             && let Ok(result) = made.try_recv()
@@ -90,13 +91,13 @@ impl Supply {
         if self.ready.is_empty() { self.order() } else { Ok(()) }
     }
 
-    /// The next segment, waiting for it to be made if it must.
+    /// Returns the next segment, waiting for its creation if necessary.
     pub(crate) fn take(&mut self) -> io::Result<Segment> {
         let was_pending = matches!(self.maker, Maker::Background { pending: true, .. });
         if self.ready.is_empty() {
             self.make()?;
         }
-        // An attempt that began earlier says nothing of the disk as it is now.
+        // An attempt that began earlier does not reflect the current free space.
         if self.ready.is_empty() && was_pending {
             self.make()?;
         }
@@ -119,7 +120,7 @@ impl Supply {
         }
     }
 
-    /// Keeps so many files for reuse from here on.
+    /// Sets the maximum number of files kept for reuse.
     pub(crate) fn keep_spares(&mut self, most: usize) -> io::Result<()> {
         match &mut self.maker {
             Maker::Inline(pool) => pool.keep_spares(most),
@@ -132,7 +133,7 @@ impl Supply {
         self.ready.iter().map(|segment| segment.size_bytes).sum()
     }
 
-    /// Whether the next segment could not be made for want of space.
+    /// Whether the next segment could not be created for lack of space.
     pub(crate) fn is_short(&self) -> bool {
         self.ready.is_empty() && self.failure.is_some()
     }

@@ -1,5 +1,5 @@
-//! Where in a log it stands what may be lost, and what may not: for those who break logs on purpose, to see
-//! that a start tells the one from the other.
+//! Reports which bytes of a log may be lost and which may not. Fault injection uses this to check
+//! that recovery distinguishes the two.
 
 use std::io;
 use std::ops::Range;
@@ -18,16 +18,16 @@ use crate::segment::name;
 pub struct Survey {
     /// The file.
     pub file: PathBuf,
-    /// The bytes of each batch in it that a later mark proves to have been synced: with any of their bits
-    /// changed, the log must be refused.
+    /// The byte range of each batch that a later mark proves synced. If any bit in them changes,
+    /// the log must be refused.
     pub proven: Vec<Range<u64>>,
-    /// Behind the last batch: whatever is written from here on must be cut by the next start.
+    /// The end of the last batch. The next start must discard anything written after this offset.
     pub end: u64,
 }
 
 impl Log {
-    /// Looks where the log in the directory `path`, which nobody may write meanwhile, ends; `None` if there
-    /// is none. Changes nothing.
+    /// Finds the end of the log in the directory `path`, without changing it. Returns `None` if
+    /// there is no log. The log must not be written during the call.
     ///
     /// # Errors
     /// [`OpenError`], as [`open`](Self::open).

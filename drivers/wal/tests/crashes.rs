@@ -1,4 +1,4 @@
-//! Thousands of lives, each ended by a crash, against a model of what must be there after each.
+//! Crashes a log thousands of times, and compares each recovery with a model.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ impl Model {
 
 type Record = (GroupId, Kind, Vec<u8>);
 
-/// One run: what was acknowledged, and what was handed over and not acknowledged.
+/// A test run, with its acknowledged and unacknowledged records.
 struct Run {
     random: Random,
     disk: FaultyDisk,
@@ -52,7 +52,7 @@ struct Run {
     seen: Seen,
 }
 
-/// What a run has met.
+/// Counts of the situations that a run reached.
 #[derive(Default, Debug)]
 struct Seen {
     crashes_in_recovery: u64,
@@ -95,7 +95,7 @@ impl Run {
         (group, kind, payload)
     }
 
-    /// Opens the log, crashing on the way now and then if asked to, and judges what it holds.
+    /// Opens the log and checks its content. With `crash`, sometimes crashes during recovery.
     fn recover(&mut self, crash: bool) -> Log {
         loop {
             if crash && self.random.below(3) == 0 {
@@ -168,14 +168,15 @@ impl Run {
                     }
                     return;
                 }
-                // The log's own bound; nothing more can be done in this life.
+                // The log reached its own size limit, so nothing more can be written before the
+                // next crash.
                 Err(SyncError::Full(_)) => return,
                 Err(error) => panic!("no bit was flipped: {error}"),
             }
         }
     }
 
-    /// What is no longer in the batch is durable.
+    /// Marks the records that are no longer in the batch as durable.
     fn acknowledge(&mut self, left: &Batch) {
         let written = self.in_flight.len() - left.records();
         for (group, kind, payload) in self.in_flight.drain(..written) {
@@ -184,7 +185,7 @@ impl Run {
     }
 }
 
-/// How many runs of 20 lives; `WAL_SEEDS` asks for more.
+/// The number of runs, each with 20 crashes. `WAL_SEEDS` overrides it.
 fn seeds() -> u64 {
     std::env::var("WAL_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(150)
 }

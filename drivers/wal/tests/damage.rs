@@ -1,4 +1,5 @@
-//! Damage is refused, with file and offset; what a crash explains is cut; nothing is guessed.
+//! Tests that corruption is refused, with file and offset, and that only a tail that a crash
+//! explains is cut.
 
 use std::path::Path;
 
@@ -261,7 +262,7 @@ fn a_failed_sync_poisons_the_log_and_the_next_life_trusts_no_memory() {
     for _ in 0..2 {
         assert!(matches!(log.sync(&mut batch), Err(SyncError::Poisoned)));
     }
-    // The system shows the record though it is not on the disk. Who reads it must put it there.
+    // The record is in the page cache but not on the disk. Recovery must write it there.
     let disk = disk.crash(Crash::Kill);
     let (_, recovered) = open(&disk).unwrap();
     assert_eq!(payloads(&recovered.entries), [&b"one"[..], b"two", b"three", b"four"]);

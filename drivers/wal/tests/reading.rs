@@ -25,7 +25,7 @@ fn open(disk: &FaultyDisk) -> Log {
     Log::open_on(disk.shared(), options(), Preparation::Inline).unwrap().0
 }
 
-/// The `position`-th record of a group: its length and its bytes tell which it is.
+/// A payload whose length and bytes identify its group and position.
 fn payload(group: GroupId, position: u64) -> Vec<u8> {
     vec![(position * 7 + u64::from(group.0)) as u8; 200 + (position % 300) as usize]
 }
@@ -59,7 +59,8 @@ fn what_is_live_is_read_across_segments_and_what_is_dead_is_gone() {
     assert_eq!(reader.read(A, 114, 134).unwrap(), payloads(A, 114, 134));
 }
 
-/// A group that writes little is carried forward; its records are where they were copied to.
+/// The records of a group that writes little are copied forward, and are found at their new
+/// location.
 #[test]
 fn what_was_copied_forward_is_found() {
     let disk = FaultyDisk::new(2);

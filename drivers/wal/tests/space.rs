@@ -1,4 +1,4 @@
-//! What the log takes of the disk, and what happens when there is no more.
+//! Tests of the log's disk usage, and of its behaviour on a full disk.
 
 use crate::faulty::{Crash, FaultyDisk};
 use synod_engine::GroupId;

@@ -1,4 +1,4 @@
-//! What a survey says of a log is what the next start makes of it.
+//! Tests that a survey predicts how the next start treats the log.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -22,7 +22,7 @@ fn options() -> Options {
     }
 }
 
-/// A log of so many batches, each synced.
+/// Writes a log of `batches` batches, each synced, and surveys it.
 fn written(dir: &Path, batches: usize) -> Survey {
     let (mut log, _) = Log::open(dir, options()).unwrap();
     for number in 0..batches {

@@ -1,9 +1,9 @@
-//! A disk in memory that does everything a real one may do in a crash.
+//! An in-memory disk that simulates everything a real one may do in a crash.
 //!
-//! Like a real one it has two sides: what the system shows (its cache) and what would survive. A power
-//! failure leaves any subset of the sectors written since the last sync, in any of the versions they
-//! had, and any subset of the directory's changes. A failed sync marks everything as written and writes
-//! only some of it, as Linux may.
+//! The disk has a cached state, which reads see, and a durable state. A power failure keeps any
+//! subset of the sectors written since the last sync, each in any of its versions, and any subset
+//! of the directory's changes. A failed sync marks everything as written but writes only part of
+//! it, as Linux may.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,11 +15,11 @@ use synod_wal::disk::{Disk, DiskFile};
 
 const SECTOR: usize = 512;
 
-/// A disk, shared by whoever holds a clone.
+/// A handle to a disk. Clones share the disk.
 #[derive(Clone)]
 pub(crate) struct FaultyDisk {
     state: Arc<Mutex<State>>,
-    /// Handles of an earlier life are dead.
+    /// The crash count when this handle was created. Handles from before a crash fail.
     life: u64,
 }
 
@@ -30,9 +30,9 @@ struct State {
     /// Changes of names since the last sync of the directory, each applied whole.
     renames: Vec<Vec<(String, Option<usize>)>>,
     capacity_bytes: u64,
-    /// How many more operations succeed before the process dies.
+    /// The number of operations left before the process dies.
     fuse: Option<u64>,
-    /// How many more syncs of files succeed before one fails.
+    /// The number of file syncs that succeed before one fails.
     syncs_before_failure: Option<u64>,
     life: u64,
     random: Random,
@@ -46,10 +46,10 @@ struct Content {
     unsynced: BTreeMap<usize, Vec<Vec<u8>>>,
 }
 
-/// What ends a life.
+/// The kind of a crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Crash {
-    /// The process is killed: the system keeps what it was given.
+    /// The process is killed. The operating system keeps all written data.
     Kill,
     /// Everything that was not synced is gone.
     PowerLosingAll,
@@ -75,12 +75,12 @@ impl FaultyDisk {
         Self { state: Arc::new(Mutex::new(state)), life: 0 }
     }
 
-    /// The disk as the log takes it.
+    /// The disk as a `Disk` trait object.
     pub(crate) fn shared(&self) -> Arc<dyn Disk> {
         Arc::new(self.clone())
     }
 
-    /// Another disk with the same content, and its own future.
+    /// An independent copy of the disk.
     pub(crate) fn fork(&self) -> Self {
         let state = self.state();
         let copy = State {
@@ -102,7 +102,7 @@ impl FaultyDisk {
         self.state().fuse = Some(operations);
     }
 
-    /// How many operations are left before the process dies.
+    /// The number of operations left before the process dies.
     pub(crate) fn operations_left(&self) -> u64 {
         self.state().fuse.unwrap_or(u64::MAX)
     }
@@ -122,7 +122,7 @@ impl FaultyDisk {
         self.state().capacity_bytes = bytes;
     }
 
-    /// Ends this life; what is returned is the disk of the next.
+    /// Simulates a crash. Returns the handle to use after the restart.
     pub(crate) fn crash(&self, crash: Crash) -> Self {
         let mut state = self.state();
         state.life += 1;
@@ -142,7 +142,7 @@ impl FaultyDisk {
         state.names.iter().map(content).collect()
     }
 
-    /// Turns one bit over, durably.
+    /// Flips one bit, durably.
     pub(crate) fn flip(&self, name: &str, bit: u64) {
         let mut state = self.state();
         let file = state.names[name];
@@ -159,7 +159,7 @@ impl FaultyDisk {
         state.files[file].durable[offset..offset + bytes.len()].copy_from_slice(bytes);
     }
 
-    /// Removes a file behind the log's back.
+    /// Removes a file without the log's knowledge.
     pub(crate) fn lose(&self, name: &str) {
         let mut state = self.state();
         state.names.remove(name);
@@ -170,7 +170,7 @@ impl FaultyDisk {
         self.state.lock().expect("no test panics while it holds the disk")
     }
 
-    /// The state, for one operation of a process that lives.
+    /// Locks the state for one operation. Fails if the process has died.
     fn operate(&self) -> io::Result<MutexGuard<'_, State>> {
         let mut state = self.state();
         if state.life != self.life {
@@ -254,7 +254,7 @@ impl Content {
         self.shown = self.durable.clone();
     }
 
-    /// Writes what is known to be unwritten, and no more.
+    /// Makes only the dirty sectors durable.
     fn sync(&mut self) {
         self.durable.resize(self.shown.len(), 0);
         for (sector, versions) in std::mem::take(&mut self.unsynced) {
