@@ -1,56 +1,60 @@
-//! The bully algorithm: of the nodes that live, the one with the highest id leads.
+//! The bully algorithm: the live node with the highest id leads.
 //!
-//! Who misses the leader asks all nodes with higher ids whether they live. If one answers, that one takes over;
-//! if none does, the asker leads, and says so. A higher node that comes back takes the lead from whoever has it.
+//! A node whose leader times out asks all nodes with higher ids whether they are alive. If one
+//! answers, that node takes over the election. If none does, the asking node leads and announces
+//! it. A higher node that restarts takes over from the current leader.
 //!
 //! # Roles
 //!
 //! | role | what it does |
 //! |---|---|
 //! | asking | has asked the higher nodes, and waits for an answer |
-//! | yielding | a higher node lives: waits for it to announce itself |
-//! | following | hears its leader's heartbeats |
+//! | yielding | waits for a live higher node to announce itself |
+//! | following | receives its leader's heartbeats |
 //! | leading | sends heartbeats |
 //!
 //! # Messages
 //!
 //! | message | from | to | meaning |
 //! |---|---|---|---|
-//! | [`Message::Election`] | a node that misses the leader | all higher nodes | is one of you alive? |
-//! | [`Message::Ok`] | a higher node | who asked | I am; leave it to me |
-//! | [`Message::Coordinator`] | the new leader | all lower nodes | I lead, in this epoch |
-//! | [`Message::Heartbeat`] | the leader | all others | I still do |
+//! | [`Message::Election`] | a node without a leader | all higher nodes | asks whether any is alive |
+//! | [`Message::Ok`] | a higher node | the asking node | the sender takes over the election |
+//! | [`Message::Coordinator`] | the new leader | all lower nodes | announces the leader and its epoch |
+//! | [`Message::Heartbeat`] | the leader | all others | the leader is alive |
 //!
-//! When the leader of n nodes has died, an election takes n-1 messages at best, where the next highest node
-//! misses it, and n²-n-1 at worst, where the lowest does. Heartbeats are not counted.
+//! When the leader of n nodes has died, an election takes n-1 messages at best, if the next highest
+//! node notices. It takes n²-n-1 at worst, if the lowest does. Heartbeats are not counted.
 //!
-//! # What it promises
+//! # Guarantees
 //!
 //! 1. **One leader per epoch**: no two nodes ever lead in the same one.
-//! 2. **Epochs rise**: whoever leads or is led in an epoch is never again led in a lower one, over restarts too.
+//! 2. **Epochs rise**: a node that leads or follows in an epoch never returns to a lower one, even
+//!    after a restart.
 //! 3. **Nobody is led by a lower id** than its own.
 //!
-//! and, once messages arrive within [`Config::delay_ms`] and nodes stay up or down, that all follow the highest
-//! one that lives.
+//! Liveness: once messages arrive within [`Config::delay_ms`] and nodes stay up or down, all nodes
+//! follow the highest live node.
 //!
-//! **Not one leader at a time.** The algorithm takes silence for death. A higher node that answers late, or a
-//! network that is parted, makes two leaders, each in an epoch of its own, until they hear of each other. What
-//! must be done by one alone must be fenced by the epoch, or ask a quorum.
+//! **There can be several leaders at a time.** The algorithm treats a timeout as a failure. A late
+//! answer from a higher node, or a partition, produces two leaders in different epochs until they
+//! reach each other. Work that only one node may do must be fenced by the epoch, or confirmed by a
+//! quorum.
 //!
-//! # What is durable
+//! # Durable state
 //!
-//! The highest epoch in which a node led or was led, before anybody is told of it. Otherwise a leader that
-//! restarts could lead again in an old epoch, and a late announcement could win over a newer one.
+//! The highest epoch in which a node led or followed, persisted before it is announced. Otherwise a
+//! restarted leader could lead again in an old epoch, and a late announcement could win over a
+//! newer one.
 //!
-//! # What is left out
+//! # Omissions
 //!
-//! Garcia-Molina's algorithm also reorganises: the new leader hands a task to each node and counts who takes it.
-//! Here that is the user's.
+//! Garcia-Molina's algorithm also has a reorganisation phase, in which the new leader assigns a
+//! task to each node and counts the acceptances. That is left to the user.
 //!
 //! # Papers
 //!
-//! Garcia-Molina, "Elections in a distributed computing system" (1982), section III. The messages have the names
-//! that textbooks give them since.
+//! Garcia-Molina, "Elections in a distributed computing system" (1982), section III. The messages
+//! have the names that later textbooks use.
 //!
 //! Read on: [`Config`], [`Message`], `node.rs`, [`Rules`], [`Safety`], [`View`].
 

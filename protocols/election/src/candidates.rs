@@ -1,4 +1,4 @@
-//! Who may lead, in the order of their ids, and which epochs are whose.
+//! The nodes that may lead, and the allocation of epochs to them.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -7,13 +7,13 @@ use core::fmt;
 use synod_consensus::Epoch;
 use synod_engine::NodeId;
 
-/// Everybody who may lead. All nodes must be given the same ones: their places in this order are what keeps two
-/// of them from taking one epoch.
+/// The nodes that may lead, ordered by id. All nodes must use the same set, because positions in
+/// this order keep two nodes from taking the same epoch.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Candidates(Arc<[NodeId]>);
 
 impl Candidates {
-    /// These nodes, each once.
+    /// Creates a set without duplicates.
     pub fn new(nodes: impl IntoIterator<Item = NodeId>) -> Self {
         let mut nodes: Vec<_> = nodes.into_iter().collect();
         nodes.sort_unstable();
@@ -27,45 +27,45 @@ impl Candidates {
         self.0.binary_search(&node).is_ok()
     }
 
-    /// All of them, in order.
+    /// All candidates, in order.
     pub fn iter(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.0.iter().copied()
     }
 
-    /// How many there are.
+    /// The number of candidates.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no candidates.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Those with lower ids than `node`, in order.
+    /// The candidates with lower ids than `node`, in order.
     #[must_use]
     pub fn below(&self, node: NodeId) -> &[NodeId] {
         &self.0[..self.0.partition_point(|other| *other < node)]
     }
 
-    /// Those with higher ids than `node`, in order.
+    /// The candidates with higher ids than `node`, in order.
     #[must_use]
     pub fn above(&self, node: NodeId) -> &[NodeId] {
         &self.0[self.0.partition_point(|other| *other <= node)..]
     }
 
-    /// All but `node`.
+    /// All candidates except `node`.
     pub fn others(&self, node: NodeId) -> impl Iterator<Item = NodeId> + '_ {
         self.iter().filter(move |other| *other != node)
     }
 
-    /// The first epoch above `known` that is `node`'s own.
+    /// The epoch that belongs to `node` in the block after `known`.
     ///
-    /// Epochs come in blocks, one epoch for each candidate, in the order of their ids. A new leader takes its
-    /// own of the next block: so no two ever take the same, and of several who take one after the same reign
-    /// the highest id has the highest epoch.
+    /// Epochs come in blocks, with one epoch for each candidate in id order. A new leader takes its
+    /// own epoch in the next block, so no two nodes ever take the same one. Among several
+    /// successors of one leader, the highest id has the highest epoch.
     #[must_use]
     pub fn epoch_after(&self, known: Epoch, node: NodeId) -> Epoch {
         let size = self.0.len() as u64;

@@ -1,17 +1,18 @@
-//! Redis Cluster's election of replicas: when a primary has failed, the others choose the replica that takes its place.
+//! Redis Cluster's election of replicas: when a primary fails, the other primaries choose the
+//! replica that replaces it.
 //!
-//! The keys are split into shards, and the nodes of a shard keep the same keys: its *primary*, who leads it, takes
-//! writes, and its *replicas* copy them. All primaries watch each other. When a majority of them misses one, its
-//! replicas stand for election, who has most of the data first, and the primaries vote. A shard may also change hands
-//! because an operator wants it, without losing a write.
+//! Keys are split into shards, and the nodes of a shard hold the same keys. The shard's *primary*
+//! leads it and takes writes, and its *replicas* copy them. All primaries monitor each other. When
+//! a majority suspects a primary, its replicas stand for election, the most up-to-date one first,
+//! and the primaries vote. An operator can also move a shard to a replica without losing a write.
 //!
 //! # Roles
 //!
 //! | role | what it does |
 //! |---|---|
 //! | leading | takes writes |
-//! | returning | led when it went down, or lost the majority: asks whether it still does |
-//! | stopping | is to hand over: its user finishes what is under way |
+//! | returning | a primary that restarted or lost its majority: checks whether it still leads |
+//! | stopping | a primary that hands over: waits for its user to finish writing |
 //! | following | copies its primary's writes |
 //! | orphaned | its primary has failed: waits for its turn |
 //! | standing | asks for votes |
@@ -20,66 +21,75 @@
 //!
 //! | message | from | to | meaning |
 //! |---|---|---|---|
-//! | [`Message::Heartbeat`] | everybody | everybody, but for replicas of different shards | I live; this I have, and these I miss |
-//! | [`Message::AuthRequest`] | a replica that stands | all primaries with slots | vote for me |
-//! | [`Message::AuthAck`] | a primary | that replica | you have my vote |
-//! | [`Message::Update`] | anybody | who names a primary that was replaced | this one leads now |
-//! | [`Message::HandOver`] | a replica | its primary | let me take over |
-//! | [`Message::Stopped`] | that primary | the replica | I write no more, and have this |
+//! | [`Message::Heartbeat`] | every node | all, except between replicas of different shards | liveness, data position, suspected primaries |
+//! | [`Message::AuthRequest`] | a replica that stands | all primaries with slots | requests a vote |
+//! | [`Message::AuthAck`] | a primary | that replica | grants a vote |
+//! | [`Message::Update`] | any node | a node that names a replaced primary | names the current primary |
+//! | [`Message::HandOver`] | a replica | its primary | requests a handover |
+//! | [`Message::Stopped`] | that primary | the replica | writes have stopped at this position |
 //!
-//! Of m shards that have lost one primary, an election takes m requests and m-1 votes; the new primary's first
-//! heartbeat tells everybody.
+//! With m shards and one failed primary, an election takes m requests and m-1 votes. The new
+//! primary's first heartbeat informs all nodes.
 //!
-//! # What it promises
+//! # Guarantees
 //!
-//! 1. **One leader per epoch**: no two nodes ever lead in the same one, in whichever shards.
-//! 2. **Epochs rise**: whoever leads or is led in an epoch is never again led in a lower one, over restarts too.
-//! 3. **One vote per epoch**: no node votes for two in the same block of epochs.
-//! 4. **A majority elects**: whoever replaces a primary has votes from nodes of a majority of the shards with slots.
-//! 5. **A majority misses**: no replica stands, unless an operator wants it, before nodes of a majority of the shards
-//!    have said that they miss its primary.
+//! 1. **One leader per epoch**: no two nodes ever lead in the same one, even in different shards.
+//! 2. **Epochs rise**: a node that leads or follows in an epoch never returns to a lower one, even
+//!    after a restart.
+//! 3. **One vote per epoch**: no node votes for two candidates in the same block of epochs.
+//! 4. **A majority elects**: a node that replaces a primary has votes from a majority of the shards
+//!    with slots.
+//! 5. **A majority misses**: except at an operator's request, no replica stands before a majority
+//!    of the shards has reported its primary as suspected.
 //! 6. **A handover loses nothing**: a replica that takes over has all that its primary ever wrote.
 //!
-//! and, where a majority of the primaries lives and hears each other, that each shard with slots of which a replica
-//! lives has a primary in the end; with [`Config::data_age_ms`], if that replica's data is not too old.
+//! Liveness: if a majority of the primaries is alive and connected, each shard with slots and a
+//! live replica eventually has a primary. With [`Config::data_age_ms`], that replica's data must
+//! not be too old.
 //!
-//! **Not one primary at a time, and not every write.** A primary that is cut off leads until it misses the majority,
-//! and what it takes meanwhile is lost when it is replaced; so is what no replica had copied when it died.
+//! **A shard can have two primaries at a time, and writes can be lost.** An isolated primary leads
+//! until it notices that it has lost the majority. The writes that it takes meanwhile are lost when
+//! it is replaced. So are the writes that no replica had copied when a primary died.
 //!
 //! # Epochs
 //!
-//! In Redis Cluster all replicas that stand at once want the same epoch, and one vote per epoch is to keep two from
-//! getting it. But primaries change, and with them who votes: two replicas can win the same epoch from majorities that
-//! have no voter in common. Redis notices such collisions later and resolves them by node id. Here epochs come in
-//! blocks, a primary has one vote for each block, and within a block each node has an epoch of its own: so two may win,
-//! but all know which of them was later.
+//! In Redis Cluster, all replicas that stand at once request the same epoch, and one vote per epoch
+//! is meant to prevent two winners. But the voters change with the primaries, so two replicas can
+//! win the same epoch from majorities with no common voter. Redis detects such collisions later and
+//! resolves them by node id. Here epochs come in blocks. A primary has one vote per block, and each
+//! node has its own epoch within a block. Two replicas may still win, but all nodes agree on which
+//! is later.
 //!
-//! # What else differs from Redis
+//! # Other differences from Redis
 //!
-//! * No message announces that a primary has failed (`FAIL`): Redis's nodes gossip about a few others at a time, and
-//!   here each heartbeat names all primaries whom its sender misses, so everybody counts for itself.
-//! * A primary that hands over does not pause but ends its reign, durably. If its heir dies the next one is elected, and
-//!   no clock decides when writes go on.
-//! * Dead replicas keep nobody waiting: only those that live have a rank.
-//! * A replica waits for votes for one timeout and then for its turn again; in Redis for two timeouts, and it stands
-//!   again after four (2 and 4 seconds at least).
-//! * A primary that has voted for a replica may vote for the same one again, in a later epoch, and for any that an
-//!   operator calls. In Redis it votes for no replica of that shard, whoever asks and why, before two timeouts are over.
-//! * A vote names the epoch that it is for. Redis's names the voter's current one, so a primary there refuses whoever
-//!   asks in an earlier epoch than it knows of; here only whoever asks in one in which it has voted.
+//! * No message announces that a primary has failed (`FAIL`). Redis's nodes gossip about a few
+//!   others at a time. Here each heartbeat lists all primaries that its sender suspects, so every
+//!   node counts for itself.
+//! * A primary that hands over does not pause, but durably ends its leadership. If the target
+//!   replica dies, another node is elected. No timer decides when writes resume.
+//! * Dead replicas delay no election, because only live ones have a rank.
+//! * A replica waits for votes for one timeout, and then for its turn again. In Redis it waits for
+//!   two timeouts and stands again after four (at least 2 and 4 seconds).
+//! * A primary that has voted for a replica may vote for it again in a later epoch, and for any
+//!   replica at an operator's request. In Redis it votes for no replica of that shard for two
+//!   timeouts, without exception.
+//! * A vote names the epoch that it is for. In Redis it names the voter's current epoch, so a
+//!   primary refuses requests below the highest epoch it knows. Here it refuses only epochs in
+//!   which it has already voted.
 //!
-//! # What is left out
+//! # Omissions
 //!
-//! Slots that move between shards, and nodes that join: who keeps what is configured. Replicas that move to a shard that
-//! has none. `CLUSTER FAILOVER TAKEOVER`, a failover without votes.
+//! Slots do not move between shards, and nodes do not join: the layout is configured. Replicas do
+//! not move to a shard that has none. There is no `CLUSTER FAILOVER TAKEOVER` (a failover without
+//! votes).
 //!
 //! # Sources
 //!
-//! The Redis Cluster specification, and what `cluster_legacy.c` does (`clusterSendFailoverAuthIfNeeded`,
+//! The Redis Cluster specification, and `cluster_legacy.c` (`clusterSendFailoverAuthIfNeeded`,
 //! `clusterHandleSlaveFailover`).
 //!
-//! Read on: [`Config`], [`Message`], `memory.rs`, `peers.rs`, `node.rs`, `election.rs`, `operator.rs`, [`Rules`],
-//! [`Safety`], [`View`].
+//! Read on: [`Config`], [`Message`], `memory.rs`, `peers.rs`, `node.rs`, `election.rs`,
+//! `operator.rs`, [`Rules`], [`Safety`], [`View`].
 
 mod config;
 mod data;

@@ -1,76 +1,81 @@
-//! ZooKeeper's Fast Leader Election: of a quorum that can talk, the voter that knows most leads.
+//! ZooKeeper's Fast Leader Election: in a connected quorum, the voter with the most recent history
+//! leads.
 //!
-//! A node that lost its leader, or never had one, *looks*. It votes for itself, tells all voters, and
-//! takes over every better vote that it hears; when a quorum votes alike, and nobody brings a better
-//! vote for a while, the one voted for leads. A node that comes late is told by the others whom they
-//! follow.
+//! A node without a leader is *looking*. It votes for itself, sends the vote to all voters, and
+//! adopts every better vote that it receives. When a quorum agrees and no better vote arrives for a
+//! while, that candidate leads. A node that starts late learns the leader from the others.
 //!
-//! It is made for ZAB, which owns such an engine ([`Embeds`](synod_engine::Embeds)), hands it the node's
-//! standing when it looks, and does with the outcome what it likes. It can run alone.
+//! The engine is designed for ZAB, which embeds it ([`Embeds`](synod_engine::Embeds)), supplies the
+//! node's *standing* (epoch and last zxid), and acts on the result. It can also run alone.
 //!
 //! # Roles
 //!
 //! | role | what it does | file |
 //! |---|---|---|
-//! | looking | votes and listens; an observer, which has no vote, only asks | `role/looking.rs` |
-//! | following, leading, observing | tells those who look whom it follows | `role/settled.rs` |
+//! | looking | casts and receives votes; an observer has no vote and only asks | `role/looking.rs` |
+//! | following, leading, observing | reports its leader to looking nodes | `role/settled.rs` |
 //!
 //! # Messages
 //!
 //! | message | from | to | meaning |
 //! |---|---|---|---|
-//! | [`Notification`], looking | a voter that looks | all voters | in this round I vote so |
-//! | [`Notification`], looking, no vote | an observer that looks | all voters | who leads? |
-//! | [`Notification`], looking | a voter that looks | who asks, or votes in an older round | this is my vote |
-//! | [`Notification`], following or leading | a settled node | who looks | this is my leader, of this round |
+//! | [`Notification`], looking | a looking voter | all voters | its vote in this round |
+//! | [`Notification`], looking, no vote | a looking observer | all voters | asks for the leader |
+//! | [`Notification`], looking | a looking voter | a node that asks, or votes in an older round | its vote |
+//! | [`Notification`], following or leading | a settled node | a looking node | its leader and round |
 //!
-//! When n nodes with equal histories begin together on links that lose nothing, they elect the highest
-//! id with (n-1)(2n-1) to (n-1)n(n+1)/2 messages: each tells n-1 others its own vote, and again whenever
-//! it improves, which the node of the i-th highest id does at least once and at most i-1 times.
+//! When n nodes with equal histories begin together on lossless links, they elect the highest id
+//! with (n-1)(2n-1) to (n-1)n(n+1)/2 messages. Each node sends its vote to n-1 others at first, and
+//! again whenever it improves. The node with the i-th highest id improves its vote at least once
+//! and at most i-1 times.
 //!
-//! # What it promises
+//! # Guarantees
 //!
-//! Not one leader: two may lead in the same round, even where nothing fails, since who has elected may
-//! be left by somebody who hears of a better vote a moment later; and a restarted node votes again in a
-//! round in which it has voted. It promises that
+//! Two nodes may lead in the same round, even without failures. A voter may switch to a better vote
+//! just after another node has counted it, and a restarted node votes again in the same round. The
+//! guarantees are:
 //!
-//! 1. **A quorum elects**: who elects a leader has the same vote in the same round from a quorum, or joins
-//!    a leader on whom a quorum had settled in the same epoch.
-//! 2. **Nobody votes below himself**: a voter's vote is for a standing (epoch, then zxid) at least as high
-//!    as its own. With 1: no voter of the quorum that elects surpasses the one who is elected.
-//! 3. **Votes rise**: while a voter looks, its round never falls, and within a round its vote never does.
-//! 4. **Voters lead, voters follow**: who is elected is a voter, or beats who elects it and may be one by
-//!    now; observers lead nobody and are counted nowhere.
+//! 1. **A quorum elects**: a node elects a leader only with the same vote in the same round from a
+//!    quorum, or joins a leader on which a quorum had settled in the same epoch.
+//! 2. **Nobody votes below himself**: a voter's vote is for a standing (epoch, then zxid) at least
+//!    as high as its own. With 1, no voter of the electing quorum outranks the elected node.
+//! 3. **Votes rise**: while a voter looks, its round never falls, and within a round its vote never
+//!    does.
+//! 4. **Voters lead, voters follow**: the elected node is a voter, or outranks the electing node
+//!    and may have become a voter. Observers never lead and are never counted.
 //!
-//! and, where in the end messages arrive and timers fire in time and whoever follows nobody that leads
-//! looks again, that all nodes settle on one leader.
+//! Liveness: all nodes settle on one leader if messages eventually arrive, timers fire in time, and
+//! every node without a working leader looks again.
 //!
-//! # What is durable
+//! # Durable state
 //!
-//! Nothing: an engine that crashes begins in round 1 and knows no vote. So it may vote twice in a round.
-//! That is sound because nothing rests on the outcome but time. Whoever is elected must get an epoch
-//! promised by a quorum, durably, before it proposes anything (ZAB's discovery), each of whom promises
-//! each epoch to one; and it must find that nobody of that quorum knows more than it does. Of two who are
-//! elected in one round at most one gets through. Standing is the outer engine's, durable with it: a vote
-//! is a held send, so it leaves after the history that it tells of is on disk.
+//! None. A restarted engine begins in round 1 without a vote, so it may vote twice in a round. This
+//! is safe because a wrong result costs only time. Before it proposes anything, the elected node
+//! needs a durable promise of an epoch from a quorum (ZAB's discovery), and each node promises an
+//! epoch only once. The elected node must also verify that no node of that quorum has a more recent
+//! history. Of two nodes elected in one round, at most one succeeds. The outer engine persists the
+//! standing. A vote is a held send, so it leaves only after the history that it describes is on
+//! disk.
 //!
-//! # What is left out
+//! # Differences from ZooKeeper
 //!
-//! ZooKeeper's notifications carry the configuration, so that who has an old one learns the new one while
-//! it looks. Here members come with the log; until then a node hears whoever stands higher than itself,
-//! known or not, begins the round of whom it knows, and counts those. Its finalize wait begins anew with every message and deafens
-//! to higher rounds; here it has a fixed end and hears all. Its observers follow whom a quorum of voters
-//! names, also while these still look; here they wait until a leader says that it leads. Weights and groups
-//! of voters come with [`Quorum`](synod_quorum::Quorum).
+//! - ZooKeeper's notifications carry the configuration, so a looking node learns a newer one. Here
+//!   the membership comes with the log. Until then, a node considers any candidate that outranks
+//!   it, adopts the rounds of known voters, and counts only known voters.
+//! - ZooKeeper's finalize wait restarts with every message and ignores higher rounds. Here it has a
+//!   fixed end and handles all messages.
+//! - ZooKeeper's observers follow the node that a quorum of voters names, even while those voters
+//!   still look. Here they wait until a leader confirms that it leads.
+//! - Weights and groups of voters are left to [`Quorum`](synod_quorum::Quorum).
 //!
 //! # Papers
 //!
-//! Junqueira, Reed, Serafini, "Zab: High-performance broadcast for primary-backup systems" (DSN 2011)
-//! leaves the election open. Medeiros, "ZooKeeper's atomic broadcast protocol: theory and practice"
-//! (2012), section 3.2, and ZooKeeper's TLA+ specification of it say what ZooKeeper does.
+//! Junqueira, Reed, Serafini, "Zab: High-performance broadcast for primary-backup systems"
+//! (DSN 2011) leaves the election open. Medeiros, "ZooKeeper's atomic broadcast protocol: theory and
+//! practice" (2012), section 3.2, and ZooKeeper's TLA+ specification describe ZooKeeper's election.
 //!
-//! Read on: [`Config`], `vote.rs`, [`Notification`], `node.rs`, `role/looking.rs`, `role/settled.rs`,
-//! [`Rules`], [`Safety`], [`View`].
+//! Read on: [`Config`], `vote.rs`, [`Notification`], `node.rs`, `role/looking.rs`,
+//! `role/settled.rs`, [`Rules`], [`Safety`], [`View`].
 
 mod config;
 mod invariants;

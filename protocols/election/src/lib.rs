@@ -1,22 +1,22 @@
-//! Leader elections: nodes that agree on one of them.
+//! Leader election algorithms.
 //!
-//! Each algorithm is a module with an engine of its own and, inside, the files of a protocol crate.
+//! Each algorithm is a module with its own engine, and with the file layout of a protocol crate.
 //!
 //! | module | algorithm | what it elects |
 //! |---|---|---|
-//! | [`bully`] | Garcia-Molina's bully algorithm | the highest id that lives |
-//! | [`maximum`] | the highest id, spread by gossip | the highest id that lives, in the end |
-//! | [`ring`] | Chang-Roberts' and LeLann's ring elections | the highest id among those who take part |
+//! | [`bully`] | Garcia-Molina's bully algorithm | the live node with the highest id |
+//! | [`maximum`] | the highest id, spread by gossip | eventually, the live node with the highest id |
+//! | [`ring`] | Chang-Roberts' and LeLann's ring elections | the participant with the highest id |
 //! | [`failover`] | Redis Cluster's election of replicas | for each shard, a node that keeps its data |
-//! | [`fle`] | ZooKeeper's Fast Leader Election | a voter whose history nobody in a quorum surpasses |
+//! | [`fle`] | ZooKeeper's Fast Leader Election | the voter with the most recent history in a quorum |
 //!
-//! What these elections come to are suggestions: a leader that is to decide something alone must be
-//! one whom a quorum has promised not to follow another, durably. Raft's election, which makes such
-//! promises, is part of its log (`protocols/raft`); ZAB embeds [`fle`] and has them given in its
-//! discovery phase.
+//! The results of these elections are suggestions. A leader may decide alone only if a quorum has
+//! durably promised to follow no other. Raft's election makes such promises and is part of its log
+//! (`protocols/raft`). ZAB embeds [`fle`] and collects the promises in its discovery phase.
 //!
-//! Those that run by themselves have one face: [`Elects`]. Each [`Reign`] has an epoch that is higher than
-//! those before it and that no other leader has; what a leader does can be fenced by it.
+//! The standalone elections share the trait [`Elects`]. Each [`Reign`] (period of leadership) has
+//! an epoch that is higher than earlier ones and unique to its leader, so it can fence the leader's
+//! actions.
 //!
 //! Read on: `reign.rs`, `candidates.rs`, `past.rs`, then an algorithm.
 

@@ -1,42 +1,48 @@
-//! The gossiped maximum: each node tells others of the highest id that it has heard of, and in the end all agree.
+//! Election by gossip: each node spreads the highest id that it knows, until all agree.
 //!
-//! Nobody counts votes and nobody waits for answers: each node calls one other each round, whoever that is. So it works
-//! among thousands, and over links that lose most of what is said. What it costs is certainty.
+//! No node counts votes or waits for answers. In each round, every node calls one random peer. The
+//! algorithm therefore works among thousands of nodes, and over links that lose most messages. In
+//! exchange, no node is ever certain of the result.
 //!
-//! A node's *claim* says that it lives. All keep the claim of the highest node that they have heard of, and pass it on;
-//! the node itself raises the *beat* of its claim each round, and a claim that nobody raises grows old and is forgotten,
-//! by all at about the same time. Who has heard of nobody higher for long enough leads.
+//! A node's *claim* states that it is alive. Every node keeps the claim of the highest node that it
+//! knows, and passes it on. The owner increments the *beat* of its claim each round. A claim that
+//! is not refreshed expires, on all nodes at about the same time. A node that learns of no higher
+//! node for long enough becomes the leader.
 //!
 //! # Messages
 //!
 //! | message | from | to | meaning |
 //! |---|---|---|---|
-//! | [`Message`] with a claim | any node | any other | this is the highest that I know of, and so old |
-//! | [`Message`] that asks | any node | any other | and you? |
+//! | [`Message`] with a claim | any node | any other | the highest known claim, and its age |
+//! | [`Message`] that asks | any node | any other | requests the receiver's highest claim |
 //!
-//! By push alone, all of n nodes have heard of the highest after some log2 n + ln n rounds.
+//! With push alone, the highest claim reaches all n nodes after about log2 n + ln n rounds.
 //!
-//! # What it promises
+//! # Guarantees
 //!
 //! 1. **One leader per epoch**: no two nodes ever lead in the same one.
-//! 2. **Epochs rise**: whoever leads or is led in an epoch is never again led in a lower one, over restarts too.
+//! 2. **Epochs rise**: a node that leads or follows in an epoch never returns to a lower one, even
+//!    after a restart.
 //! 3. **Nobody is led by a lower id** than its own.
 //!
-//! and, once messages arrive and nodes stay up or down, that all follow the highest one that lives, sooner or later.
+//! Liveness: once messages arrive and nodes stay up or down, all nodes eventually follow the
+//! highest live node.
 //!
-//! **It cannot promise one leader.** No node ever knows that all others have heard, so none can know that it is the
-//! highest: it waits for as long as news usually takes. Whenever a higher node comes, it and the old leader lead at once
-//! until the news is round, though nothing has failed; in a network that is parted, for as long as that lasts. What must
-//! be done by one alone must be fenced by the epoch, or ask a quorum.
+//! **There can be several leaders at a time.** No node knows whether a claim has reached all
+//! others, so none can know that it is the highest. It only waits for the usual propagation time.
+//! When a higher node starts, it and the old leader both lead until the claim has spread, even
+//! without any failure. In a partition, two leaders can last as long as the partition. Work that
+//! only one node may do must be fenced by the epoch, or confirmed by a quorum.
 //!
-//! # What is durable
+//! # Durable state
 //!
-//! The highest epoch in which a node led or was led.
+//! The highest epoch in which a node led or followed.
 //!
 //! # Papers
 //!
-//! Demers et al., "Epidemic algorithms for replicated database maintenance" (1987), for how it spreads; Cassandra and its
-//! like keep a beat for each node in the same way, and so know of all who live, not only of the highest.
+//! Demers et al., "Epidemic algorithms for replicated database maintenance" (1987), describes the
+//! spreading. Cassandra and similar systems keep such a beat for every node, and so know all live
+//! nodes, not only the highest.
 //!
 //! Read on: [`Config`], [`Message`], `node.rs`, [`Rules`], [`Safety`], [`View`].
 

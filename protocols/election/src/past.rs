@@ -1,4 +1,4 @@
-//! What a node that elects must not forget: the highest epoch in which it led or was led.
+//! The durable state of an electing node: the highest epoch in which it led or followed.
 
 use core::fmt;
 
@@ -8,12 +8,13 @@ use synod_engine::{Context, Engine};
 
 use crate::{Event, Reign};
 
-/// The only durable fact: this reign has begun, as far as this node knows. A later one makes it void.
+/// The only record type: this node knows that this leadership has begun. Each record supersedes the
+/// previous one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Begun(pub Reign);
 
-/// The highest epoch that this node knows of. Those in which it led or was led are durable before anybody is
-/// told, its user included.
+/// The highest epoch that this node knows of. An epoch in which it leads or follows is durable
+/// before it is reported to peers or to the user.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Past {
     known: Epoch,
@@ -25,12 +26,12 @@ impl Past {
         self.known
     }
 
-    /// Somebody knows of this epoch.
+    /// Raises the highest known epoch to `epoch`.
     pub(crate) fn hear(&mut self, epoch: Epoch) {
         self.known = self.known.max(epoch);
     }
 
-    /// A reign begins: writes it down, if it `is_durable`, and tells the user.
+    /// Reports a new leader to the user, after persisting it if `is_durable`.
     pub(crate) fn begin<E>(&mut self, context: &mut Context<'_, E>, reign: Reign, is_durable: bool)
     where
         E: Engine<Record = Begun, Event = Event>,
@@ -44,7 +45,7 @@ impl Past {
 }
 
 impl synod_engine::Record for Begun {
-    /// Each holds all there is to know.
+    /// Each record holds the whole durable state.
     fn checkpoint(&self) -> Option<u64> {
         Some(0)
     }

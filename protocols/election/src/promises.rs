@@ -1,4 +1,5 @@
-//! What the elections that run by themselves promise alike, as a fold over what local users were told.
+//! The invariants that all standalone elections share, checked on the events that local users
+//! receive.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -9,7 +10,7 @@ use synod_engine::{NodeId, Violation};
 
 use crate::{Event, Reign};
 
-/// "One leader per epoch" and "Epochs rise".
+/// Checks "One leader per epoch" and "Epochs rise".
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Reigns {
     leaders: BTreeMap<Epoch, NodeId>,
@@ -18,12 +19,12 @@ pub(crate) struct Reigns {
 }
 
 impl Reigns {
-    /// Where a leader that was away may lead again in the same epoch, if nobody has replaced it.
+    /// A checker that lets a returning leader resume its epoch if it was not replaced.
     pub(crate) fn where_leaders_return() -> Self {
         Self { leaders_return: true, ..Self::default() }
     }
 
-    /// The user of `node` was told this.
+    /// Checks an event that the user of `node` received.
     pub(crate) fn told(&mut self, node: NodeId, event: Event) -> Result<(), Violation> {
         let Event::Led(reign) = event else { return Ok(()) };
         let leader = *self.leaders.entry(reign.epoch).or_insert(reign.leader);
@@ -31,7 +32,8 @@ impl Reigns {
             format!("{node} is led by {reign}, and that epoch is {leader}'s")
         })?;
         if let Some(last) = self.last.insert(node, reign) {
-            // Who was led may be led again, by the same; who led mostly begins a new reign.
+            // A follower may follow the same leader again. A leader needs a new epoch, unless
+            // leaders may return.
             let again = reign.leader != node || self.leaders_return;
             let rises = last.epoch < reign.epoch || (last == reign && again);
             ensure(rises, "Epochs rise", || format!("{node} was led by {last}, then by {reign}"))?;

@@ -1,8 +1,8 @@
-//! What all elections that run by themselves show: who leads, and in which epoch.
+//! The common interface of the standalone elections: the leader and its epoch.
 //!
-//! An epoch is a number that rises from reign to reign and is never used by two leaders, so it fences: whoever
-//! keeps the highest that it has seen, and refuses lower ones, hears no deposed leader. How epochs are made so
-//! is in `candidates.rs`; that a node does not forget them, in `past.rs`.
+//! Epochs increase from one leadership to the next, and no two leaders share one. An epoch is
+//! therefore a fencing token: a receiver that refuses epochs below the highest it has seen ignores
+//! deposed leaders. `candidates.rs` allocates epochs, and `past.rs` persists them.
 
 use core::fmt;
 
@@ -10,36 +10,36 @@ use serde::{Deserialize, Serialize};
 use synod_consensus::Epoch;
 use synod_engine::{Engine, NodeId};
 
-/// One node leads, in one epoch.
+/// A period of leadership: a leader and its epoch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Reign {
-    /// The number of the reign. Compared first.
+    /// The epoch. Compared first.
     pub epoch: Epoch,
-    /// Who leads.
+    /// The leader.
     pub leader: NodeId,
 }
 
-/// What the local user is told. Of the two, the last one holds.
+/// An event for the local user. Each event supersedes the previous one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
-    /// This node, or another one, leads, as far as this node knows. The epoch is durable here and higher than
-    /// that of any other reign that this node was ever told of.
+    /// The leader as far as this node knows, possibly the node itself. The epoch is durable here,
+    /// and higher than that of any other leadership reported before.
     Led(Reign),
     /// The node knows of no leader any more. If it led itself, it no longer does.
     Leaderless,
 }
 
-/// What the local user may ask. No event answers a request as such: its token is ignored.
+/// A request from the local user. Requests get no direct answer, so their tokens are ignored.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Request {
-    /// Hold an election: the user has reason to take the leader for dead, or wants another one.
+    /// Hold an election, because the user suspects the leader or wants another one.
     Elect,
 }
 
 /// An engine that elects one of several nodes.
 pub trait Elects: Engine {
-    /// Who leads, and in which epoch, as far as this node knows. Its own reign may not be durable yet: who acts
-    /// on it waits for the [event](Event::Led).
+    /// The leader and its epoch, as far as this node knows. The node's own leadership may not be
+    /// durable yet, so wait for the [event](Event::Led) before acting on it.
     fn reign(&self) -> Option<Reign>;
 }
 

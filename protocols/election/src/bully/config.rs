@@ -1,4 +1,4 @@
-//! Every knob of a node that bullies.
+//! The settings of a node that runs the bully algorithm.
 
 use core::time::Duration;
 
@@ -6,27 +6,27 @@ use synod_engine::{ConfigError, NodeId, Sound};
 
 use crate::Candidates;
 
-/// Who may lead, and how long silence must last to be taken for death. The same on all nodes.
+/// The candidates and the timeouts. All nodes use the same values, apart from `node`.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
     /// This node.
     pub node: NodeId,
-    /// Everybody, this node among them.
+    /// All nodes, including this one.
     pub candidates: Candidates,
-    /// The leader tells all others that it lives, this often.
+    /// Interval between the leader's heartbeats.
     pub heartbeat_ms: u64,
-    /// A leader that was not heard for so long is taken for dead: several heartbeats, since some get lost, and
-    /// the delay of one.
+    /// Time without a heartbeat after which the leader is considered dead. Should cover several
+    /// heartbeats, since some get lost, plus one message delay.
     pub silence_ms: u64,
-    /// The longest that a message is under way, with the time that its receiver needs to take it in: what the
-    /// algorithm rests on. A node that needs longer is taken for dead.
+    /// Maximum message delay, including the receiver's processing time. The algorithm relies on
+    /// this bound, and considers a slower node dead.
     pub delay_ms: u64,
-    /// The rules it keeps.
+    /// The safety rules in force.
     pub rules: R,
 }
 
 impl Config<Sound> {
-    /// The defaults for `node` among `candidates`: a leader is missed after a second.
+    /// The defaults for `node` among `candidates`, with a leader timeout of one second.
     pub fn new(node: NodeId, candidates: impl IntoIterator<Item = NodeId>) -> Self {
         Self::with_rules(node, candidates, Sound)
     }
@@ -43,10 +43,10 @@ impl<R> Config<R> {
         Self { node, candidates, heartbeat_ms: 200, silence_ms: 1000, delay_ms: 200, rules }
     }
 
-    /// Checks the knobs against each other.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         ConfigError::among([
             (!self.candidates.contains(self.node), "candidates must contain the node itself"),
@@ -67,13 +67,13 @@ impl<R> Config<R> {
         Duration::from_millis(self.silence_ms)
     }
 
-    /// After this a higher node that lives has answered: a question and an answer.
+    /// The timeout for a higher node's answer: one round trip.
     pub(crate) fn answer(&self) -> Duration {
         Duration::from_millis(self.delay_ms) * 2
     }
 
-    /// After this the highest node that lives has announced itself. It was asked when the one was that
-    /// answered; it waited for answers itself, and its announcement is under way.
+    /// The timeout for the highest live node's announcement. It covers the request to that node,
+    /// its own wait for answers, and the announcement's delay.
     pub(crate) fn announcement(&self) -> Duration {
         Duration::from_millis(self.delay_ms) * 4
     }

@@ -1,5 +1,5 @@
-//! What must always hold, numbered as in the guide. Only what a local user was told counts: what a crash
-//! overtook binds nobody.
+//! The invariant checker, numbered as in the guide. Only events that reached a local user count;
+//! events lost in a crash do not.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -18,7 +18,7 @@ pub struct Safety {
 }
 
 impl<R: Rules> Invariants<Bully<R>> for Safety {
-    /// Nothing to check: counts what was reached.
+    /// Only counts coverage points.
     fn stepped(
         &mut self,
         step: &Stepped<'_, Bully<R>>,

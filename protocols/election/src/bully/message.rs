@@ -1,7 +1,8 @@
-//! What nodes say to each other.
+//! The messages between nodes.
 //!
-//! All are datagrams: one that is lost is made up for by a heartbeat or by another election. Each names an epoch,
-//! from which the receiver learns how high its next one must be. Nothing is sent *now*: an epoch is a promise.
+//! All are datagrams: a heartbeat or another election makes up for a lost one. Each carries an
+//! epoch, which the receiver's next epoch must exceed. No message is sent *now*, because an epoch
+//! is a promise.
 
 use core::fmt;
 
@@ -12,25 +13,28 @@ use synod_engine::Class;
 /// The messages of the algorithm, and the leader's heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
-    /// "Is one of you alive?" To all higher nodes, from one that misses the leader; to a higher one that
-    /// announces itself in an epoch that is past, so that it does so again in a new one.
+    /// Asks whether a higher node is alive. A node without a leader sends it to all higher nodes.
+    /// It is also the answer to an announcement with an outdated epoch, so that the leader picks a
+    /// new one.
     Election {
         /// The highest epoch that the sender knows of.
         known: Epoch,
     },
-    /// "I am; leave it to me." From a higher node to the one that asked.
+    /// A higher node's answer to `Election`: it is alive and takes over the election.
     Ok {
         /// The highest epoch that the sender knows of.
         known: Epoch,
     },
-    /// "I lead." From the new leader to all lower nodes; from a sitting one to who has not noticed.
+    /// Announces a leader. A new leader sends it to all lower nodes, and a sitting leader to any
+    /// node that has missed it.
     Coordinator {
-        /// Since when.
+        /// The leader's epoch.
         epoch: Epoch,
     },
-    /// "I still lead." From the leader to all others, again and again: who missed the announcement learns of it.
+    /// Sent periodically by the leader to all others. Also informs nodes that missed the
+    /// announcement.
     Heartbeat {
-        /// Since when.
+        /// The leader's epoch.
         epoch: Epoch,
     },
 }

@@ -1,4 +1,4 @@
-//! The node: what it does with each input, by its role.
+//! The bully engine and its input handlers.
 
 use alloc::sync::Arc;
 use core::convert::Infallible;
@@ -12,7 +12,7 @@ use super::{Config, Message, Role, Rules, View};
 use crate::past::Past;
 use crate::{Begun, Elects, Event, Reign, Request};
 
-/// A node that bullies.
+/// A node that runs the bully algorithm.
 #[derive(Clone)]
 pub struct Bully<R = Sound> {
     config: Arc<Config<R>>,
@@ -23,7 +23,7 @@ pub struct Bully<R = Sound> {
 /// The one timer of a node: each role waits for one thing.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
-    /// What the role waits for did not come; or, for a leader, the next heartbeat is due.
+    /// The current role's timeout. For a leader, the next heartbeat is due.
     Patience,
 }
 
@@ -101,7 +101,8 @@ impl<R: Rules> Bully<R> {
         }
     }
 
-    /// A lower node misses the leader, or has heard of a later epoch than the one in which this node leads.
+    /// Handles `Election` from a lower node, which has no leader or knows a later epoch than this
+    /// node's.
     fn asked(&mut self, context: &mut Context<'_, Self>, from: NodeId, known: Epoch) {
         context.send(from, Message::Ok { known: self.past.known() });
         match self.role {
@@ -113,8 +114,8 @@ impl<R: Rules> Bully<R> {
         }
     }
 
-    /// A lower node leads. Whoever has the later epoch is heard by the others, so this node needs a new one, or
-    /// the other has only to be told.
+    /// Handles an announcement from a lower node. The later epoch wins, so this node either repeats
+    /// its own announcement or starts an election for a new epoch.
     fn challenge(&mut self, context: &mut Context<'_, Self>, lower: Reign) {
         match self.role {
             Role::Leading(Reign { epoch, .. }) if lower.epoch < epoch => {
@@ -153,7 +154,7 @@ impl<R: Rules> Bully<R> {
         self.turn(context, Role::Asking, self.config.answer());
     }
 
-    /// No higher node lives.
+    /// Becomes the leader, because no higher node is alive.
     fn lead(&mut self, context: &mut Context<'_, Self>) {
         let Config { node, candidates, rules, .. } = &*self.config;
         let known = self.past.known();
@@ -167,7 +168,7 @@ impl<R: Rules> Bully<R> {
         self.turn(context, Role::Leading(reign), self.config.heartbeat());
     }
 
-    /// The leader lives.
+    /// Follows a leader and restarts the heartbeat timeout.
     fn follow(&mut self, context: &mut Context<'_, Self>, reign: Reign) {
         if self.reign() != Some(reign) {
             self.past.begin(context, reign, self.config.rules.epoch_is_durable());

@@ -1,4 +1,4 @@
-//! A node at one moment, for traces and the lab.
+//! A read-only view of a node, for traces and the lab.
 
 use core::fmt;
 
@@ -6,23 +6,23 @@ use synod_consensus::Epoch;
 
 use crate::Reign;
 
-/// What a node is to the election.
+/// A node's role in the election.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Role {
     /// Has asked the higher nodes, and waits for an answer.
     Asking,
-    /// A higher node lives: waits for it to announce itself.
+    /// Waits for a live higher node to announce itself.
     Yielding,
-    /// Is led.
+    /// Follows a leader.
     Following(Reign),
     /// Leads.
     Leading(Reign),
 }
 
-/// What a node is and knows.
+/// A node's election state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct View {
-    /// What it is.
+    /// The node's role.
     pub role: Role,
     /// The highest epoch that it knows of.
     pub known: Epoch,

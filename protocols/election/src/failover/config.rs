@@ -1,4 +1,4 @@
-//! Every knob of a node of a sharded store.
+//! The settings of a node of a sharded store.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -9,43 +9,45 @@ use synod_engine::{ConfigError, NodeId, Sound};
 
 use crate::{Candidates, Reign};
 
-/// Who keeps what, and how long silence must last to be taken for death. The same on all nodes.
+/// The shard layout and the timeouts. All nodes use the same values, apart from `node`.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
     /// This node.
     pub node: NodeId,
-    /// Everybody, by what they keep.
+    /// All nodes, grouped by shard.
     pub shards: Arc<[Shard]>,
-    /// Everybody, by their ids.
+    /// All nodes, ordered by id.
     pub candidates: Candidates,
-    /// Nodes tell each other that they live, this often.
+    /// Interval between heartbeats.
     pub heartbeat_ms: u64,
-    /// A node that was not heard for so long is missed (`cluster-node-timeout`).
+    /// Time without a heartbeat after which a node is suspected (`cluster-node-timeout`).
     pub timeout_ms: u64,
-    /// A replica whose primary has failed waits for so long, and up to as much again by chance, before it stands for
-    /// election; for each fellow that has more of the data, twice as long on top.
+    /// Base delay before a replica of a failed primary stands for election. A random delay of up to
+    /// the same length is added, plus twice this value for each node of the shard that has more
+    /// data.
     pub stand_ms: u64,
-    /// A replica that has not heard its primary's writes for so long does not stand unless an operator wants it to;
-    /// `None` if it always does (`cluster-replica-validity-factor`, which counts in timeouts).
+    /// Time without contact with the primary after which a replica stands only at an operator's
+    /// request. `None` for no limit (`cluster-replica-validity-factor`, which counts in timeouts).
     pub data_age_ms: Option<u64>,
-    /// For so long a replica tries what an operator has asked of it.
+    /// Time for which a replica tries to carry out an operator's request.
     pub mandate_ms: u64,
-    /// The rules it keeps.
+    /// The safety rules in force.
     pub rules: R,
 }
 
 /// Nodes that keep the same keys.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Shard {
-    /// They; the first one leads in the beginning.
+    /// The shard's nodes. The first one is the initial primary.
     pub nodes: Vec<NodeId>,
-    /// Whether there are any keys. Who leads a shard without slots has no vote, and nobody replaces it.
+    /// Whether the shard holds any keys. The primary of a shard without slots has no vote and is
+    /// never replaced.
     pub has_slots: bool,
 }
 
 impl Config<Sound> {
-    /// The defaults for `node` in a cluster of these shards, all of them with slots: a primary is missed after two
-    /// seconds.
+    /// The defaults for `node` in a cluster of these shards, all with slots. A primary is suspected
+    /// after two seconds.
     pub fn new(node: NodeId, shards: impl IntoIterator<Item = Vec<NodeId>>) -> Self {
         let shards = shards.into_iter().map(|nodes| Shard { nodes, has_slots: true });
         Self::with_rules(node, shards, Sound)
@@ -71,10 +73,10 @@ impl<R> Config<R> {
         }
     }
 
-    /// Checks the knobs against each other.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         let nodes = self.shards.iter().map(|shard| shard.nodes.len());
         let is_empty = nodes.clone().any(|nodes| nodes == 0);
@@ -96,12 +98,12 @@ impl<R> Config<R> {
         ])
     }
 
-    /// The place of a node's shard; `None` for a stranger.
+    /// The index of a node's shard; `None` for an unknown node.
     pub(crate) fn shard_of(&self, node: NodeId) -> Option<usize> {
         self.shards.iter().position(|shard| shard.nodes.contains(&node))
     }
 
-    /// Who leads which shard in the beginning.
+    /// The initial leader of each shard.
     pub(crate) fn first_reigns(&self) -> Vec<Reign> {
         let first = |shard: &Shard| {
             let leader = shard.nodes[0];

@@ -1,12 +1,12 @@
-//! What a node's copy of the data is worth.
+//! The position and freshness of a node's copy of the data.
 
 use super::Progress;
 
-/// What the local user has said of it.
+/// The state of the data, as reported by the local user.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Data {
-    /// How far it reaches.
+    /// The node's position in the data.
     pub(crate) progress: Progress,
-    /// Whether the primary's writes were heard lately.
+    /// Whether writes from the primary arrived recently.
     pub(crate) is_fresh: bool,
 }

@@ -9,7 +9,7 @@ use super::{Cause, Config, Failover, Message, Role, Rules, Timer};
 use crate::Reign;
 
 impl<R: Rules> Failover<R> {
-    /// The shard has lost its primary: this replica waits for its turn.
+    /// Handles the loss of the primary: this replica waits for its turn to stand.
     pub(super) fn orphan(&mut self, context: &mut Context<'_, Self>) {
         let (rank, stand) = (self.rank(), self.config.stand());
         let by_chance = context.random().duration(stand, 2 * stand);
@@ -17,19 +17,19 @@ impl<R: Rules> Failover<R> {
         self.role = Role::Orphaned { rank };
     }
 
-    /// How many others of the shard live and have more of its data.
+    /// The number of other live nodes in the shard that have more data.
     fn rank(&self) -> u32 {
         let fellows = self.config.shards[self.shard].nodes.iter();
         let progress = fellows.filter_map(|node| self.peers.progress(*node));
         progress.filter(|progress| *progress > self.data.progress).count() as u32
     }
 
-    /// The wait is over: for this replica's turn, or for votes.
+    /// Handles the end of the wait for this replica's turn, or for votes.
     pub(super) fn take_turn(&mut self, context: &mut Context<'_, Self>) {
         let Config { node, rules, .. } = &*self.config;
         let Role::Orphaned { rank: before } = self.role else { return self.orphan(context) };
         let rank = self.rank();
-        // Who led last has all there is.
+        // The last leader has all the data.
         let is_fresh = self.data.is_fresh || self.latest().leader == *node;
         if rank > before {
             context.set_timer(Timer::Stand, 2 * self.config.stand() * (rank - before));
@@ -57,7 +57,7 @@ impl<R: Rules> Failover<R> {
         context.set_timer(Timer::Stand, self.config.timeout());
     }
 
-    /// A replica wants to lead in this epoch instead of whoever leads in that `reign`.
+    /// Handles a replica's request to replace the leader of `reign` and lead in `epoch`.
     pub(super) fn vote(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -70,8 +70,8 @@ impl<R: Rules> Failover<R> {
         let Some(shard) = self.config.shard_of(candidate) else { return };
         let has_vote = self.memory.voters(&self.config).contains(*node) || !rules.primaries_vote();
         let has_voted = candidates.block(epoch) <= candidates.block(self.memory.voted);
-        // For two timeouts no other replica gets a vote, unless an operator wants it. Redis has no exception: not even
-        // the same replica gets another one.
+        // For two timeouts after a vote, no other replica of the shard gets one, except at an
+        // operator's request. Redis has no exception: not even the same replica gets another.
         let is_due = cause != Cause::Failed
             || self.has_failed(reign.leader)
                 && self.truces.get(&shard).is_none_or(|it| *it == candidate);
@@ -87,7 +87,8 @@ impl<R: Rules> Failover<R> {
         if rules.vote_is_durable() {
             context.persist(self.memory.clone());
         }
-        // Not prolonged by another vote for the same one: two with half of the votes each would keep them for ever.
+        // Another vote for the same replica does not extend this period. Otherwise two replicas
+        // with half of the votes each would keep them forever.
         self.truces.entry(shard).or_insert_with(|| {
             context.set_timer(Timer::Truce(shard), 2 * self.config.timeout());
             candidate
@@ -95,7 +96,7 @@ impl<R: Rules> Failover<R> {
         context.send(candidate, Message::AuthAck { epoch });
     }
 
-    /// A vote for this replica.
+    /// Counts a vote for this replica.
     pub(super) fn count(&mut self, context: &mut Context<'_, Self>, from: NodeId, epoch: Epoch) {
         let Config { node, rules, .. } = &*self.config;
         let Role::Standing { epoch: wanted, votes } = &mut self.role else { return };

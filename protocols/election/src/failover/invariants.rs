@@ -1,5 +1,5 @@
-//! What must always hold, numbered as in the guide. Only what has taken place counts: what a crash overtook binds
-//! nobody.
+//! The invariant checker, numbered as in the guide. Only performed effects count; effects lost in a
+//! crash do not.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -18,17 +18,17 @@ pub struct Safety {
     shards: Arc<[Shard]>,
     candidates: Candidates,
     reigns: Reigns,
-    /// Who had whose vote in which block of epochs.
+    /// The candidate that each node voted for in each block of epochs.
     votes: BTreeMap<(u64, NodeId), NodeId>,
-    /// From nodes of which shards the votes for an epoch came.
+    /// For each epoch, the shards whose nodes voted for it.
     support: BTreeMap<Epoch, BTreeSet<usize>>,
-    /// Nodes of which shards have ever said that they miss a primary.
+    /// For each primary, the shards whose nodes have ever reported it as suspected.
     missed: BTreeMap<NodeId, BTreeSet<usize>>,
     now: BTreeMap<NodeId, View>,
 }
 
 impl Safety {
-    /// For a cluster of this configuration.
+    /// Creates a checker for a cluster with this configuration.
     #[must_use]
     pub fn new<R>(config: &Config<R>) -> Self {
         Self {
@@ -54,7 +54,7 @@ impl Safety {
         of.is_some_and(|shards| 2 * shards.iter().filter(voting).count() > all)
     }
 
-    /// A replica stands for election.
+    /// Checks that a replica may stand for election.
     fn stands(&self, node: NodeId, view: &View, cause: Cause) -> Result<(), Violation> {
         let primary = view.reign.leader;
         match cause {

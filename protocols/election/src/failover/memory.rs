@@ -1,4 +1,4 @@
-//! What a node must not forget: who leads which shard, and that it has voted.
+//! A node's durable state: the leader of each shard, and its last vote.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -11,29 +11,31 @@ use synod_quorum::Voters;
 use super::{Config, Progress};
 use crate::Reign;
 
-/// The only durable fact. Each record holds all there is to know: elections are rare, and so are records.
+/// The only record type. Each record holds the whole durable state, which is cheap because
+/// elections are rare.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Memory {
-    /// Who leads each shard, in the configuration's order.
+    /// The leader of each shard, in configuration order.
     pub(crate) reigns: Vec<Reign>,
     /// The epoch of the last vote (`lastVoteEpoch`).
     pub(crate) voted: Epoch,
-    /// What this node had when it stopped to hand over the shard that it leads by `reigns`.
+    /// This node's final position, if it has stopped to hand over the shard that `reigns` says it
+    /// leads.
     pub(crate) stopped: Option<Progress>,
 }
 
 impl Memory {
-    /// That of a node that has seen nothing yet.
+    /// The initial state of a node.
     pub(crate) fn first<R>(config: &Config<R>) -> Self {
         Self { reigns: config.first_reigns(), voted: Epoch(0), stopped: None }
     }
 
-    /// The highest epoch in it.
+    /// The highest epoch in this state.
     pub(crate) fn known(&self) -> Epoch {
         self.reigns.iter().map(|reign| reign.epoch).fold(self.voted, Epoch::max)
     }
 
-    /// Those who vote: the primaries with slots.
+    /// The voters, which are the primaries with slots.
     pub(crate) fn voters<R>(&self, config: &Config<R>) -> Voters {
         let shards = self.reigns.iter().zip(config.shards.iter());
         Voters::new(shards.filter(|(_, shard)| shard.has_slots).map(|(reign, _)| reign.leader))

@@ -1,7 +1,7 @@
-//! What nodes say to each other, with Redis Cluster's names where it has them.
+//! The messages between nodes, with Redis Cluster's names where they exist.
 //!
-//! All are datagrams: heartbeats come again and again, and who gets no answer asks again. Nothing is sent *now*: an
-//! epoch is a promise, and so is a vote.
+//! All are datagrams: heartbeats repeat, and unanswered requests are retried. No message is sent
+//! *now*, because epochs and votes are promises.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -12,66 +12,67 @@ use synod_engine::{Class, NodeId};
 
 use crate::Reign;
 
-/// How much of its shard's data a node has. What was written in a later epoch counts more than any amount from an
-/// earlier one.
+/// A node's position in its shard's data. A later epoch outranks any offset in an earlier one.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
 pub struct Progress {
-    /// The epoch of the primary whose writes it has.
+    /// The epoch of the primary whose writes the node has.
     pub epoch: Epoch,
-    /// Up to which one of them.
+    /// The offset of the last of those writes.
     pub offset: u64,
 }
 
-/// Why somebody else should lead.
+/// The reason for replacing a primary.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Cause {
-    /// A majority of the primaries misses the one that does.
+    /// A majority of the primaries suspects that the primary has failed.
     Failed,
-    /// It has stopped, so that this replica takes over.
+    /// The primary has stopped so that this replica can take over.
     HandOver,
-    /// An operator wants it, whatever is lost.
+    /// An operator forced the failover, even if writes are lost.
     Force,
 }
 
-/// The messages.
+/// A message between nodes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
-    /// "I live." From primaries to all, from replicas to all but those of other shards.
+    /// A liveness signal. Primaries send it to all nodes, replicas to all except the replicas of
+    /// other shards.
     Heartbeat {
         /// The highest epoch that the sender knows of (`currentEpoch`).
         known: Epoch,
-        /// Who leads the sender's shard, and since which epoch (`configEpoch`).
+        /// The leader of the sender's shard, and its epoch (`configEpoch`).
         reign: Reign,
-        /// What the sender has of its shard's data.
+        /// The sender's position in its shard's data.
         progress: Progress,
-        /// The primaries that the sender misses (`PFAIL`). From replicas nobody: they have no say.
+        /// The primaries that the sender suspects (`PFAIL`). Empty from replicas, whose suspicions
+        /// do not count.
         misses: Vec<NodeId>,
     },
-    /// "Somebody leads your shard since a later epoch than you think." (`UPDATE`)
+    /// Corrects a node that named an outdated leader of a shard (`UPDATE`).
     Update(Reign),
-    /// "Vote for me." From a replica to all primaries with slots. (`FAILOVER_AUTH_REQUEST`)
+    /// A vote request from a replica to all primaries with slots (`FAILOVER_AUTH_REQUEST`).
     AuthRequest {
         /// The epoch in which it would lead.
         epoch: Epoch,
-        /// Whom it would replace.
+        /// The leader that the replica would replace.
         reign: Reign,
-        /// Why.
+        /// The reason for the failover.
         cause: Cause,
     },
-    /// "You have my vote." (`FAILOVER_AUTH_ACK`)
+    /// A granted vote (`FAILOVER_AUTH_ACK`).
     AuthAck {
-        /// In this epoch.
+        /// The epoch that the vote is for.
         epoch: Epoch,
     },
-    /// "Stop, and let me take over." From a replica to its primary. (`MFSTART`)
+    /// A replica's request that its primary stop, so that the replica can take over (`MFSTART`).
     HandOver,
-    /// "I have stopped; this is all." From the primary to that replica.
+    /// The primary's confirmation to that replica that it has stopped.
     Stopped {
-        /// Which of its reigns has ended.
+        /// The epoch whose leadership has ended.
         epoch: Epoch,
-        /// What it had by then.
+        /// The primary's final position in the data.
         progress: Progress,
     },
 }

@@ -1,4 +1,4 @@
-//! The node: what it does with each input, and what follows from what it knows.
+//! The failover engine: input dispatch and role changes.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -20,16 +20,16 @@ use crate::{Elects, Reign};
 #[derive(Clone)]
 pub struct Failover<R = Sound> {
     pub(super) config: Arc<Config<R>>,
-    /// The place of this node's shard.
+    /// The index of this node's shard.
     pub(super) shard: usize,
     pub(super) memory: Memory,
-    /// The highest epoch heard of.
+    /// The highest epoch that this node has seen.
     pub(super) known: Epoch,
     pub(super) role: Role,
     pub(super) peers: Peers,
     pub(super) data: Data,
     pub(super) mandate: Option<Mandate>,
-    /// By the places of their shards, those who had this node's vote lately.
+    /// By shard index, the replica that this node recently voted for.
     pub(super) truces: BTreeMap<usize, NodeId>,
 }
 
@@ -94,20 +94,20 @@ impl<R: Rules> Engine for Failover<R> {
 }
 
 impl<R: Rules> Elects for Failover<R> {
-    /// That of the node's shard.
+    /// The leadership of this node's shard.
     fn reign(&self) -> Option<Reign> {
         matches!(self.role, Role::Leading | Role::Following).then(|| self.latest())
     }
 }
 
 impl<R: Rules> Failover<R> {
-    /// Who leads each shard, or led it last, as far as this node knows; in the configuration's order.
+    /// The current or last known leader of each shard, in configuration order.
     #[must_use]
     pub fn reigns(&self) -> &[Reign] {
         &self.memory.reigns
     }
 
-    /// Who leads this node's shard, or led it last.
+    /// The current or last leader of this node's shard.
     pub(super) fn latest(&self) -> Reign {
         self.memory.reigns[self.shard]
     }
@@ -167,7 +167,7 @@ impl<R: Rules> Failover<R> {
         }
     }
 
-    /// What follows from what the node knows by now.
+    /// Updates the node's role after an input.
     fn review(&mut self, context: &mut Context<'_, Self>) {
         match self.role {
             Role::Leading if !self.hears_majority() => {
@@ -178,7 +178,8 @@ impl<R: Rules> Failover<R> {
                 let hears_majority = self.hears_majority();
                 self.role = Role::Returning { hears_majority };
                 match (before, hears_majority) {
-                    // Long enough to hear of a successor: who gets a heartbeat with an epoch that is past says so.
+                    // Wait long enough to learn of a successor: peers answer an outdated heartbeat
+                    // with an update.
                     (false, true) => {
                         self.beat(context);
                         context.set_timer(Timer::Return, 2 * self.config.heartbeat());
@@ -194,7 +195,7 @@ impl<R: Rules> Failover<R> {
         }
     }
 
-    /// A replica asks itself whether it should lead.
+    /// Checks whether this replica should replace its primary.
     fn review_primary(&mut self, context: &mut Context<'_, Self>) {
         let is_led = self.role == Role::Following;
         match self.cause() {
@@ -216,13 +217,13 @@ impl<R: Rules> Failover<R> {
         }
     }
 
-    /// Tells the others that this node lives, and what it knows.
+    /// Sends heartbeats, and repeats a pending handover request.
     pub(super) fn beat(&mut self, context: &mut Context<'_, Self>) {
         let Config { node, candidates, shards, .. } = &*self.config;
         let leaders = self.memory.reigns.iter().map(|reign| reign.leader);
         let is_primary = self.memory.is_primary(*node);
         let misses: Vec<_> = leaders.filter(|it| is_primary && self.misses(*it)).collect();
-        // Two replicas of different shards have nothing to tell each other.
+        // Replicas of different shards do not exchange heartbeats.
         let fellows = &shards[self.shard].nodes;
         let cares = |it: &NodeId| is_primary || fellows.contains(it) || self.memory.is_primary(*it);
         for other in candidates.others(*node).filter(cares) {
@@ -240,7 +241,7 @@ impl<R: Rules> Failover<R> {
         context.set_timer(Timer::Heartbeat, self.config.heartbeat());
     }
 
-    /// Somebody says who leads its shard, and is told if that is past.
+    /// Handles a peer's view of its shard's leader, and corrects the peer if that view is outdated.
     fn compare(&mut self, context: &mut Context<'_, Self>, from: NodeId, reign: Reign) {
         let Some(shard) = self.config.shard_of(reign.leader) else { return };
         let latest = self.memory.reigns[shard];
@@ -250,7 +251,7 @@ impl<R: Rules> Failover<R> {
         self.learn(context, reign);
     }
 
-    /// Somebody leads a shard: if that is news, it is remembered, and followed if the shard is this node's.
+    /// Records a newer leader of a shard. Changes this node's role if the shard is its own.
     pub(super) fn learn(&mut self, context: &mut Context<'_, Self>, reign: Reign) {
         let Config { node, rules, .. } = &*self.config;
         let Some(shard) = self.config.shard_of(reign.leader) else { return };
@@ -279,7 +280,8 @@ impl<R: Rules> Failover<R> {
         }
     }
 
-    /// Whether this node misses a primary (`PFAIL`); itself, if it neither leads nor is about to.
+    /// Whether this node suspects a primary (`PFAIL`). It reports itself if it neither leads nor is
+    /// about to.
     fn misses(&self, primary: NodeId) -> bool {
         if primary != self.config.node {
             return self.peers.misses(primary);
@@ -291,7 +293,7 @@ impl<R: Rules> Failover<R> {
         }
     }
 
-    /// Whether a primary has failed: a majority of those who vote misses it (`FAIL`).
+    /// Whether a majority of the voters suspects a primary (`FAIL`).
     pub(super) fn has_failed(&self, primary: NodeId) -> bool {
         let Config { node, rules, .. } = &*self.config;
         if !rules.majority_misses() {

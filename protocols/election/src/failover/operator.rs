@@ -1,22 +1,23 @@
-//! What operators want: a replica that takes over although its primary is well.
+//! Manual failover: an operator makes a replica take over from a healthy primary.
 //!
-//! The replica asks its primary to stop. The primary's user writes no more, and what it has by then is durable as the
-//! end of its reign: the primary does not lead again but by another election, not even after a restart, so nothing is
-//! written that the replica could miss. The replica waits until it has all that, and stands at once.
+//! The replica asks its primary to stop. The primary's user stops writing, and the final position
+//! is persisted as the end of its leadership. The primary then leads again only through another
+//! election, even after a restart, so the replica cannot miss a write. The replica waits until it
+//! has reached that position, and then stands immediately.
 
 use synod_engine::{Context, NodeId};
 
 use super::{Cause, Config, Event, Failover, Message, Progress, Request, Role, Rules, Timer};
 use crate::Reign;
 
-/// What an operator wants of this replica.
+/// The state of an operator's failover request on this replica.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Mandate {
-    /// To ask its primary to stop.
+    /// Ask the primary to stop.
     TakeOver,
-    /// The primary has stopped: to have all this, then to lead.
+    /// The primary has stopped. Reach this position, then stand.
     Inherit(Progress),
-    /// To lead, whatever it has.
+    /// Stand regardless of the data.
     Force,
 }
 
@@ -50,7 +51,7 @@ impl<R: Rules> Failover<R> {
         }
     }
 
-    /// A replica wants to take over.
+    /// Handles a replica's request to take over.
     pub(super) fn hand_over(&mut self, context: &mut Context<'_, Self>, heir: NodeId) {
         if self.latest().leader != self.config.node
             || self.config.shard_of(heir) != Some(self.shard)
@@ -70,7 +71,7 @@ impl<R: Rules> Failover<R> {
         }
     }
 
-    /// The local user writes no more.
+    /// Handles the local user's confirmation that writes have stopped.
     fn stop(&mut self, context: &mut Context<'_, Self>, progress: Progress) {
         let Role::Stopping { heir } = self.role else { return };
         self.data.progress = progress;
@@ -81,14 +82,14 @@ impl<R: Rules> Failover<R> {
         self.orphan(context);
     }
 
-    /// A primary has stopped, and had this.
+    /// Handles the primary's confirmation that it stopped at `progress`.
     pub(super) fn inherit(&mut self, ended: Reign, progress: Progress) {
         if self.mandate == Some(Mandate::TakeOver) && ended == self.latest() {
             self.mandate = Some(Mandate::Inherit(progress));
         }
     }
 
-    /// Why this replica should lead, if it should.
+    /// The reason for this replica to stand for election, if any.
     pub(super) fn cause(&self) -> Option<Cause> {
         let Config { node, shards, rules, .. } = &*self.config;
         let leader = self.latest().leader;
@@ -98,7 +99,7 @@ impl<R: Rules> Failover<R> {
             Some(Mandate::Inherit(all)) if self.data.progress >= all || !rules.heir_has_all() => {
                 Some(Cause::HandOver)
             }
-            // Who has stopped leads no more, and nobody has to miss it first.
+            // A primary that has stopped no longer leads, so it need not be suspected first.
             _ if leader == *node || self.has_failed(leader) => Some(Cause::Failed),
             _ => None,
         }

@@ -1,4 +1,4 @@
-//! What a node hears, and no longer hears, of the others.
+//! Failure detection from the heartbeats of peers.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -7,7 +7,7 @@ use synod_engine::NodeId;
 
 use super::Progress;
 
-/// The latest word of each other node.
+/// The latest heartbeat of each peer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Peers(BTreeMap<NodeId, Word>);
 
@@ -17,27 +17,27 @@ enum Word {
         progress: Progress,
         misses: Vec<NodeId>,
     },
-    /// It was silent for too long, and what it had said no longer counts.
+    /// The peer timed out, and its last heartbeat no longer counts.
     Silent,
 }
 
 impl Peers {
-    /// A node has said this.
+    /// Records a heartbeat.
     pub(crate) fn heard(&mut self, node: NodeId, progress: Progress, misses: Vec<NodeId>) {
         self.0.insert(node, Word::Heard { progress, misses });
     }
 
-    /// A node was not heard for long.
+    /// Records that a peer timed out.
     pub(crate) fn silent(&mut self, node: NodeId) {
         self.0.insert(node, Word::Silent);
     }
 
-    /// Whether a node lives, as far as one can hear.
+    /// Whether a heartbeat from `node` arrived within the timeout.
     pub(crate) fn hears(&self, node: NodeId) -> bool {
         matches!(self.0.get(&node), Some(Word::Heard { .. }))
     }
 
-    /// What a node that lives has of its shard's data.
+    /// A live peer's position in its shard's data.
     pub(crate) fn progress(&self, node: NodeId) -> Option<Progress> {
         match self.0.get(&node)? {
             Word::Heard { progress, .. } => Some(*progress),
@@ -45,7 +45,7 @@ impl Peers {
         }
     }
 
-    /// Whether `node`, which lives, misses this primary.
+    /// Whether `node` is live and reports `primary` as suspected.
     pub(crate) fn says_missed(&self, node: NodeId, primary: NodeId) -> bool {
         match self.0.get(&node) {
             Some(Word::Heard { misses, .. }) => misses.contains(&primary),
@@ -53,7 +53,7 @@ impl Peers {
         }
     }
 
-    /// Whether a primary is missed here: it is silent, or says itself that it does not lead.
+    /// Whether this node suspects a primary, because it timed out or reports that it does not lead.
     pub(crate) fn misses(&self, primary: NodeId) -> bool {
         self.0.get(&primary) == Some(&Word::Silent) || self.says_missed(primary, primary)
     }

@@ -1,4 +1,4 @@
-//! What the local user may ask, and what it is told; the timers.
+//! The local user's requests and events, and the node's timers.
 
 use core::fmt;
 
@@ -7,29 +7,32 @@ use synod_engine::NodeId;
 use super::Progress;
 use crate::Reign;
 
-/// What the local user may ask. No event answers a request as such: its token is ignored.
+/// A request from the local user. Requests get no direct answer, so their tokens are ignored.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Request {
-    /// This node has so much of its shard's data. Said by a primary after each write or now and then, by a replica
-    /// whenever it hears from its primary: one that no longer says it is taken for out of date.
+    /// Reports this node's position in the data. A primary reports after each write or
+    /// periodically. A replica reports on every contact with its primary; without reports, its data
+    /// counts as stale.
     Reached(Progress),
-    /// After [`Event::Stop`]: no more is written here, and this is all that was.
+    /// The answer to [`Event::Stop`]: writes have stopped at this position.
     Stopped(Progress),
-    /// An operator wants this replica to lead, with nothing lost (`CLUSTER FAILOVER`).
+    /// An operator's request that this replica take over without losing writes (`CLUSTER
+    /// FAILOVER`).
     TakeOver,
-    /// An operator wants this replica to lead, whatever its primary says or has (`CLUSTER FAILOVER FORCE`).
+    /// An operator's request that this replica take over, regardless of its primary (`CLUSTER
+    /// FAILOVER FORCE`).
     Force,
 }
 
-/// What the local user is told. The last one holds.
+/// An event for the local user. Each event supersedes the previous one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
-    /// This node, or another one, leads the shard, as far as this node knows. The epoch is durable here, and no lower
-    /// than that of any other reign that this node was ever told of.
+    /// The shard's leader as far as this node knows, possibly the node itself. The epoch is durable
+    /// here, and no lower than any epoch reported before.
     Led(Reign),
-    /// A replica is to take over: write no more, then say so with [`Request::Stopped`].
+    /// A replica is to take over. Stop writing, then confirm with [`Request::Stopped`].
     Stop,
-    /// Nobody leads the shard, as far as this node knows. If it led itself, it no longer does.
+    /// This node knows no leader of the shard. If it was the leader, it no longer is.
     Leaderless,
 }
 
@@ -38,17 +41,17 @@ pub enum Event {
 pub enum Timer {
     /// The next heartbeat is due.
     Heartbeat,
-    /// This node was not heard for long.
+    /// No heartbeat arrived from this peer within the timeout.
     Silence(NodeId),
-    /// A primary that was away has heard a majority for long enough to take its place again.
+    /// A returning primary has been in contact with a majority for long enough to resume.
     Return,
     /// A replica without a primary stands for election; or, if it does already, gives up this attempt.
     Stand,
     /// The data that this node has is too old.
     Age,
-    /// What an operator has asked for is no longer tried.
+    /// An operator's failover request expires.
     Mandate,
-    /// After a vote, another replica of the same shard may have one. The shard is given by its place.
+    /// After a vote, this node may again vote for another replica of the shard with this index.
     Truce(usize),
 }
 

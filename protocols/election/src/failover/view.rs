@@ -1,4 +1,4 @@
-//! A node at one moment, for traces and the lab.
+//! A read-only view of a node, for traces and the lab.
 
 use alloc::collections::BTreeSet;
 use core::fmt;
@@ -9,45 +9,46 @@ use synod_engine::NodeId;
 use super::Progress;
 use crate::Reign;
 
-/// What a node is to its shard.
+/// A node's role in its shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Role {
-    /// Leads by all it knows, but was away: takes its place again once it has heard a majority for long enough.
+    /// A primary that restarted or lost its majority. It resumes once it has been in contact with a
+    /// majority for long enough.
     Returning {
-        /// Whether it hears one.
+        /// Whether the node is in contact with a majority.
         hears_majority: bool,
     },
-    /// Leads.
+    /// The shard's active primary.
     Leading,
-    /// Leads, and its user is about to stop.
+    /// A primary that waits for its user to stop writing, in order to hand over.
     Stopping {
-        /// For this replica.
+        /// The replica that takes over.
         heir: NodeId,
     },
-    /// Has a primary.
+    /// A replica with a primary.
     Following,
-    /// Has none any more: waits for its turn to stand for election.
+    /// A replica without a primary, waiting for its turn to stand for election.
     Orphaned {
-        /// So many others of its shard have more of the data.
+        /// The number of other nodes in the shard that have more data.
         rank: u32,
     },
-    /// Stands for election.
+    /// A replica that stands for election.
     Standing {
-        /// To lead in this epoch.
+        /// The epoch in which the replica would lead.
         epoch: Epoch,
-        /// Who has voted for it.
+        /// The nodes that have voted for it.
         votes: BTreeSet<NodeId>,
     },
 }
 
-/// What a node is and has.
+/// A node's role and data.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct View {
-    /// What it is.
+    /// The node's role.
     pub role: Role,
-    /// Who leads its shard, or led it last.
+    /// The current or last leader of the node's shard.
     pub reign: Reign,
-    /// What it has of the shard's data.
+    /// The node's position in the shard's data.
     pub progress: Progress,
 }
 

@@ -1,4 +1,4 @@
-//! Every knob of a node that elects.
+//! The settings of an electing node.
 
 use core::time::Duration;
 
@@ -8,25 +8,26 @@ use synod_quorum::Quorum;
 /// One day: far beyond any sensible time, and far from where nanoseconds overflow.
 const MAX_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// Who elects, and how patient they are.
+/// The voters and timeouts of an election.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
     /// This node. If it is not one of the voters it observes.
     pub node: NodeId,
-    /// Who votes and may be elected, when the node looks for a leader by itself at its start. An outer
-    /// engine names them with each [`Request::Look`](super::Request::Look) instead.
+    /// The voters for the election that the node begins at its start. An outer engine instead
+    /// passes them with each [`Request::Look`](super::Request::Look).
     pub voters: Quorum,
-    /// A quorum of equal votes waits so long for a better one. More than the links' delays differ by:
-    /// who decides earlier than a better vote reaches it elects a leader whom the others leave.
-    /// ZooKeeper's `finalizeWait`; its default.
+    /// Time for which a quorum of equal votes waits for a better one. Must exceed the variation in
+    /// link delays, or a node may elect a leader that the others abandon. ZooKeeper's
+    /// `finalizeWait`, with its default.
     pub finalize_ms: u64,
-    /// A node that looks repeats its vote after this, then after twice that, and so on. Several round
-    /// trips. ZooKeeper's `minNotificationInterval`; its default.
+    /// Initial interval at which a looking node repeats its vote. It doubles after each repetition,
+    /// and should cover several round trips. ZooKeeper's `minNotificationInterval`, with its
+    /// default.
     pub notify_min_ms: u64,
-    /// The most that becomes of `notify_min_ms` by doubling, and so the longest that a node whose
-    /// messages were lost stays alone. ZooKeeper waits a minute; a vote of 40 bytes may come oftener.
+    /// Maximum interval between repetitions, which bounds the recovery time after lost messages.
+    /// ZooKeeper waits a minute, but a vote of 40 bytes is cheap to send more often.
     pub notify_max_ms: u64,
-    /// The rules it keeps.
+    /// The safety rules in force.
     pub rules: R,
 }
 
@@ -50,10 +51,10 @@ impl<R> Config<R> {
         }
     }
 
-    /// Checks the knobs against each other.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         ConfigError::among([
             (self.finalize_ms > MAX_MS, "finalize_ms must be at most a day"),
@@ -70,7 +71,7 @@ impl<R> Config<R> {
         Duration::from_millis(self.finalize_ms)
     }
 
-    /// How long to wait for news after this many vain repetitions.
+    /// The interval before the next repetition, after `vain` repetitions without a change.
     pub(crate) fn notify(&self, vain: u32) -> Duration {
         let factor = 1_u64.checked_shl(vain).unwrap_or(u64::MAX);
         Duration::from_millis(self.notify_min_ms.saturating_mul(factor).min(self.notify_max_ms))

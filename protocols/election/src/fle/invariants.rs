@@ -1,8 +1,9 @@
-//! What must always hold, numbered as in the guide.
+//! The invariant checker, numbered as in the guide.
 //!
-//! The fold keeps, of the past: who held which vote in which round, and who was settled on which leader
-//! in which epoch. It looks at what nodes have become, not at what they say, so it serves an outer engine
-//! as well. Two leaders in one round are no violation: the election does not promise one.
+//! The checker records which nodes held each vote in each round, and which settled on each leader
+//! in each epoch. It inspects node states, not messages, so it also works inside an outer engine.
+//! Two leaders in one round are not a violation, because the election does not guarantee a single
+//! leader.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -27,7 +28,7 @@ pub struct Safety {
     now: BTreeMap<NodeId, Now>,
 }
 
-/// What a node stands for, after its last step.
+/// A node's election state after its last step.
 #[derive(Clone, Hash, Debug)]
 struct Now {
     looks: bool,
@@ -142,7 +143,7 @@ impl<R: Rules> Invariants<Fle<R>> for Safety {
     }
 
     fn recovered(&mut self, node: NodeId, _: &Fle<R>) -> Result<(), Violation> {
-        // It remembers nothing, and nobody relies on it.
+        // A restarted node has no election state, and no other node relies on it.
         self.now.remove(&node);
         Ok(())
     }

@@ -1,8 +1,8 @@
-//! What nodes that elect say to each other.
+//! The message between electing nodes.
 //!
-//! There is one message. Each tells all that its sender stands for, so a later one makes an earlier one
-//! void, and a lost one is repeated. Nothing is sent *now*: a vote tells the last zxid of a history, and
-//! an outer engine may have written that history in this very step.
+//! There is only one message type. Each message carries the sender's whole state, so a later one
+//! supersedes an earlier one, and a lost one is repeated. No message is sent *now*: a vote reveals
+//! the last zxid of a history, which an outer engine may have written in the same step.
 
 use core::fmt;
 
@@ -11,29 +11,31 @@ use synod_engine::Class;
 
 use super::{Round, State, Vote};
 
-/// From a node that looks to all voters, when it begins to look and whenever its vote changes, and again
-/// while nothing happens; from a voter to a node that looks, as an answer.
+/// A node's state and vote. A looking node sends it to all voters when it begins to look, when its
+/// vote changes, and periodically while nothing happens. Voters also send it as an answer to a
+/// looking node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Notification {
-    /// What the sender is.
+    /// The sender's state.
     pub state: State,
     /// The round that it votes in or, once it no longer looks, in which its leader was elected.
     pub round: Round,
-    /// Its vote; once it no longer looks, its leader. `None`: it looks and has no vote, it only asks.
+    /// The sender's vote, or its leader once it no longer looks. `None` for a looking node without
+    /// a vote, which only asks for the leader.
     pub vote: Option<Vote>,
-    /// Whether it may be answered. An answer is not: two nodes that take each other for strangers, since
-    /// the members change, would never come to an end.
+    /// Whether the receiver may answer. False in answers. Otherwise, during a membership change,
+    /// two nodes that see each other as non-voters would answer each other forever.
     pub asks: bool,
 }
 
 impl synod_engine::Message for Notification {
-    /// In order, so that a later vote is not overtaken by an earlier one; if it is all the same, the
-    /// next repetition mends it.
+    /// Ordered, so that an earlier vote does not arrive after a later one. If that still happens,
+    /// the next repetition corrects it.
     fn class(&self) -> Class {
         Class::Ordered { lane: 0 }
     }
 
-    /// A vote rests on no promise: what an election comes to is a suggestion.
+    /// A vote is not a promise, because the result of the election is only a suggestion.
     fn counts(&self) -> bool {
         false
     }

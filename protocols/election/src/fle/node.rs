@@ -1,4 +1,4 @@
-//! The node: hands each input to its role, and changes the role.
+//! The election engine: dispatches each input to the current role, and changes roles.
 
 use alloc::sync::Arc;
 use core::convert::Infallible;
@@ -12,7 +12,7 @@ use super::role::looking::Looking;
 use super::role::settled::{Found, Settled};
 use super::{Config, Event, Notification, Request, Round, Rules, State, Timer, View, Vote, Zxid};
 
-/// A node that elects.
+/// A node in a Fast Leader Election.
 #[derive(Clone)]
 pub struct Fle<R = Sound> {
     pub(crate) config: Arc<Config<R>>,
@@ -74,7 +74,7 @@ impl<R: Rules> Engine for Fle<R> {
 }
 
 impl<R: Rules> Fle<R> {
-    /// What this node is.
+    /// This node's state.
     #[must_use]
     pub fn state(&self) -> State {
         match &self.role {
@@ -83,7 +83,7 @@ impl<R: Rules> Fle<R> {
         }
     }
 
-    /// Who leads, as far as this node knows; nobody while it looks.
+    /// The leader, as far as this node knows. `None` while it looks.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         match &self.role {
@@ -102,7 +102,7 @@ impl<R: Rules> Fle<R> {
         }
     }
 
-    /// Whether its leader is whom a quorum voted for, and no more is known of that one.
+    /// Whether the leader was found only by a quorum of votes, without confirmation that it leads.
     #[must_use]
     pub fn is_polled(&self) -> bool {
         matches!(&self.role, Role::Settled(Settled { found: Found::Polled, .. }))
@@ -147,7 +147,7 @@ impl<R: Rules> Fle<R> {
         self.settle(context, settled);
     }
 
-    /// The outer engine knows who leads.
+    /// Settles on a leader that the outer engine has established.
     fn settle_on(&mut self, context: &mut Context<'_, Self>, leader: NodeId, epoch: u32) {
         let (votes, known) = match &self.role {
             Role::Idle => (false, None),
@@ -172,7 +172,7 @@ impl<R: Rules> Fle<R> {
         }
     }
 
-    /// A leader was found, if one was.
+    /// Stops looking and reports the leader, if one was found.
     fn settle(&mut self, context: &mut Context<'_, Self>, settled: Option<Settled>) {
         let Some(settled) = settled else { return };
         self.stop_looking(context);

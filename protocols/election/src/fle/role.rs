@@ -1,4 +1,4 @@
-//! What a node is to the election, each with what it needs.
+//! A node's roles in the election, each with its own data.
 
 pub(crate) mod looking;
 pub(crate) mod settled;
@@ -10,11 +10,11 @@ use super::Round;
 /// A node's role. Changed in `node.rs` only.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Role {
-    /// Has never looked for a leader in this life: deaf and mute.
+    /// Has not looked for a leader since it started. Ignores all messages and sends none.
     Idle,
     /// Looks for a leader.
     Looking(Looking),
-    /// Has found one.
+    /// Has found a leader.
     Settled(Settled),
 }
 

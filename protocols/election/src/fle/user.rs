@@ -1,4 +1,4 @@
-//! What the local user, or the engine around this one, may ask; what it is told; the timers.
+//! The requests and events of the local user or outer engine, and the node's timers.
 
 use core::fmt;
 
@@ -7,38 +7,38 @@ use synod_quorum::Quorum;
 
 use super::{Round, State, Vote, Zxid};
 
-/// What the local user may ask. No event answers a request as such: its token is ignored.
+/// A request from the local user. Requests get no direct answer, so their tokens are ignored.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Request {
-    /// Look for a leader, in a new round: there is none, or the old one is gone or of no use. Ends in
-    /// [`Event::Elected`], unless another request comes before. Also asked again while looking, when the
-    /// node's history or the voters have changed.
+    /// Look for a leader in a new round, because there is none or the old one is unusable. Ends in
+    /// [`Event::Elected`], unless another request comes first. Repeat the request while looking if
+    /// the node's history or the voters change.
     Look {
-        /// The last epoch that this node took part in. Of no matter if it has no vote.
+        /// The last epoch that this node took part in. Ignored for a non-voter.
         epoch: u32,
-        /// The last write in this node's history. Of no matter if it has no vote.
+        /// The last write in this node's history. Ignored for a non-voter.
         zxid: Zxid,
-        /// Who votes and may be elected: two sets while the members change.
+        /// The nodes that vote and may be elected. Two sets during a membership change.
         voters: Quorum,
     },
-    /// This node leads, or is led, however that came about, and the leader's epoch is established: stop
-    /// looking, and tell it to those who look. So all who follow one leader tell the same, in whichever
-    /// round, and by whatever way, each of them found it.
+    /// Stop looking, and report this leader and its established epoch to looking nodes. All
+    /// followers of one leader then report the same, regardless of how and in which round they
+    /// found it.
     Settle {
-        /// Who leads.
+        /// The leader.
         leader: NodeId,
         /// Its epoch.
         epoch: u32,
     },
 }
 
-/// What the local user is told.
+/// An event for the local user.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
-    /// The node no longer looks. It is a suggestion: others may have come to another leader, and
-    /// whoever was chosen may be dead. Whoever finds it so looks again.
+    /// The node has found a leader. The result is a suggestion: other nodes may have chosen another
+    /// leader, and the chosen node may be dead. In that case the user must look again.
     Elected {
-        /// What this node is now; never [`State::Looking`].
+        /// This node's new state; never [`State::Looking`].
         state: State,
         /// The leader, which is this node if it is [`State::Leading`], and the standing it was
         /// elected for.

@@ -1,4 +1,4 @@
-//! A node at one moment, for traces, scripts and the lab.
+//! A read-only view of a node, for traces, scripts and the lab.
 
 use core::fmt;
 
@@ -6,10 +6,10 @@ use super::node::Fle;
 use super::role::Role;
 use super::{Round, Rules, State, Vote};
 
-/// What a node is and stands for.
+/// A node's state and vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct View {
-    /// What it is.
+    /// The node's state.
     pub state: State,
     /// The round it votes in, or in which its leader was elected; 0 if it never looked.
     pub round: Round,

@@ -1,4 +1,4 @@
-//! Votes, the rounds that they are cast in, and what voters are: what the election turns around.
+//! The election's basic types: votes, rounds and node states.
 
 use core::fmt;
 
@@ -7,7 +7,8 @@ use synod_engine::NodeId;
 
 use super::Zxid;
 
-/// A vote for a leader, and why. Votes are ordered by epoch, then zxid, then id; the greatest wins.
+/// A vote for a candidate, with the candidate's history. Votes are ordered by epoch, then zxid,
+/// then id; the greatest wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Vote {
     /// The last epoch that the candidate took part in ("peer epoch"): ZAB's current epoch.
@@ -19,15 +20,15 @@ pub struct Vote {
 }
 
 impl Vote {
-    /// How much the candidate knows, whoever it is.
+    /// The candidate's epoch and zxid, which measure how recent its history is.
     #[must_use]
     pub const fn standing(&self) -> (u32, Zxid) {
         (self.epoch, self.zxid)
     }
 }
 
-/// A round of an election ("logical clock", "election epoch"). Votes of different rounds have nothing
-/// to do with each other. No node remembers it over a crash.
+/// A round of an election ("logical clock", "election epoch"). Votes of different rounds are
+/// independent. Rounds are not persisted.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
@@ -40,16 +41,16 @@ impl Round {
     }
 }
 
-/// What a node is to the election.
+/// A node's state in the election.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum State {
-    /// Does not know who leads.
+    /// Does not know the leader.
     Looking,
     /// A voter that follows a leader.
     Following,
-    /// Leads.
+    /// The leader.
     Leading,
-    /// Has no vote, and knows who leads.
+    /// A non-voter that knows the leader.
     Observing,
 }
 

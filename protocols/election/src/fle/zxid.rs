@@ -1,12 +1,11 @@
-//! The name of a write, by which histories are compared.
+//! Transaction ids, by which histories are compared.
 
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A ZooKeeper transaction id: the epoch of the leader that proposed a write, and the place of the
-/// write within that epoch, 32 bits each. Of two histories the one whose last zxid is higher
-/// knows more.
+/// A ZooKeeper transaction id: the epoch of the leader that proposed a write, and a counter within
+/// that epoch, 32 bits each. The history with the higher last zxid is more recent.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
@@ -29,7 +28,7 @@ impl Zxid {
         (self.0 >> 32) as u32
     }
 
-    /// Its place within the epoch.
+    /// The write's position within the epoch.
     #[must_use]
     pub const fn counter(self) -> u32 {
         self.0 as u32

@@ -1,4 +1,4 @@
-//! Every knob of a node that gossips about the highest.
+//! The settings of a node in a gossip election.
 
 use core::time::Duration;
 
@@ -6,38 +6,40 @@ use synod_engine::{ConfigError, NodeId, Sound};
 
 use crate::Candidates;
 
-/// Who may lead, how often nodes talk, and how long silence must last to be taken for death. The same on all nodes.
+/// The candidates, the gossip interval and the timeouts. All nodes use the same values, apart from
+/// `node`.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
     /// This node.
     pub node: NodeId,
-    /// Everybody, this node among them.
+    /// All nodes, including this one.
     pub candidates: Candidates,
-    /// Who tells whom.
+    /// The direction in which claims travel.
     pub direction: Direction,
-    /// Each node calls one other, this often.
+    /// Interval between a node's calls to a random peer.
     pub round_ms: u64,
-    /// So long a node must have heard of nobody higher before it leads: the time that a word needs to get round.
+    /// Time without a higher claim after which a node leads. Should cover the time for a claim to
+    /// reach all nodes.
     pub settle_ms: u64,
-    /// Who was not heard of for so long is taken for dead.
+    /// Age at which a claim expires and its node is considered dead.
     pub silence_ms: u64,
-    /// The rules it keeps.
+    /// The safety rules in force.
     pub rules: R,
 }
 
-/// Who tells whom when one node calls another.
+/// The direction in which claims travel when one node calls another.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Direction {
-    /// The caller.
+    /// The caller sends its best claim.
     Push,
-    /// The one that is called.
+    /// The called node answers with its best claim.
     Pull,
-    /// Both.
+    /// Both nodes send their best claims.
     PushPull,
 }
 
 impl Config<Sound> {
-    /// The defaults for `node` among `candidates`: both tell each other, every 100 ms.
+    /// The defaults for `node` among `candidates`: push-pull, every 100 ms.
     pub fn new(node: NodeId, candidates: impl IntoIterator<Item = NodeId>) -> Self {
         Self::with_rules(node, candidates, Sound)
     }
@@ -57,21 +59,22 @@ impl<R> Config<R> {
         config.at_rounds_of(100)
     }
 
-    /// The same with rounds of this length, and times that fit.
+    /// Sets the round interval, and derives matching timeouts.
     #[must_use]
     pub fn at_rounds_of(self, round_ms: u64) -> Self {
-        // By push alone all of n nodes have heard after some log2 n + ln n rounds; half as much again is rare.
+        // Push alone reaches all n nodes after about log2 n + ln n rounds, and rarely needs 50 %
+        // more.
         let spread = 3 * u64::from(usize::BITS - self.candidates.len().leading_zeros()) + 3;
         let settle_ms = round_ms.saturating_mul(spread);
-        // A node that nobody calls for 20 rounds is one in hundreds of millions.
+        // The chance that a node gets no call for 20 rounds is one in hundreds of millions.
         let silence_ms = round_ms.saturating_mul(spread + 20);
         Self { round_ms, settle_ms, silence_ms, ..self }
     }
 
-    /// Checks the knobs against each other.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         ConfigError::among([
             (!self.candidates.contains(self.node), "candidates must contain the node itself"),

@@ -1,6 +1,7 @@
-//! What nodes say to each other.
+//! The messages between nodes.
 //!
-//! All are datagrams, and each fits whoever hears it at any time. Nothing is sent *now*: an epoch is a promise.
+//! All are datagrams, and any node can handle them at any time. No message is sent *now*, because
+//! an epoch is a promise.
 
 use core::fmt;
 use core::time::Duration;
@@ -9,21 +10,22 @@ use serde::{Deserialize, Serialize};
 use synod_consensus::Epoch;
 use synod_engine::{Class, NodeId};
 
-/// "This node lives, and I know of none higher."
+/// A node's statement that it is alive and knows no higher node.
 ///
-/// Claims are compared by node, then by beat: of two, all nodes keep the same, in whichever order they come.
+/// Claims are compared by node, then by beat, so all nodes keep the same claim regardless of
+/// arrival order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Claim {
-    /// Who.
+    /// The claiming node.
     pub node: NodeId,
-    /// Its heartbeat: only the node itself raises it.
+    /// A heartbeat counter that only the claiming node increments.
     pub beat: u64,
-    /// In which epoch it leads, if it does by now.
+    /// The epoch in which the node leads, if it already does.
     pub epoch: Option<Epoch>,
 }
 
 impl Claim {
-    /// Whether all who know of both keep this one.
+    /// Whether this claim supersedes `other`.
     pub(crate) fn beats(&self, other: &Self) -> bool {
         (self.node, self.beat) > (other.node, other.beat)
     }
@@ -34,8 +36,8 @@ impl Claim {
 pub struct Message {
     /// The highest epoch that the sender knows of.
     pub known: Epoch,
-    /// The highest claim that it knows of, and how long ago that was made, but for the time that it was under way;
-    /// `None` in a call that only asks.
+    /// The highest claim that the sender knows, and its age excluding time in transit. `None` in a
+    /// call that only asks.
     pub claim: Option<(Claim, Duration)>,
     /// Whether the receiver is to answer with its own.
     pub asks: bool,

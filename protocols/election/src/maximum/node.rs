@@ -1,4 +1,4 @@
-//! The node: what it does with each input.
+//! The gossip election engine and its input handlers.
 
 use alloc::sync::Arc;
 use core::convert::Infallible;
@@ -12,16 +12,16 @@ use super::{Claim, Config, Direction, Message, Rules, View};
 use crate::past::Past;
 use crate::{Begun, Elects, Event, Reign, Request};
 
-/// A node that gossips about the highest.
+/// A node that gossips the highest id.
 #[derive(Clone)]
 pub struct Maximum<R = Sound> {
     config: Arc<Config<R>>,
     past: Past,
-    /// Its own heartbeat.
+    /// This node's heartbeat counter.
     beat: u64,
-    /// The highest claim that it knows of: its own where it has heard of nobody higher.
+    /// The highest known claim. This node's own, if it knows no higher node.
     best: Claim,
-    /// When that is too old to be true, if it is another node's.
+    /// The expiry time of `best`, if it is another node's claim.
     until: Instant,
     reign: Option<Reign>,
 }
@@ -29,9 +29,9 @@ pub struct Maximum<R = Sound> {
 /// The timers of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
-    /// It calls another one.
+    /// The next gossip round is due.
     Round,
-    /// Nobody higher was heard of for long; or the claim of the one who was is too old.
+    /// No higher claim arrived within the settle time, or the best claim has expired.
     Patience,
 }
 
@@ -103,7 +103,7 @@ impl<R: Rules> Elects for Maximum<R> {
 }
 
 impl<R: Rules> Maximum<R> {
-    /// A round: calls one of the others.
+    /// Runs a gossip round with one random peer.
     fn call(&mut self, context: &mut Context<'_, Self>) {
         let Config { node, candidates, direction, .. } = &*self.config;
         self.beat += 1;
@@ -140,12 +140,13 @@ impl<R: Rules> Maximum<R> {
         }
         let leads = self.best.node == self.config.node && self.reign.is_some();
         if leads && self.best.epoch < Some(self.past.known()) {
-            // Somebody else has led since, and those who were led would not listen.
+            // Another node has led in a later epoch, so its followers would ignore this node's
+            // epoch.
             self.lead(context);
         }
     }
 
-    /// Somebody tells of the highest that it knows of.
+    /// Adopts a received claim if it supersedes the best one and has not expired.
     fn compare(&mut self, context: &mut Context<'_, Self>, claim: Claim, age: Duration) {
         let Config { node, rules, .. } = &*self.config;
         let left = self.config.silence().saturating_sub(age);
@@ -166,10 +167,10 @@ impl<R: Rules> Maximum<R> {
         } else if self.reign.is_some_and(|reign| reign.leader == claim.node) {
             self.be_led(context, None);
         }
-        // Else somebody higher will lead soon; until then whoever leads does.
+        // Otherwise a higher node will lead soon. Until then, the current leader stays.
     }
 
-    /// The leader is this one, or nobody.
+    /// Sets or clears the leader, and reports a change.
     fn be_led(&mut self, context: &mut Context<'_, Self>, reign: Option<Reign>) {
         if self.reign == reign {
             return;
@@ -181,14 +182,14 @@ impl<R: Rules> Maximum<R> {
         }
     }
 
-    /// The highest is taken for dead: by all this node knows now, it is the highest itself.
+    /// Drops the best claim, which leaves this node as the highest that it knows.
     fn forget(&mut self, context: &mut Context<'_, Self>) {
         self.best = Claim { node: self.config.node, beat: self.beat, epoch: None };
         context.set_timer(Timer::Patience, self.config.settle());
         self.be_led(context, None);
     }
 
-    /// Nobody higher was heard of for long enough.
+    /// Becomes the leader in a new epoch.
     fn lead(&mut self, context: &mut Context<'_, Self>) {
         let Config { node, candidates, rules, .. } = &*self.config;
         let known = self.past.known();

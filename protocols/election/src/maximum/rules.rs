@@ -1,19 +1,19 @@
-//! The rules that the gossiped maximum rests on, by name.
+//! The named rules of the gossip election.
 
 synod_engine::rules! {
-    /// What would break without them. Each is cited where it is applied.
+    /// The rules that the election depends on. Each is cited where it is applied.
     pub trait Rules {
-        /// The epoch of a reign is durable before anybody is told of it.
+        /// A leader's epoch is durable before it is announced.
         fn epoch_is_durable;
         /// A node leads only in epochs that are its own.
         fn own_epochs;
-        /// A leader whose epoch is past convinces nobody.
+        /// A leader with an outdated epoch is ignored.
         fn late_announcement_loses;
-        /// Of two claims all keep the one of the higher node.
+        /// Every node keeps the claim with the higher id.
         fn higher_id_wins;
-        /// Who has not raised its claim for long is forgotten.
+        /// A claim that is not refreshed in time expires.
         fn silent_are_forgotten;
-        /// The age of a claim counts from when it was made, not from when it was heard.
+        /// The age of a claim counts from when it was made, not from when it was received.
         fn claims_age;
     }
 }

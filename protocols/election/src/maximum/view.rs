@@ -1,16 +1,16 @@
-//! A node at one moment, for traces and the lab.
+//! A read-only view of a node, for traces and the lab.
 
 use core::fmt;
 
 use super::Claim;
 use crate::Reign;
 
-/// What a node knows.
+/// A node's election state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct View {
     /// The highest claim.
     pub best: Claim,
-    /// Who leads, if anybody.
+    /// The leader and its epoch, if known.
     pub reign: Option<Reign>,
 }
 

@@ -1,4 +1,4 @@
-//! Every knob of a node in a ring.
+//! The settings of a node in a ring.
 
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -7,32 +7,32 @@ use synod_engine::{ConfigError, NodeId, Sound};
 
 use crate::Candidates;
 
-/// Who stands where, how tokens travel, and how long silence must last to be taken for death. The same on all
-/// nodes.
+/// The ring order, the algorithm and the timeouts. All nodes use the same values, apart from
+/// `node`.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
     /// This node.
     pub node: NodeId,
-    /// Everybody, this node among them.
+    /// All nodes, including this one.
     pub candidates: Candidates,
-    /// The same, in the order in which tokens go round; after the last comes the first.
+    /// All nodes, in the order in which tokens travel. The first follows the last.
     pub order: Arc<[NodeId]>,
-    /// Which tokens go how far.
+    /// The election algorithm.
     pub variant: Variant,
-    /// The leader tells all others that it lives, this often.
+    /// Interval between the leader's heartbeats.
     pub heartbeat_ms: u64,
-    /// A leader that was not heard for so long is taken for dead: several heartbeats, since some get lost, and
-    /// the delay of one.
+    /// Time without a heartbeat after which the leader is considered dead. Should cover several
+    /// heartbeats, since some get lost, plus one message delay.
     pub silence_ms: u64,
-    /// The longest that a message is under way, with the time that its receiver needs to take it in.
+    /// Maximum message delay, including the receiver's processing time.
     pub delay_ms: u64,
-    /// A successor is offered a token so often before it is skipped.
+    /// Number of attempts to pass a token before the successor is skipped.
     pub tries: u32,
-    /// The rules it keeps.
+    /// The safety rules in force.
     pub rules: R,
 }
 
-/// Which tokens go how far.
+/// The ring election algorithm.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Variant {
     /// A token is stopped by a higher id: few messages.
@@ -42,7 +42,7 @@ pub enum Variant {
 }
 
 impl Config<Sound> {
-    /// The defaults for `node` in this ring: Chang-Roberts, and a leader is missed after a second.
+    /// The defaults for `node` in this ring: Chang-Roberts, with a leader timeout of one second.
     pub fn new(node: NodeId, order: impl IntoIterator<Item = NodeId>) -> Self {
         Self::with_rules(node, order, Sound)
     }
@@ -65,10 +65,10 @@ impl<R> Config<R> {
         }
     }
 
-    /// Checks the knobs against each other.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         let is_ring = self.order.len() == self.candidates.len()
             && self.candidates.iter().all(|node| self.order.contains(&node));
@@ -93,13 +93,13 @@ impl<R> Config<R> {
         Duration::from_millis(self.silence_ms)
     }
 
-    /// After this a successor that lives has taken what was passed.
+    /// The timeout for the acknowledgement of a token.
     pub(crate) fn taking(&self) -> Duration {
         Duration::from_millis(self.delay_ms) * 2
     }
 
-    /// After this a round has ended: the highest token has come home, at most two laps after the first began, the
-    /// announcement has gone round, and whoever is dead was skipped on the way.
+    /// The timeout of a round. It covers two laps until the highest token returns, one for the
+    /// announcement, and the time to skip dead nodes.
     pub(crate) fn round(&self) -> Duration {
         let nodes = self.order.len() as u32;
         Duration::from_millis(self.delay_ms) * 3 * nodes + self.taking() * self.tries * nodes

@@ -1,5 +1,5 @@
-//! What must always hold, numbered as in the guide. Only what a local user was told counts: what a crash
-//! overtook binds nobody.
+//! The invariant checker, numbered as in the guide. Only events that reached a local user count;
+//! events lost in a crash do not.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -14,7 +14,7 @@ use crate::promises::{Reigns, ensure};
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Safety {
     reigns: Reigns,
-    /// What each node was, and the highest candidate that it has passed on in the latest round.
+    /// Each node's last role and round, and the highest candidate that it passed on in that round.
     now: BTreeMap<NodeId, (Role, Epoch, Option<NodeId>)>,
 }
 

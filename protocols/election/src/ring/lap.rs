@@ -1,4 +1,4 @@
-//! What a node remembers of the round that it takes part in: the structure that the algorithm turns around.
+//! A node's state for the current round, which is the core of the algorithm.
 
 use alloc::collections::BTreeSet;
 
@@ -12,17 +12,17 @@ use super::{Config, Variant};
 pub(crate) struct Lap {
     /// Its number.
     pub(crate) round: Epoch,
-    /// Whose tokens this node has sent on, its own included. No token goes round twice, so one whose owner has died
-    /// does not go round for ever.
+    /// The candidates whose tokens this node has sent, including itself. No token is sent twice, so
+    /// a dead node's token does not circulate forever.
     sent: BTreeSet<NodeId>,
 }
 
-/// What a node does with a candidate's token.
+/// A node's reaction to a candidate's token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Verdict {
-    /// Passes it on.
+    /// Whether the node passes the token on.
     pub(crate) passes: bool,
-    /// Sends its own.
+    /// Whether the node sends its own token.
     pub(crate) begins: bool,
 }
 
@@ -37,7 +37,7 @@ impl Lap {
         self.sent.last().copied()
     }
 
-    /// Somebody else's token of this round has come.
+    /// Decides how to react to another candidate's token of this round.
     pub(crate) fn judge<R>(&mut self, config: &Config<R>, candidate: NodeId) -> Verdict {
         let verdict = match config.variant {
             Variant::ChangRoberts => {
@@ -58,7 +58,7 @@ impl Lap {
         verdict
     }
 
-    /// This node's own token is sent.
+    /// Records that this node's own token is sent.
     pub(crate) fn begin(&mut self, node: NodeId) {
         self.sent.insert(node);
     }

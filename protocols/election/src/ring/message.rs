@@ -1,7 +1,7 @@
-//! What nodes say to each other.
+//! The messages between nodes.
 //!
-//! All are datagrams: what goes round is offered until it is taken, and the next heartbeat makes up for a lost one.
-//! Nothing is sent *now*: an epoch is a promise.
+//! All are datagrams: a token is resent until it is acknowledged, and the next heartbeat replaces a
+//! lost one. No message is sent *now*, because an epoch is a promise.
 
 use core::fmt;
 
@@ -11,28 +11,30 @@ use synod_engine::{Class, NodeId};
 
 use crate::Reign;
 
-/// What goes round the ring.
+/// A token that circulates in the ring.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Token {
-    /// This node takes part.
+    /// A candidate in a round.
     Candidate {
-        /// In this round: higher than the epoch of the reign that it is to end, and lower than the next.
+        /// The round: higher than the epoch of the previous leader, and lower than that of the
+        /// next.
         round: Epoch,
-        /// Who.
+        /// The candidate.
         node: NodeId,
     },
-    /// This node leads.
+    /// The announcement of a leader.
     Leader(Reign),
 }
 
 /// The messages between neighbours, and the leader's heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
-    /// To the next in the ring: take this, and do with it what is right.
+    /// Passes a token to the successor.
     Pass(Token),
-    /// To the one before: this was taken.
+    /// Acknowledges a token to its sender.
     Taken(Token),
-    /// From the leader to all others, again and again: who missed the announcement learns of it.
+    /// Sent periodically by the leader to all others. Also informs nodes that missed the
+    /// announcement.
     Heartbeat {
         /// The epoch in which it leads.
         epoch: Epoch,
@@ -40,7 +42,7 @@ pub enum Message {
 }
 
 impl Token {
-    /// Its place in time. Of two tokens, the one with the lower number is void.
+    /// The token's round or epoch. A token with a higher number supersedes one with a lower number.
     #[must_use]
     pub const fn number(self) -> Epoch {
         match self {

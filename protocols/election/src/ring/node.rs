@@ -1,4 +1,4 @@
-//! The node: what it does with each input.
+//! The ring engine and its input handlers.
 
 use alloc::sync::Arc;
 use core::convert::Infallible;
@@ -27,9 +27,9 @@ pub struct Ring<R = Sound> {
 /// The timers of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
-    /// What the role waits for did not come; or, for a leader, the next heartbeat is due.
+    /// The current role's timeout. For a leader, the next heartbeat is due.
     Patience,
-    /// The successor has not taken what was passed.
+    /// The successor has not acknowledged a token in time.
     Taking,
 }
 
@@ -108,7 +108,7 @@ impl<R: Rules> Elects for Ring<R> {
 }
 
 impl<R: Rules> Ring<R> {
-    /// Below this, rounds and epochs are past.
+    /// The highest known round or epoch. Lower ones are outdated.
     fn present(&self) -> Epoch {
         self.past.known().max(self.lap.round)
     }
@@ -119,9 +119,9 @@ impl<R: Rules> Ring<R> {
                 context.send(from, Message::Taken(token));
                 match token {
                     Token::Candidate { round, node } => self.judge(context, round, node),
-                    // It has gone round.
+                    // The announcement has travelled the whole ring.
                     Token::Leader(reign) if reign.leader == self.config.node => {}
-                    // No news, and no sign that the leader still lives.
+                    // A repeated announcement does not show that the leader is still alive.
                     Token::Leader(reign) if self.reign() == Some(reign) => {}
                     Token::Leader(reign) => {
                         if self.follow(context, reign) {
@@ -137,7 +137,7 @@ impl<R: Rules> Ring<R> {
         }
     }
 
-    /// A candidate's token has come. That of a past round is void.
+    /// Handles a candidate's token. Tokens of past rounds are ignored.
     fn judge(&mut self, context: &mut Context<'_, Self>, round: Epoch, candidate: NodeId) {
         if round <= self.past.known() || round < self.lap.round {
             return;
@@ -152,10 +152,11 @@ impl<R: Rules> Ring<R> {
             self.lap = Lap::new(round);
             self.take_part(context);
         }
-        // It lives, and its token must get home.
+        // The candidate is alive, and must not be skipped when its token returns.
         self.passing.heard(candidate);
         let verdict = self.lap.judge(&self.config, candidate);
-        // Its own goes first: with LeLann, whose token comes home must have seen all others.
+        // Send this node's token first: with LeLann, a node must have seen all other tokens when
+        // its own returns.
         if verdict.begins {
             self.pass(context, Token::Candidate { round, node: self.config.node });
         }
@@ -177,7 +178,7 @@ impl<R: Rules> Ring<R> {
         }
     }
 
-    /// Begins the next round, as all do who miss the same leader.
+    /// Begins the next round. All nodes that lose the same leader pick the same number.
     fn begin_round(&mut self, context: &mut Context<'_, Self>) {
         let (round, node) = (self.present().next(), self.config.node);
         self.lap = Lap::new(round);
@@ -193,14 +194,14 @@ impl<R: Rules> Ring<R> {
         self.turn(context, Role::Electing, self.config.round());
     }
 
-    /// Passes a token on, or takes it itself if it is alone.
+    /// Passes a token on, or handles it locally if there is no successor.
     fn pass(&mut self, context: &mut Context<'_, Self>, token: Token) {
         if !self.passing.pass(&self.config, context, token) {
             self.come_home(context, &[token]);
         }
     }
 
-    /// Nobody else is left in the ring: its own token has gone all the way round.
+    /// Handles tokens that have no successor left. The node's own token counts as returned.
     fn come_home(&mut self, context: &mut Context<'_, Self>, tokens: &[Token]) {
         let own = Token::Candidate { round: self.lap.round, node: self.config.node };
         if self.role == Role::Electing && tokens.contains(&own) {
@@ -208,7 +209,7 @@ impl<R: Rules> Ring<R> {
         }
     }
 
-    /// Its own token has come home: it leads, if there was nobody higher.
+    /// Handles the return of this node's token: the node leads if it saw no higher candidate.
     fn win(&mut self, context: &mut Context<'_, Self>) {
         let Config { node, candidates, rules, .. } = &*self.config;
         let is_highest = self.lap.best() == Some(*node) || !rules.highest_wins();
@@ -224,7 +225,7 @@ impl<R: Rules> Ring<R> {
         self.pass(context, Token::Leader(reign));
     }
 
-    /// This one leads, unless that is past; whether it is not.
+    /// Follows a leader. Returns false, and does nothing, if its epoch is outdated.
     fn follow(&mut self, context: &mut Context<'_, Self>, reign: Reign) -> bool {
         if reign.epoch < self.present() && self.config.rules.late_announcement_loses() {
             return false;

@@ -1,4 +1,4 @@
-//! How a token gets to the next node that lives.
+//! Reliable passing of tokens to the next live node.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -7,19 +7,19 @@ use synod_engine::{Context, NodeId};
 
 use super::{Config, Message, Ring, Rules, Timer, Token};
 
-/// What was passed and not taken yet, and who is skipped.
+/// The unacknowledged tokens and the skipped nodes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Passing {
-    /// Tokens of one number: later ones make them void. So there are at most as many as candidates.
+    /// Unacknowledged tokens, all of the latest number. There is at most one per candidate.
     offered: Vec<Token>,
-    /// How often in a row the successor took nothing that it was offered.
+    /// The number of consecutive attempts that the successor did not acknowledge.
     vain: u32,
-    /// Who took nothing, and was not heard since.
+    /// Nodes that are skipped until a message from them arrives.
     silent: BTreeSet<NodeId>,
 }
 
 impl Passing {
-    /// The next node in the ring that may live; `None` if this one is alone.
+    /// The next node in the ring that is not skipped; `None` if there is none.
     pub(crate) fn successor<R>(&self, config: &Config<R>) -> Option<NodeId> {
         let place = config.order.iter().position(|node| *node == config.node)?;
         let (before, after) = config.order.split_at(place);
@@ -47,7 +47,7 @@ impl Passing {
         true
     }
 
-    /// The successor has this one.
+    /// Handles the acknowledgement of a token.
     pub(crate) fn taken<R: Rules>(&mut self, context: &mut Context<'_, Ring<R>>, token: Token) {
         self.offered.retain(|offered| *offered != token);
         self.vain = 0;
@@ -56,7 +56,8 @@ impl Passing {
         }
     }
 
-    /// The successor has not taken all: offers it again, or to the next one. Gives what nobody is left to take.
+    /// Resends unacknowledged tokens, to the next node after too many attempts. Returns the tokens
+    /// if no successor is left.
     pub(crate) fn offer_again<R: Rules>(
         &mut self,
         config: &Config<R>,
@@ -71,7 +72,7 @@ impl Passing {
         self.offer(config, context)
     }
 
-    /// A node is gone: rule `ring_closes`.
+    /// Skips a failed node: rule `ring_closes`.
     pub(crate) fn skip<R: Rules>(
         &mut self,
         config: &Config<R>,
@@ -89,7 +90,7 @@ impl Passing {
         Vec::new()
     }
 
-    /// A node lives.
+    /// Stops skipping a node that is known to be alive.
     pub(crate) fn heard(&mut self, node: NodeId) {
         self.silent.remove(&node);
     }

@@ -1,17 +1,17 @@
-//! The rules that ring elections rest on, by name.
+//! The named rules of the ring elections.
 
 synod_engine::rules! {
-    /// What would break without them. Each is cited where it is applied.
+    /// The rules that the election depends on. Each is cited where it is applied.
     pub trait Rules {
-        /// The epoch of a reign is durable before anybody is told of it.
+        /// A leader's epoch is durable before it is announced.
         fn epoch_is_durable;
         /// A node leads only in epochs that are its own.
         fn own_epochs;
-        /// A leader whose epoch is past convinces nobody.
+        /// A leader with an outdated epoch is ignored.
         fn late_announcement_loses;
-        /// Whose token came home leads only if no higher candidate has passed it in that round.
+        /// A node whose token returns leads only if it passed on no higher candidate in that round.
         fn highest_wins;
-        /// A successor that takes nothing is skipped.
+        /// A successor that acknowledges no token is skipped.
         fn ring_closes;
         /// A round that does not end is followed by another.
         fn lost_token_is_replaced;

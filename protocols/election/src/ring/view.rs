@@ -1,4 +1,4 @@
-//! A node at one moment, for traces and the lab.
+//! A read-only view of a node, for traces and the lab.
 
 use core::fmt;
 
@@ -7,29 +7,29 @@ use synod_engine::NodeId;
 
 use crate::Reign;
 
-/// What a node is to the election.
+/// A node's role in the election.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Role {
-    /// Has just started: gives a leader time to be heard.
+    /// Has just started, and waits for an existing leader's heartbeat.
     Waiting,
     /// Takes part in a round.
     Electing,
-    /// Is led.
+    /// Follows a leader.
     Following(Reign),
     /// Leads.
     Leading(Reign),
 }
 
-/// What a node is and knows.
+/// A node's election state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct View {
-    /// What it is.
+    /// The node's role.
     pub role: Role,
     /// The latest round that it took part in; 0 if there was none.
     pub round: Epoch,
     /// The highest candidate that it passed on in that round.
     pub best: Option<NodeId>,
-    /// To whom it passes tokens; `None` if it takes itself for alone.
+    /// The node that receives this node's tokens; `None` if all others are considered dead.
     pub successor: Option<NodeId>,
 }
 

@@ -1,4 +1,4 @@
-//! One node, stepped by hand.
+//! A harness that steps a single node manually.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ pub(crate) struct Hand<E: Engine> {
 }
 
 impl<E: Elects> Hand<E> {
-    /// A node that has not started yet, with these records from an earlier life.
+    /// A node that has replayed `records` but not yet started.
     pub(crate) fn new(config: E::Config, records: impl IntoIterator<Item = E::Record>) -> Self {
         let mut engine = E::new(config);
         for record in records {
@@ -20,7 +20,7 @@ impl<E: Elects> Hand<E> {
         Self { engine, random: Random::new(1) }
     }
 
-    /// The same with other luck.
+    /// Sets the seed of the random number generator.
     pub(crate) fn with_seed(self, seed: u64) -> Self {
         Self { random: Random::new(seed), ..self }
     }
@@ -46,7 +46,7 @@ impl<E: Elects> Hand<E> {
         self.asks(Request::Elect)
     }
 
-    /// Who leads it, and in which epoch.
+    /// The node's leader and epoch.
     pub(crate) fn is_led(&self) -> Option<(u64, u64)> {
         self.engine.reign().map(|reign| (reign.leader.0, reign.epoch.0))
     }
@@ -56,7 +56,7 @@ impl<E: Elects> Hand<E> {
 pub(crate) struct Did<E: Engine>(Vec<Effect<E>>);
 
 impl<E: Elects> Did<E> {
-    /// To whom it sent what. Nothing is ever sent now: an epoch is a promise.
+    /// The sent messages and their receivers. All must be held, because an epoch is a promise.
     pub(crate) fn sent(&self) -> Vec<(u64, E::Message)> {
         let sent = self.0.iter().filter_map(|effect| match effect {
             Effect::Send { to: To::Node(to), message, when: When::Held } => {
@@ -84,7 +84,7 @@ impl<E: Elects> Did<E> {
         records.collect()
     }
 
-    /// When this timer was last set to fire.
+    /// The delay with which this timer was last set, if it was.
     pub(crate) fn set(&self, wanted: E::Timer) -> Option<Duration> {
         self.0.iter().rev().find_map(|effect| match effect {
             Effect::SetTimer { timer, after } if *timer == wanted => Some(*after),

@@ -1,5 +1,5 @@
-//! The elections that run by themselves: what each does, message by message; how many messages it takes; what it
-//! keeps and reaches under faults, and when two lead.
+//! Tests of the standalone elections: step-by-step behaviour, message counts, safety and liveness
+//! under faults, and cases with two leaders.
 
 mod hand;
 mod prints;

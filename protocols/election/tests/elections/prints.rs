@@ -1,5 +1,5 @@
-//! Nodes that will do different things are told apart by their fingerprints: what the explorer takes for the same it
-//! looks at once.
+//! Tests that nodes with different futures have different fingerprints, because the explorer visits
+//! equal states only once.
 
 use std::hash::{DefaultHasher, Hasher};
 
@@ -16,7 +16,7 @@ fn print<E: Engine>(node: &Hand<E>) -> u64 {
     hasher.finish()
 }
 
-/// Two such nodes start alike, and differ once one has heard this.
+/// Asserts that two nodes start with equal fingerprints, and differ once one receives `message`.
 fn tells_apart<E: Elects>(start: impl Fn() -> Hand<E>, message: E::Message) {
     let (one, mut other) = (start(), start());
     assert_eq!(print(&one), print(&other));

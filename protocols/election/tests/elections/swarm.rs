@@ -1,4 +1,4 @@
-//! What is asked of every trial: `synod-trials` says what each seed stands for.
+//! The checks shared by all trials. `synod-trials` defines the run of each seed.
 
 use synod_engine::{Sometimes, Without};
 use synod_sim::Plan;
@@ -8,7 +8,7 @@ fn named(name: &str) -> Trial {
     Trial::named(name).expect("a trial of this name")
 }
 
-/// What it promises holds in the runs of so many seeds, and they reach all that is worth reaching.
+/// Asserts that the invariants hold for `seeds` seeds, and that the runs reach all coverage points.
 pub(crate) fn holds(name: &str, seeds: u64) {
     let trial = named(name);
     let mut sometimes = Sometimes::default();
@@ -22,8 +22,8 @@ pub(crate) fn holds(name: &str, seeds: u64) {
     }
 }
 
-/// Each rule is missed within so many seeds when it is taken out, where nodes crash all the time; but for those that
-/// have a story of their own.
+/// Asserts that disabling each rule causes a failure within the given number of seeds, under
+/// frequent crashes. The rules in `stories` have their own tests.
 pub(crate) fn misses<const N: usize>(name: &str, missed: [(&str, u64); N], stories: &[&str]) {
     let trial = named(name);
     let rules = trial.rules.iter().filter(|rule| !stories.contains(rule));

@@ -1,5 +1,5 @@
-//! How long it takes to replace a leader that has died, on links that lose nothing: until somebody misses it, until
-//! the next one leads, and until the last node knows.
+//! Measures the time to replace a dead leader on lossless links: until a node detects the failure,
+//! until the next leader starts, and until all nodes know it.
 
 use synod_elections::{SUCCESSIONS, Times};
 

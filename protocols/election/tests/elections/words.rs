@@ -1,4 +1,4 @@
-//! What logs, traces and stories say of elections.
+//! Tests the text that logs, traces and narratives show for elections.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! What ZooKeeper's election does (`FastLeaderElection`, its TLA+ specification, and Medeiros 2012,
-//! section 3.2), one test a sentence; with each rule, what happens without it.
+//! Tests each documented behaviour of ZooKeeper's election (`FastLeaderElection`, its TLA+
+//! specification, and Medeiros 2012, section 3.2), and the effect of removing each rule.
 
 use std::time::Duration;
 
@@ -54,7 +54,8 @@ fn a_better_vote_is_taken_over_and_told_a_worse_one_is_not() {
     assert_eq!(node.hears(3, looking(1, vote(3, 6))).receivers(), [1, 3, 4, 5], "the higher id");
 }
 
-/// It began to look after the better vote had come, and would hear of it at the next repetition only.
+/// The peer began to look after the better vote arrived, so it would otherwise wait for the next
+/// repetition.
 #[test]
 fn who_votes_worse_is_answered_once_the_vote_was_repeated() {
     let mut node = Hand::new(2, 5);
@@ -363,7 +364,7 @@ fn who_no_longer_follows_is_not_counted_as_a_follower() {
 
 #[test]
 fn who_everybody_follows_but_does_not_know_it_leads_only_by_a_quorum_of_its_round() {
-    // It has restarted: they follow the leader that it was.
+    // The node has restarted, and its peers still follow it from before the restart.
     let mut node = Hand::new(3, 3);
     node.looks(5);
     node.hears(1, following(7, vote(3, 5)));
@@ -441,6 +442,6 @@ fn a_look_while_closing_begins_anew() {
 
 #[test]
 fn a_notification_may_be_counted_though_its_sender_forgot_what_it_said() {
-    // Nothing that counts for good rests on an election.
+    // No permanent decision depends on an election.
     assert!(!looking(1, vote(1, 1)).counts());
 }

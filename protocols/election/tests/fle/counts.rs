@@ -1,5 +1,5 @@
-//! How many messages an election takes, where all begin together, with equal histories, on links that
-//! lose nothing.
+//! Counts the messages of an election in which all nodes begin together, with equal histories, on
+//! lossless links.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,11 @@ use synod_sim::{Mix, Span};
 
 use crate::hand::Hand;
 
-/// From whom, to whom, what.
+/// A message in flight: sender, receiver and content.
 type Flying = (u64, u64, Notification);
 
-/// How many messages n nodes send until none is under way, when `next` chooses which arrives next.
+/// The number of messages that n nodes send until none is in flight. `next` chooses the delivery
+/// order.
 fn messages(n: u64, mut next: impl FnMut(&[Flying]) -> usize) -> u64 {
     let mut nodes: Vec<Hand> = (1..=n).map(|id| Hand::new(id, n)).collect();
     let mut flying: Vec<Flying> = Vec::new();

@@ -1,4 +1,5 @@
-//! The invariants find what they are for, and nothing else; what a node is can be told and told apart.
+//! Tests that the invariant checker finds real violations and no others. Also tests formatting and
+//! fingerprints.
 
 use std::hash::{DefaultHasher, Hasher};
 
@@ -8,12 +9,12 @@ use synod_quorum::Voters;
 
 use crate::hand::{Hand, answer, following, leading, looking, vote};
 
-/// What the folds say to what this node has become.
+/// Runs the checker on this node's current state.
 fn step<R: Rules>(safety: &mut Safety, node: u64, hand: &Hand<R>) -> Result<(), Violation> {
     step_and_count(safety, node, hand).map(drop)
 }
 
-/// The same, and what it reached.
+/// Like `step`, but returns the coverage points reached.
 fn step_and_count<R: Rules>(
     safety: &mut Safety,
     node: u64,
@@ -30,7 +31,7 @@ fn found(result: Result<(), Violation>) -> Option<&'static str> {
     result.err().map(|violation| violation.invariant)
 }
 
-/// A node of three that looks in this round and votes so.
+/// One of three nodes, looking in `round` with a vote for `leader`.
 fn voting(node: u64, round: u64, leader: u64, counter: u32) -> Hand {
     let mut hand = Hand::new(node, 3);
     (0..round).for_each(|_| drop(hand.looks(1)));
@@ -139,7 +140,7 @@ fn a_violation_tells_what_was_and_what_is() {
     assert_eq!(falls.detail, "n1 went from n3 (epoch 1, zxid 1.7) to n3 (epoch 1, zxid 1.6)");
 }
 
-/// A voter elects a stranger that beats it: it may be a voter by now.
+/// A voter may elect an unknown node that outranks it, since that node may be a voter by now.
 #[test]
 fn who_elects_a_stranger_that_is_better_is_fine() {
     for counter in [5, 6] {
@@ -156,7 +157,7 @@ fn who_elects_a_stranger_that_is_better_is_fine() {
     }
 }
 
-/// Two follow this node, which did not say that it leads.
+/// Two peers follow this node, although it has not confirmed that it leads.
 #[test]
 fn who_follows_itself_is_found_whether_it_votes_or_observes() {
     for (id, state) in [(1, State::Following), (9, State::Observing)] {
@@ -235,13 +236,13 @@ fn how_a_leader_was_found_is_counted() {
         hand.hears(3, leading(1, vote(3, 5)));
         hand.hears(2, following(1, vote(3, 5)));
     }
-    // 1 has the poll behind it as well, so that is what counts.
+    // Node 1 also has a quorum of votes, so the poll is what is counted.
     assert_eq!(step_and_count(&mut safety, 1, &hands[0]).unwrap(), polled);
     let joined = ["an observer found the leader", "joined a sitting leader"];
     assert_eq!(step_and_count(&mut safety, 9, &observer).unwrap(), joined);
 }
 
-/// 3 elects itself, restarts, and 2, which heard nothing of that, is elected in the same round.
+/// Node 3 elects itself and restarts. Node 2, unaware of that, is elected in the same round.
 #[test]
 fn two_leaders_of_one_round_are_counted_and_one_of_each_of_two_are_not() {
     for (round, reached) in [(1, true), (2, false)] {

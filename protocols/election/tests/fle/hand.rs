@@ -1,4 +1,4 @@
-//! One node, stepped by hand.
+//! A harness that steps a single node manually.
 
 use std::time::Duration;
 
@@ -18,14 +18,14 @@ pub(crate) struct Hand<R: Rules = Sound> {
 }
 
 impl Hand {
-    /// A node of so many voters, that has not looked yet.
+    /// A node in a group of `voters` voters, before it begins to look.
     pub(crate) fn new(node: u64, voters: u64) -> Self {
         Self::with(node, voters, Sound)
     }
 }
 
 impl Hand<Without> {
-    /// The same without this rule.
+    /// Like `new`, but with `rule` disabled.
     pub(crate) fn without(rule: &str, node: u64, voters: u64) -> Self {
         let rules = Without::named(RULES, &[rule]).expect("a rule of the election");
         Self::with(node, voters, rules)
@@ -83,7 +83,7 @@ impl<R: Rules> Hand<R> {
         self.engine.view()
     }
 
-    /// State, round, and whom it votes for or follows.
+    /// The node's state, its round, and the node that it votes for or follows.
     pub(crate) fn is(&self) -> (State, u64, Option<u64>) {
         let View { state, round, vote, .. } = self.view();
         (state, round.0, vote.map(|vote| vote.leader.0))
@@ -98,7 +98,7 @@ impl<R: Rules> Hand<R> {
 pub(crate) struct Did<R: Rules>(Vec<Effect<Fle<R>>>);
 
 impl<R: Rules> Did<R> {
-    /// To whom it sent what. Nothing is ever sent now.
+    /// The sent messages and their receivers. Asserts that all are held.
     pub(crate) fn sent(&self) -> Vec<(u64, Notification)> {
         let sent = self.0.iter().filter_map(|effect| match effect {
             Effect::Send { to: To::Node(to), message, when } => {
@@ -115,7 +115,7 @@ impl<R: Rules> Did<R> {
         self.sent().into_iter().map(|(to, _)| to).collect()
     }
 
-    /// When this timer was set to fire.
+    /// The delay with which this timer was set, if it was.
     pub(crate) fn set(&self, wanted: Timer) -> Option<Duration> {
         self.0.iter().find_map(|effect| match effect {
             Effect::SetTimer { timer, after } if *timer == wanted => Some(*after),
@@ -128,7 +128,7 @@ impl<R: Rules> Did<R> {
         self.0.iter().any(is_it)
     }
 
-    /// What the user was told: state, leader, round.
+    /// The reported election result: state, leader and round.
     pub(crate) fn elected(&self) -> Option<(State, u64, u64)> {
         self.0.iter().find_map(|effect| match effect {
             Effect::Emit { event: Event::Elected { state, vote, round }, .. } => {
@@ -144,12 +144,12 @@ pub(crate) fn vote(leader: u64, counter: u32) -> Vote {
     Vote { epoch: 1, zxid: Zxid::new(1, counter), leader: NodeId(leader) }
 }
 
-/// What somebody says who votes so in this round.
+/// The notification of a looking node with this round and vote.
 pub(crate) fn looking(round: u64, vote: Vote) -> Notification {
     Notification { state: State::Looking, round: Round(round), vote: Some(vote), asks: true }
 }
 
-/// The same, as an answer.
+/// Like `looking`, but as an answer.
 pub(crate) fn answer(round: u64, vote: Vote) -> Notification {
     Notification { asks: false, ..looking(round, vote) }
 }
@@ -162,7 +162,7 @@ pub(crate) fn leading(round: u64, vote: Vote) -> Notification {
     Notification { state: State::Leading, ..answer(round, vote) }
 }
 
-/// What an observer asks.
+/// An observer's query for the leader.
 pub(crate) fn asking(round: u64) -> Notification {
     Notification { state: State::Looking, round: Round(round), vote: None, asks: true }
 }

@@ -1,5 +1,5 @@
-//! Fast leader election: what ZooKeeper's does, sentence by sentence; how many messages it takes; what it
-//! keeps and reaches under faults.
+//! Tests of Fast Leader Election: conformance with ZooKeeper, message counts, and safety and
+//! liveness under faults.
 
 mod behaviour;
 mod counts;

@@ -1,5 +1,5 @@
-//! The election in the simulator: what it promises holds under every fault, and in the end all follow
-//! one leader, if whoever follows nobody that leads looks again. What a run is, is in `synod-trials`.
+//! Simulates the election: its invariants hold under every fault, and all nodes eventually follow
+//! one leader if nodes without a working leader look again. `synod-trials` defines the runs.
 
 use synod_election::fle::{RULES, Rules};
 use synod_engine::{Sometimes, Sound, Without};
@@ -37,8 +37,8 @@ fn what_it_promises_holds_and_all_agree_in_the_end_whatever_the_faults() {
     }
 }
 
-/// The rules that an invariant misses, and a number of seeds that is enough. What is lost without the
-/// others is time, or the promise that all agree: `behaviour.rs` shows how.
+/// The rules whose removal breaks an invariant, each with enough seeds to show it. Removing another
+/// rule costs only time or liveness: see `behaviour.rs`.
 const MISSED: [(&str, u64); 4] = [
     ("standing_before_id", 10),
     ("quorum_of_votes", 10),

@@ -1,4 +1,5 @@
-//! Observers, and nodes that know other voters: they are told, and not counted.
+//! Tests of observers, and of nodes with a different voter set. Both get answers but are not
+//! counted.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -26,8 +27,8 @@ fn voters_only_without_it_lesser_strangers_are_heard() {
     assert_eq!((sound.is().1, broken.is().1), (1, 4), "a stranger's round is begun");
 }
 
-/// It may be the only one to have the entry by which it votes no more, and so has a vote by the members
-/// before; who is no less by that entry must let it win a tie.
+/// The unknown node may be the only one with the entry that removes it, so it still votes under the
+/// previous membership. A node of equal standing must let it win the tie.
 #[test]
 fn a_stranger_of_equal_standing_and_a_higher_id_is_voted_for() {
     let mut node = Hand::new(2, 3);
@@ -36,8 +37,8 @@ fn a_stranger_of_equal_standing_and_a_higher_id_is_voted_for() {
     assert_eq!(node.is(), (LOOKING, 1, Some(9)));
 }
 
-/// Neither does a stranger who knows no better candidate raise the round, nor is a voter's word counted that
-/// it follows such a stranger: what it said before stands.
+/// An unknown node without a better candidate does not raise the round. A voter's report that it
+/// follows such a node is ignored, and its earlier vote stands.
 #[test]
 fn of_strangers_only_what_beats_this_node_is_heard() {
     let mut node = Hand::new(1, 3);
@@ -69,8 +70,9 @@ fn a_stranger_who_stands_higher_is_voted_for_but_not_counted() {
     assert_eq!(node.fires(Timer::Finalize).elected(), Some((FOLLOWING, 9, 4)));
 }
 
-/// It votes for one whom this node knows no more, as well it may: that one has a vote by the members before. But
-/// votes of other rounds are not counted, so without that they never agree.
+/// The voter may rightly vote for a node that this one no longer knows, which is a voter of the
+/// previous membership. Votes of other rounds are not counted, so the two would never agree unless
+/// this node adopts the round.
 #[test]
 fn the_round_of_a_voter_is_begun_whomever_it_votes_for() {
     let mut node = Hand::new(2, 3);
@@ -143,7 +145,7 @@ fn an_observer_is_answered_at_once_in_any_round_and_by_everybody_but_observers()
     assert_eq!(observer.hears(2, looking(0, vote(2, 5))).sent(), []);
 }
 
-/// Whatever each believes the voters to be, in whichever round it looks, and whatever it knows.
+/// Holds for any voter set, round and history on each node.
 #[test]
 fn nodes_that_disagree_on_the_voters_fall_silent() {
     let mut random = Random::new(1);
@@ -171,8 +173,8 @@ fn nodes_that_disagree_on_the_voters_fall_silent() {
     }
 }
 
-/// A storm that ZooKeeper's rules allow: one takes the other for a stranger, and answers; the other is in a
-/// higher round, and answers that; and so on, as fast as the network goes.
+/// ZooKeeper's rules allow a message storm: one node answers the other as a non-voter, the other
+/// answers because its round is higher, and so on at network speed.
 #[test]
 fn an_answer_is_not_answered() {
     let mut old = Hand::new(1, 4);

@@ -1,8 +1,8 @@
-//! A small engine around the election, for scripts: it keeps the standing that it is given, looks when it
-//! starts and when the link to its leader closes, and leads only while it has links to a quorum.
+//! A small engine that wraps the election for scripts. It keeps a given standing, looks at its
+//! start and when the link to its leader closes, and leads only while it has links to a quorum.
 //!
-//! Scripts know replicated logs. To them this is one that is never written: its epoch is the round of the
-//! election, and the entries that it is given are its standing.
+//! Scripts drive replicated logs, so this engine acts as a log that is never written. Its epoch is
+//! the election round, and its initial entries define its standing.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -30,14 +30,14 @@ pub(crate) struct Keeper {
     links: BTreeSet<NodeId>,
 }
 
-/// Who elects. Who is no voter observes.
+/// The node and the voters. A node that is not a voter observes.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
     pub(crate) node: NodeId,
     pub(crate) voters: Voters,
 }
 
-/// What it stands for: its epoch and the last write in its history.
+/// A node's epoch and the last write in its history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Standing {
     pub(crate) epoch: u32,
@@ -148,7 +148,7 @@ impl Keeper {
         context.emit(Event::Leadership { role, leader, epoch });
     }
 
-    /// Whether it hears nothing of its leader or, as a leader, of no quorum.
+    /// Whether the node has no link to its leader or, as the leader, to a quorum.
     fn is_alone(&self) -> bool {
         let hears = |node| node == self.config.node || self.links.contains(&node);
         match self.fle.leader() {
@@ -211,7 +211,7 @@ impl Invariants<Keeper> for Kept {
 }
 
 impl Tells for Keeper {
-    /// Its scripts show messages.
+    /// Adds no narrative, because the scripts show the messages.
     fn tell(_: &Scene<'_, Self>, _: &mut Tale) {}
 }
 
@@ -237,7 +237,7 @@ impl Scripted for Keeper {
     }
 
     fn lived(_: &[NodeId], epoch: Epoch, entries: Vec<Batch>) -> Vec<Standing> {
-        // The last entry's zxid: how many entries of its epoch there are.
+        // The last entry's zxid, whose counter is the number of entries in its epoch.
         let last = entries
             .last()
             .map_or(Zxid::ZERO, |batch| Zxid::new(batch.epoch().0 as u32, batch.len() as u32));

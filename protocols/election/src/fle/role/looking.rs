@@ -1,8 +1,8 @@
-//! A node that looks for a leader: it votes, unless it is an observer, and listens.
+//! A node that looks for a leader. It receives votes and, unless it is an observer, casts its own.
 //!
-//! There are two ways to a leader. The *poll*: a quorum of voters, oneself among them, votes alike in the
-//! same round, and no better vote comes for a while. And *joining*: a quorum of voters already follows a
-//! leader that says itself that it leads. An observer has the second way only.
+//! There are two ways to find a leader. In the *poll*, a quorum that includes this node casts the
+//! same vote in the same round, and no better vote arrives for a while. In *joining*, a quorum
+//! already follows a leader that itself confirms that it leads. An observer can only join.
 
 use alloc::collections::BTreeMap;
 use core::time::Duration;
@@ -13,27 +13,27 @@ use synod_quorum::Quorum;
 use super::settled::{Found, Settled};
 use crate::fle::{Config, Fle, Notification, Round, Rules, State, Timer, Vote};
 
-/// What a node that looks knows.
+/// The state of a looking node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Looking {
     /// The round it votes in.
     pub(crate) round: Round,
-    /// What it would vote if it heard of nobody better; `None` if it has no vote.
+    /// The node's vote for itself; `None` for a non-voter.
     pub(crate) own: Option<Vote>,
     /// Its vote, at least as good as its own standing.
     pub(crate) vote: Option<Vote>,
-    /// Who votes and may be elected.
+    /// The nodes that vote and may be elected.
     pub(crate) voters: Quorum,
-    /// The last that each voter has said since this node looks.
+    /// The latest notification from each voter since this node began to look.
     heard: BTreeMap<NodeId, Notification>,
     /// Whether a quorum has voted alike, and only a better vote can keep it from electing.
     pub(crate) is_closing: bool,
-    /// How often the vote was repeated in vain.
+    /// The number of times that the vote was repeated without a change.
     vain: u32,
 }
 
 impl Looking {
-    /// Begins to look in this round: votes for itself, if it has a vote, and says so.
+    /// Begins to look in this round, and announces a vote for itself if the node is a voter.
     pub(crate) fn begin<R: Rules>(
         config: &Config<R>,
         context: &mut Context<'_, Fle<R>>,
@@ -58,14 +58,14 @@ impl Looking {
         Notification { asks: false, ..self.question() }
     }
 
-    /// A link to this node has opened: what was sent to it before may be lost.
+    /// Resends the vote when a link to `peer` opens, because earlier messages may be lost.
     pub(crate) fn greet<R: Rules>(&self, context: &mut Context<'_, Fle<R>>, peer: NodeId) {
         if self.voters.contains(peer) {
             context.send(peer, self.question());
         }
     }
 
-    /// Nothing happened for a while.
+    /// Repeats the vote after a timeout.
     pub(crate) fn repeat<R: Rules>(
         &mut self,
         config: &Config<R>,
@@ -75,14 +75,15 @@ impl Looking {
         self.tell_voters(config, context);
     }
 
-    /// The poll was not opened again: the leader is elected.
+    /// Ends the poll with an elected leader, unless a better vote has reopened it.
     pub(crate) fn finalize<R: Rules>(&self, config: &Config<R>) -> Option<Settled> {
         let vote = self.vote.filter(|_| self.is_closing)?;
         let state = if vote.leader == config.node { State::Leading } else { State::Following };
         Some(Settled { state, vote, round: self.round, found: Found::Polled })
     }
 
-    /// Somebody said something. What comes of it, if the node no longer looks.
+    /// Handles a notification and answers it if needed. Returns the new role if the node joined a
+    /// leader.
     pub(crate) fn hear<R: Rules>(
         &mut self,
         config: &Config<R>,
@@ -91,8 +92,8 @@ impl Looking {
         said: Notification,
     ) -> Option<Settled> {
         let lags = said.round < self.round && config.rules.lower_round_is_answered();
-        // Who votes worse than this node, though that has repeated its vote already, did not look yet when
-        // the vote came, and would hear of it at the next repetition only.
+        // A peer that still votes worse after this node repeated its vote was not looking when that
+        // vote arrived. Without an answer, it would have to wait for the next repetition.
         let is_late = said.round == self.round && said.vote < self.vote && self.vain > 0;
         let is_answered = said.asks && (lags || is_late || !self.voters.contains(from));
         let joined = self.consider(config, context, from, said);
@@ -102,7 +103,7 @@ impl Looking {
         joined
     }
 
-    /// Takes in what somebody said.
+    /// Updates the vote and the tally from a notification.
     fn consider<R: Rules>(
         &mut self,
         config: &Config<R>,
@@ -111,11 +112,12 @@ impl Looking {
         said: Notification,
     ) -> Option<Settled> {
         let vote = said.vote?;
-        // Rule `voters_only`. With weights, who has none is no candidate either.
+        // Rule `voters_only`. With weights, a node of weight zero is not a candidate either.
         let is_known = |node| self.voters.contains(node);
         let is_heard = (is_known(from) && is_known(vote.leader)) || self.surpasses(vote);
         if !is_heard && config.rules.voters_only() {
-            // The round of a voter is begun whomever it votes for: it counts no vote of a lower one.
+            // Adopt a voter's higher round even if its candidate is ignored, because that voter
+            // counts no votes from lower rounds.
             if said.state == State::Looking && is_known(from) && said.round > self.round {
                 let own = self.own?;
                 self.compare(config, context, said.round, own);
@@ -134,7 +136,7 @@ impl Looking {
                 self.compare(config, context, said.round, vote);
             }
             State::Following | State::Leading => {
-                // Of strangers only the leader's own word matters.
+                // Of the non-voters, only the leader's own notification matters.
                 if is_known(from) || from == vote.leader {
                     self.heard.insert(from, said);
                 }
@@ -148,9 +150,9 @@ impl Looking {
         None
     }
 
-    /// Whether a candidate beats this node: it may know of voters that this node does not know yet, or have a
-    /// vote by the members before the newest. One that was removed and has not heard of it cannot, for it lacks
-    /// what removed it.
+    /// Whether a candidate outranks this node. Such a candidate may know of newer voters, or be a
+    /// voter in the previous membership. A removed node that is unaware of its removal cannot
+    /// outrank this node, because it lacks the entry that removed it.
     fn surpasses(&self, vote: Vote) -> bool {
         self.own.is_none_or(|own| vote > own)
     }
@@ -162,7 +164,7 @@ impl Looking {
         known.is_some_and(|known| known.round == said.round && known.vote > said.vote)
     }
 
-    /// Somebody else who looks votes so.
+    /// Compares another looking node's vote with this node's, and adopts it if it is better.
     fn compare<R: Rules>(
         &mut self,
         config: &Config<R>,
@@ -173,7 +175,7 @@ impl Looking {
         let Some(own) = self.own else { return };
         if round > self.round {
             self.round = round;
-            // Rule `higher_round_restarts`: what convinced it in the old round may be dead by now.
+            // Rule `higher_round_restarts`: the candidate of the old round may be dead by now.
             let before =
                 if config.rules.higher_round_restarts() { own } else { self.vote.unwrap_or(own) };
             self.vote = Some(if beats(config.rules, vote, before) { vote } else { before });
@@ -213,7 +215,7 @@ impl Looking {
         Some(Settled { state, vote, round, found: Found::Joined })
     }
 
-    /// Whether a quorum votes as this node does, and since when.
+    /// Starts or cancels the finalize timer, depending on whether a quorum votes as this node does.
     fn count<R: Rules>(&mut self, config: &Config<R>, context: &mut Context<'_, Fle<R>>) {
         let alike = |said: &Notification| {
             let in_round = said.round == self.round || !config.rules.votes_match_round();
@@ -234,7 +236,7 @@ impl Looking {
         self.is_closing = is_closing;
     }
 
-    /// Something is new: tells the voters, and begins to wait anew.
+    /// Sends a changed vote to the voters and resets the repeat interval.
     fn announce<R: Rules>(&mut self, config: &Config<R>, context: &mut Context<'_, Fle<R>>) {
         self.vain = 0;
         self.tell_voters(config, context);

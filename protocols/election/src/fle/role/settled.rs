@@ -1,30 +1,30 @@
-//! A node that has found its leader: it answers those who still look.
+//! A node that has found its leader and answers looking nodes.
 
 use synod_engine::{Context, NodeId};
 
 use crate::fle::{Config, Fle, Notification, Round, Rules, State, Vote};
 
-/// What a node that has found a leader tells others.
+/// The state that a settled node reports to others.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Settled {
     /// Following, leading or observing.
     pub(crate) state: State,
-    /// Whom, and the standing it was elected for; or its new epoch, once that is established.
+    /// The leader and the standing it was elected for, or its new epoch once that is established.
     pub(crate) vote: Vote,
     /// The round that elected it.
     pub(crate) round: Round,
-    /// How it knows.
+    /// The way in which the leader was found.
     pub(crate) found: Found,
 }
 
-/// How a node knows who leads.
+/// The way in which a node found its leader.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Found {
     /// A quorum voted as it does.
     Polled,
-    /// A quorum follows that one already.
+    /// A quorum already followed that leader.
     Joined,
-    /// The outer engine says so: no election vouches for it.
+    /// The outer engine named the leader; no election confirms it.
     Told,
 }
 
@@ -33,7 +33,8 @@ impl Settled {
         Notification { state: self.state, round: self.round, vote: Some(self.vote), asks: false }
     }
 
-    /// Rule `settled_answers`: who looks is told who leads. All else is of no interest any more.
+    /// Rule `settled_answers`: reports the leader to a looking node. Ignores all other
+    /// notifications.
     pub(crate) fn hear<R: Rules>(
         &self,
         config: &Config<R>,

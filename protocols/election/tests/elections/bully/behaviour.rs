@@ -1,4 +1,5 @@
-//! Node 2 of four, by hand. Epochs come in blocks of four; the second of each is its own.
+//! Step-by-step tests of node 2 of four. Epochs come in blocks of four, and node 2 owns the second
+//! of each.
 
 use std::time::Duration;
 

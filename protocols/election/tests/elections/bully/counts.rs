@@ -1,4 +1,4 @@
-//! How many messages an election takes when the leader has died, on links that lose nothing.
+//! Counts the messages of an election after the leader has died, on lossless links.
 
 use synod_elections::bully::messages;
 

@@ -1,5 +1,5 @@
-//! The bully algorithm in the simulator: what it promises holds under every fault, and the highest node leads in
-//! the end. What a run is, is in `synod-trials`.
+//! Simulates the bully algorithm: its invariants hold under every fault, and the highest node
+//! eventually leads. `synod-trials` defines the runs.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ fn equal_seeds_give_equal_runs() {
     swarm::repeats("bully");
 }
 
-/// The weakness that is told in the guide.
+/// Demonstrates the limitation that the guide describes.
 #[test]
 fn in_a_parted_network_two_lead_at_once_each_in_its_own_epoch() {
     let plan = Plan { mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };

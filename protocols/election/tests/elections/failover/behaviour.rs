@@ -1,4 +1,5 @@
-//! Six nodes in three shards, by hand: n1 to n3 lead, and n4 to n6 are their replicas.
+//! Step-by-step tests with six nodes in three shards: n1 to n3 lead, and n4 to n6 are their
+//! replicas.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ pub(super) fn config<R: Rules>(node: u64, rules: R) -> Config<R> {
     Config { rules, ..Config::with_rules(NodeId(node), sound.shards.iter().cloned(), rules) }
 }
 
-/// A node that has started, with these records from an earlier life.
+/// A started node that has replayed `records`.
 pub(crate) fn node(id: u64, records: &[Memory]) -> Hand<Failover> {
     let mut node = Hand::new(config(id, Sound), records.iter().cloned());
     node.step(Input::Start);
@@ -46,7 +47,7 @@ fn ack(epoch: u64) -> Message {
     Message::AuthAck { epoch: Epoch(epoch) }
 }
 
-/// Two of three primaries miss the third.
+/// Makes two of the three primaries report the third as suspected.
 fn fails<R: Rules>(node: &mut Hand<Failover<R>>, primary: u64) -> Did<Failover<R>> {
     let mut others = [1, 2, 3].into_iter().filter(|other| *other != primary);
     let mut says = || {

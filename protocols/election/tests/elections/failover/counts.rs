@@ -1,4 +1,4 @@
-//! How many messages it takes to replace a primary, and how long, on links that lose nothing.
+//! Counts the messages needed to replace a primary on lossless links.
 
 use synod_elections::failover::messages;
 

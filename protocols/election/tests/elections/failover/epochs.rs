@@ -1,7 +1,8 @@
-//! Why a replica stands in an epoch of its own.
+//! Shows why each replica needs its own epochs.
 //!
-//! Redis Cluster's electorate moves: who leads a shard votes, and who that is, is what elections change. So two
-//! majorities need not have a voter in common, though each voter votes once per epoch. Seed 2118 found it first.
+//! In Redis Cluster the primaries vote, and elections change the primaries. Two majorities
+//! therefore need not share a voter, although each voter votes once per epoch. Seed 2118 first
+//! found this.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,7 @@ impl<R: Rules> Cluster<R> {
         Self((1..=7).map(node).collect())
     }
 
-    /// One node takes a step, and says this to one or more others.
+    /// Steps a node and returns the last message that it sent.
     fn step(&mut self, node: u64, input: Input<Failover<R>>) -> Option<Message> {
         let did = self.0.get_mut(&node).expect("one of seven").step(input);
         did.sent().pop().map(|(_, message)| message)
@@ -38,7 +39,8 @@ impl<R: Rules> Cluster<R> {
         self.step(node, Input::Message { from: NodeId(from), message })
     }
 
-    /// A replica that asks for votes wins those of two primaries, and some hear that it leads.
+    /// Delivers a replica's vote request to two primaries and their votes back. The nodes in `told`
+    /// receive its announcement.
     fn wins(&mut self, node: u64, asks: Option<Message>, voters: [u64; 2], told: &[u64]) {
         let asks = asks.expect("a request");
         let mut says = None;
@@ -67,7 +69,7 @@ fn epochs<R: Rules>(rules: R) -> [u64; 2] {
         let lives = cluster.step(primary, Input::Timer(Timer::Heartbeat)).expect("a heartbeat");
         cluster.hears(5, primary, lives);
     }
-    // Nobody hears n5 the first time.
+    // The first request of n5 is lost.
     cluster.step(5, force());
     let asks = cluster.step(5, Input::Timer(Timer::Stand));
     cluster.wins(5, asks, [1, 3], &[]);

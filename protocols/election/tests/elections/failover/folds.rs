@@ -1,4 +1,4 @@
-//! The invariants find what they are for, and nothing else.
+//! Tests that the invariant checker finds real violations and no others.
 
 use synod_consensus::Epoch;
 use synod_election::failover::{Cause, Event, Failover, Message, Progress, Request, Safety, Timer};
@@ -31,7 +31,7 @@ fn is_led(safety: &mut Safety, node: u64, leader: u64, epoch: u64) -> Option<&'s
     found(Invariants::<Failover>::performed(safety, NodeId(node), &led))
 }
 
-/// The fold sees what a node has become, and that it asks for votes if there is a cause.
+/// Runs the checker on a node's state, with a vote request if `cause` is given.
 fn steps(
     safety: &mut Safety,
     id: u64,

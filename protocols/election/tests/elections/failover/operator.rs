@@ -1,4 +1,4 @@
-//! What operators do, by hand: n4 takes over from n1.
+//! Step-by-step tests of manual failover, in which n4 takes over from n1.
 
 use std::time::Duration;
 

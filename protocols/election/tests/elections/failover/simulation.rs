@@ -1,5 +1,5 @@
-//! The election of replicas in the simulator: what it promises holds under every fault, and in the end each shard has
-//! a primary. What a run is, is in `synod-trials`.
+//! Simulates the replica election: its invariants hold under every fault, and each shard eventually
+//! has a primary. `synod-trials` defines the runs.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ fn equal_seeds_give_equal_runs() {
     swarm::repeats("failover");
 }
 
-/// The weakness that is told in the guide.
+/// Demonstrates the limitation that the guide describes.
 #[test]
 fn a_primary_that_is_cut_off_leads_until_it_misses_the_majority_and_gives_way_when_it_is_back() {
     let plan = Plan { mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };

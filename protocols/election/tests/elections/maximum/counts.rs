@@ -1,4 +1,4 @@
-//! How many rounds it takes until all have heard of the highest, on links that lose nothing.
+//! Counts the rounds until all nodes know the highest id, on lossless links.
 
 use synod_election::maximum::{Direction, Maximum, Timer};
 use synod_elections::maximum::{configs, know, spread};
@@ -13,7 +13,7 @@ fn mean(seeds: u64, tenths: impl Fn(u64) -> u64) -> u64 {
     (0..seeds).map(tenths).sum::<u64>() / seeds
 }
 
-/// Rounds in which all nodes call at the same moment, and then hear what was said.
+/// Tenths of rounds needed when all nodes call at the same moment and receive afterwards.
 fn in_step(direction: Direction, nodes: u64, seed: u64) -> u64 {
     let node =
         |(id, config): (NodeId, _)| Hand::<Maximum>::new(config, []).with_seed(seed << 32 | id.0);
@@ -43,7 +43,7 @@ fn assert_near<const N: usize>(direction: Direction, found: [u64; N], expected: 
     assert!(is_near, "{direction:?}: {found:?} tenths of a round, not {expected:?}");
 }
 
-/// By push, log2 n + ln n rounds and a little: what Pittel proved of rumors.
+/// Push takes slightly more than log2 n + ln n rounds, as Pittel proved for rumor spreading.
 #[test]
 fn it_takes_some_rounds_more_each_time_that_the_cluster_grows_tenfold() {
     for (direction, expected) in

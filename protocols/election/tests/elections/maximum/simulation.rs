@@ -1,5 +1,5 @@
-//! The gossiped maximum in the simulator: what it promises holds under every fault, and the highest node leads in the
-//! end. What a run is, is in `synod-trials`.
+//! Simulates the gossip election: its invariants hold under every fault, and the highest node
+//! eventually leads. `synod-trials` defines the runs.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ fn equal_seeds_give_equal_runs() {
     swarm::repeats("maximum");
 }
 
-/// The weakness that is told in the guide: no fault is needed.
+/// Demonstrates the limitation that the guide describes, which needs no fault.
 #[test]
 fn while_news_of_a_higher_node_spreads_some_follow_another_leader() {
     let plan = Plan { mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };

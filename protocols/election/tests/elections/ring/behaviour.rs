@@ -1,4 +1,4 @@
-//! Node 2 of the ring n1, n2, n3, n4, by hand.
+//! Step-by-step tests of node 2 in the ring n1, n2, n3, n4.
 
 use std::time::Duration;
 

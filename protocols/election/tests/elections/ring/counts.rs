@@ -1,4 +1,4 @@
-//! How many times a token is passed, on links that lose nothing and keep the order.
+//! Counts token passes on lossless, ordered links.
 
 use synod_election::ring::Variant;
 use synod_elections::ring::{falling, orders, passes, passes_of_all, rising, some_orders};

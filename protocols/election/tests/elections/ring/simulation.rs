@@ -1,5 +1,5 @@
-//! Ring elections in the simulator: what they promise holds under every fault, and all follow one leader in the end.
-//! What a run is, is in `synod-trials`.
+//! Simulates the ring elections: their invariants hold under every fault, and all nodes eventually
+//! follow one leader. `synod-trials` defines the runs.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ fn equal_seeds_give_equal_runs() {
     swarm::repeats("ring");
 }
 
-/// The weakness that is told in the guide.
+/// Demonstrates the limitation that the guide describes.
 #[test]
 fn a_ring_that_is_parted_closes_on_both_sides_and_has_two_leaders_until_it_heals() {
     let plan = Plan { mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };
