@@ -1,4 +1,5 @@
-//! A node's part in an election, whatever the algorithm: who leads, and until when this node may act on it.
+//! A node's part in an election, for any algorithm: the current leader, and this node's deadline
+//! for acting as leader.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -21,52 +22,53 @@ use tokio::time::{sleep, timeout};
 
 use crate::config::{Algorithm, Config, Error};
 
-/// How much the clocks of two nodes may differ in speed; ordinary ones stay a hundred times below.
+/// Maximum difference in clock speed between two nodes. Ordinary clocks differ a hundred times
+/// less.
 const MAX_DRIFT_PERCENT: u8 = 1;
 
-/// How long a leader that goes waits for its successor.
+/// Maximum time that a resigning leader waits for its successor.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// Who leads, as far as this node knows.
+/// The current leadership, as far as this node knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Standing {
     /// The leader, and its epoch.
     pub reign: Option<Reign>,
-    /// Until when this node may act as the leader; `None` if it may not.
+    /// The time until which this node may act as the leader; `None` if it may not.
     pub until: Option<Instant>,
 }
 
-/// Taking part in an election, on a thread of its own.
+/// A node's participation in an election, which runs on its own thread.
 pub struct Campaign {
-    /// How things stand.
+    /// The current leadership. The receiver is notified of changes.
     pub standing: watch::Receiver<Standing>,
     wishes: mpsc::Sender<Wish>,
     ended: watch::Receiver<Option<StopReason>>,
 }
 
-/// What the node wants of its election.
+/// A request from the node to its election.
 enum Wish {
-    /// Another reign than this one, its own or another node's.
+    /// Replace this leadership with a new one, of this node or another.
     Anew(Reign),
-    /// To take part no more.
+    /// Leave the election.
     Stop,
 }
 
-/// Who and where a node is.
+/// A node's identity, directory and addresses.
 struct Place {
     node: NodeId,
     cluster: ClusterId,
     dir: PathBuf,
     address: SocketAddr,
     peers: BTreeMap<NodeId, SocketAddr>,
-    /// The same, as they were written.
+    /// The peers' addresses as configured, before name resolution.
     names: BTreeMap<NodeId, String>,
-    /// How long the silence of a leader is borne.
+    /// The leader timeout.
     patience: Duration,
 }
 
 impl Campaign {
-    /// Takes part from now on, within a runtime.
+    /// Joins the election. Must be called within a Tokio runtime.
     ///
     /// # Errors
     /// [`Error::Peers`] and [`Error::Start`].
@@ -113,7 +115,7 @@ impl Campaign {
         Ok(started?)
     }
 
-    /// Attends to an election that runs, in which this is how things stand.
+    /// Spawns the task that forwards requests to a running election and records why it stops.
     fn attend(standing: watch::Receiver<Standing>, election: impl Election) -> Self {
         let (wishes, mut wished) = mpsc::channel(1);
         let (said, ended) = watch::channel(None);
@@ -123,7 +125,7 @@ impl Campaign {
                 tokio::select! {
                     wish = wished.recv() => match wish {
                         Some(Wish::Anew(reign)) => {
-                            // It may be over by now.
+                            // That leadership may have ended by now.
                             let goes_on = now.borrow().reign == Some(reign);
                             if goes_on {
                                 election.anew().await;
@@ -139,13 +141,13 @@ impl Campaign {
         Self { standing, wishes, ended }
     }
 
-    /// Wants a reign that has not begun yet, instead of this one.
+    /// Requests a new leadership, with a new epoch, to replace `reign`.
     pub fn anew(&self, reign: Reign) {
-        // If that was wished for already, it will do.
+        // A full queue means that a request is already pending, which is enough.
         self.wishes.try_send(Wish::Anew(reign)).ok();
     }
 
-    /// Why it ended, once it has.
+    /// Waits for the election to end, and returns the reason.
     pub async fn ended(&mut self) -> StopReason {
         match self.ended.wait_for(Option::is_some).await {
             Ok(reason) => reason.clone().unwrap_or(StopReason::Shutdown),
@@ -153,29 +155,29 @@ impl Campaign {
         }
     }
 
-    /// Takes part no more; a leader that can says who leads next.
+    /// Leaves the election. A leader first hands over, if the algorithm supports it.
     pub async fn stop(&mut self) -> StopReason {
-        // Who does not listen any more has ended.
+        // The send fails only if the election has already ended.
         self.wishes.send(Wish::Stop).await.ok();
         self.ended().await
     }
 }
 
-/// An election that runs, whatever the algorithm.
+/// A running election of any algorithm.
 trait Election: Send + 'static {
-    /// Has another reign begin, if that can be.
+    /// Starts a new leadership, if possible.
     fn anew(&self) -> impl Future<Output = ()> + Send;
 
     /// Waits until it stops by itself.
     fn stopped(&self) -> impl Future<Output = StopReason> + Send;
 
-    /// Takes part no more.
+    /// Leaves the election.
     fn leave(self) -> impl Future<Output = StopReason> + Send;
 }
 
 impl<E: HostedEngine + Engine<Request = Request>> Election for solo::Node<E> {
     async fn anew(&self) {
-        // If it is too busy, it will be asked again.
+        // If the node is too busy, the request is repeated later.
         self.request(Token(0), Request::Elect).ok();
     }
 
@@ -189,7 +191,7 @@ impl<E: HostedEngine + Engine<Request = Request>> Election for solo::Node<E> {
 }
 
 impl Election for Node<(), Oneshot<()>> {
-    /// Refused where nobody can take over; then it leads on.
+    /// The transfer is refused if no node can take over. This node then keeps leading.
     async fn anew(&self) {
         timeout(FAREWELL, self.handle().operate(Operation::Transfer(None))).await.ok();
     }
@@ -205,7 +207,7 @@ impl Election for Node<(), Oneshot<()>> {
 }
 
 impl Place {
-    /// Takes part in an election that runs by itself.
+    /// Joins a standalone election.
     fn join<E>(&self, engine: E::Config) -> Result<Campaign, StartError>
     where
         E: Elects + HostedEngine + Engine<Request = Request, Event = Event>,
@@ -230,7 +232,7 @@ impl Place {
             limits: Limits {
                 log_segment_bytes: 16 << 20,
                 log_spare_segments: 1,
-                // It would hand over before its command is stopped.
+                // Disable the stall handover, which would happen before the command is stopped.
                 stall_handover_ms: u64::from(u32::MAX),
                 ..Limits::default()
             },
@@ -249,7 +251,7 @@ impl Place {
             incarnation: Some(identity.incarnation),
             ..Part::founder(*node, peers.keys().copied())
         };
-        // The directory is this node's by then, and nothing is promised yet.
+        // When `seed` runs, this node owns the directory and has made no promise yet.
         let mut outlasted = Ok(());
         let running = with_engine!(engine, Log => {
             let seed = |identity: &Identity| {
@@ -272,8 +274,8 @@ impl Place {
     }
 }
 
-/// A node that was started with more patience has promised to elect nobody for as long. Waits until that is over, if
-/// it is, and notes what it will promise from now on.
+/// Waits out the previous timeout if it was longer, because the node may have promised not to vote
+/// for that long. Then records the new timeout.
 fn outlast(dir: &Path, patience_ms: u64) -> std::io::Result<()> {
     let note = dir.join("timeout_ms");
     let promised_ms = match std::fs::read_to_string(&note) {
@@ -290,8 +292,9 @@ fn outlast(dir: &Path, patience_ms: u64) -> std::io::Result<()> {
     write_durably(&note, patience_ms.to_string().as_bytes())
 }
 
-/// Follows who leads. `look` says how things stand for a leader, and is told until when the silence of one is borne that
-/// speaks now: so long may act whose algorithm cannot tell when another one may lead.
+/// Publishes leadership changes. `look` computes the standing from the election's state. It also
+/// receives the current time plus the leader timeout, which is the deadline for algorithms without
+/// leases.
 fn follow<T: Send + Sync + 'static>(
     me: NodeId,
     mut told: watch::Receiver<T>,
@@ -314,7 +317,7 @@ fn follow<T: Send + Sync + 'static>(
     standing
 }
 
-/// Hears who leads.
+/// Forwards the election's events to a channel.
 struct Listener(watch::Sender<Option<Reign>>);
 
 impl<E: Engine<Event = Event>> User<E> for Listener {

@@ -1,4 +1,4 @@
-//! What a node is told when it starts, and why it may not.
+//! A node's configuration and errors.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -12,73 +12,74 @@ use synod_runtime::solo::BadPeers;
 
 use crate::tenure::Ended;
 
-/// A node of a group that elects one of its members.
+/// The configuration of a node in a group that elects one of its members.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Which of the peers it is.
+    /// This node's id in `peers`.
     pub id: u64,
-    /// All nodes, the same everywhere: the id of each, and `host:port` where the others reach it.
+    /// The id and `host:port` of every node. Must be the same on all nodes.
     pub peers: Vec<(u64, String)>,
-    /// How they agree on one; the same everywhere.
+    /// The election algorithm. Must be the same on all nodes.
     pub algorithm: Algorithm,
-    /// Tells this group from others; the same everywhere.
+    /// A name that distinguishes this group from others. Must be the same on all nodes.
     pub name: String,
-    /// Where it keeps what it must not forget; made if it is missing.
+    /// The directory for durable state. Created if it is missing.
     pub dir: PathBuf,
-    /// A leader that is silent for so long is replaced; the same everywhere.
+    /// Time without contact after which a leader is replaced. Must be the same on all nodes.
     pub timeout_ms: u64,
-    /// Epochs count from here on; the same everywhere. For a group that begins anew with empty directories.
+    /// An offset added to all epochs, for a group that restarts with empty directories. Must be the
+    /// same on all nodes.
     pub epochs_above: u64,
-    /// How long the command may take to stop; at most half of `timeout_ms`.
+    /// Time that the command may take to stop. At most half of `timeout_ms`.
     pub stop_ms: u64,
-    /// What runs while this node leads.
+    /// The command to run while this node leads.
     pub command: Option<Command>,
 }
 
 /// A program that runs while its node leads. It finds the epoch in `SYNOD_EPOCH`, and its node in `SYNOD_NODE`.
 #[derive(Clone, Debug)]
 pub struct Command {
-    /// The program, and what is typed after it.
+    /// The program and its arguments.
     pub words: Vec<OsString>,
-    /// Where the program `synod` is, whose command `watchdog` watches over it.
+    /// The path of the `synod` binary, whose `watchdog` subcommand supervises the program.
     pub synod: PathBuf,
 }
 
-/// How nodes agree on one of them.
+/// The election algorithm.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Algorithm {
-    /// Raft's: a majority votes. One at a time
+    /// Raft: a majority votes. At most one leader at a time
     Raft,
-    /// Multi-Paxos's: a majority promises. One at a time
+    /// Multi-Paxos: a majority promises. At most one leader at a time
     Paxos,
     /// ZooKeeper's fast leader election, within ZAB: a majority follows
     Zab,
-    /// Garcia-Molina's bully: the highest id that lives
+    /// Garcia-Molina's bully: the live node with the highest id
     Bully,
-    /// Chang and Roberts' ring: the highest id on its way round
+    /// Chang and Roberts' ring: the participant with the highest id
     Ring,
-    /// LeLann's ring: the same, and everybody sees all who take part
+    /// LeLann's ring: like ring, but every node sees all participants
     Lelann,
     /// The highest id, spread by gossip
     Maximum,
 }
 
-/// Why a node does not run, or no more.
+/// The reason why a node did not start, or stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// What is asked for cannot work.
+    /// The configuration is invalid.
     #[error("{0}; nothing was changed")]
     Senseless(String),
-    /// The peers make no sense.
+    /// The peer list is invalid.
     #[error(transparent)]
     Peers(#[from] BadPeers),
-    /// It cannot take part.
+    /// The node could not join the election.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// The system does not run the command.
+    /// The command could not be started.
     #[error("the command cannot be run: {0}")]
     Command(#[from] std::io::Error),
-    /// The command ended by itself, and not well.
+    /// The command exited by itself with a failure.
     #[error("{0}; another node leads")]
     Ended(Ended),
     /// The election stopped by itself.
@@ -87,8 +88,7 @@ pub enum Error {
 }
 
 impl Config {
-    /// A node that elects as Raft does, keeps its data in `synod-elect/nodeID`, and replaces a leader that is silent for
-    /// a second.
+    /// The defaults: Raft, data in `synod-elect/nodeID`, and a leader timeout of one second.
     pub fn new<T: Into<String>>(id: u64, peers: impl IntoIterator<Item = (u64, T)>) -> Self {
         Self {
             id,
@@ -103,17 +103,17 @@ impl Config {
         }
     }
 
-    /// The number of a reign, as everybody outside is told.
+    /// The externally visible epoch of `reign`, including the configured offset.
     pub(crate) fn epoch(&self, reign: Reign) -> u64 {
         self.epochs_above.saturating_add(reign.epoch.0)
     }
 
-    /// How long the command may take to stop.
+    /// The time that the command may take to stop.
     pub(crate) fn stop(&self) -> Duration {
         Duration::from_millis(self.stop_ms)
     }
 
-    /// Refuses what cannot work, before anybody votes for it.
+    /// Rejects an unusable configuration before this node can be elected.
     pub(crate) fn check(&self) -> Result<(), Error> {
         if self.stop() * 2 > Duration::from_millis(self.timeout_ms) {
             let what = "--stop-ms must be at most half of --timeout-ms: the command must have stopped when others \

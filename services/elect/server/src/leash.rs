@@ -1,4 +1,4 @@
-//! What a node and the watchdog of its command say to each other: a line of JSON each, over a pair of sockets.
+//! The protocol between a node and its watchdog: one line of JSON per message, over a socket pair.
 
 use std::time::{Duration, Instant};
 
@@ -8,36 +8,36 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
-/// What the watchdog says.
+/// A message from the watchdog to the node.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Word {
     /// The command runs, in this process group.
     Runs(i32),
-    /// The command is told to stop, and did not end by itself.
+    /// The watchdog is stopping the command, which did not end by itself.
     Stops,
-    /// It became another user, and cannot be told anything.
+    /// The command switched to another user and cannot be signalled.
     Defies,
-    /// Nothing of the command is left; it ended with this status, as the system words it.
+    /// All processes of the command have exited. Holds the raw wait status.
     Ended(i32),
 }
 
-/// A moment that two processes of one machine agree on: nanoseconds of the monotonic clock. The node says until
-/// when the command may run.
+/// A time that two processes on one machine share: nanoseconds of the monotonic clock. The node
+/// sends the command's deadline in this form.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Moment(pub(crate) u64);
 
 impl Moment {
-    /// Not later than `instant`, however long this takes.
+    /// Converts an instant. A delay during the conversion can only make the result earlier.
     pub(crate) fn of(instant: Instant) -> Self {
         let now = clock();
         let left = instant.saturating_duration_since(Instant::now());
         Self(now.saturating_add(u64::try_from(left.as_nanos()).unwrap_or(u64::MAX)))
     }
 
-    /// Not later than it is, however long this takes.
+    /// Converts to an instant. A delay during the conversion can only make the result earlier.
     pub(crate) fn instant(self) -> Instant {
         let now = Instant::now();
-        // A hundred years are enough, and no clock ends before.
+        // Cap at about a hundred years, so that the addition cannot overflow.
         let left = self.0.saturating_sub(clock()).min(3_000_000_000_000_000_000);
         now + Duration::from_nanos(left)
     }
@@ -48,13 +48,13 @@ fn clock() -> u64 {
     now.tv_sec.unsigned_abs() * 1_000_000_000 + now.tv_nsec.unsigned_abs()
 }
 
-/// What the other side says; `None` once it is gone. Nothing is lost if nobody waits any more.
+/// The receiving half. `next` returns `None` once the peer is gone, and is safe to cancel.
 pub(crate) struct Hearing(Lines<BufReader<OwnedReadHalf>>);
 
-/// What is said to the other side.
+/// The sending half.
 pub(crate) struct Saying(OwnedWriteHalf);
 
-/// One end of the pair.
+/// Splits one end of the socket pair into its two halves.
 pub(crate) fn ends(stream: std::os::unix::net::UnixStream) -> std::io::Result<(Hearing, Saying)> {
     stream.set_nonblocking(true)?;
     let (read, write) = UnixStream::from_std(stream)?.into_split();
@@ -69,7 +69,7 @@ impl Hearing {
 }
 
 impl Saying {
-    /// Whether the other side is still there.
+    /// Sends a message. Returns false if the peer is gone.
     pub(crate) async fn say(&mut self, word: impl Serialize) -> bool {
         let line = serde_json::to_string(&word).expect("it is plain data") + "\n";
         self.0.write_all(line.as_bytes()).await.is_ok()

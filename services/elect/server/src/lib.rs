@@ -1,7 +1,7 @@
-//! Many copies of a program, one of which is active: leader election for anything.
+//! Leader election for any program that runs as several copies, of which one should be active.
 //!
-//! A program that takes part by itself has a [`Campaign`], which says who leads, and until when this node may act on
-//! it:
+//! A Rust program can join an election directly with a [`Campaign`], which reports the leader and
+//! the time until which this node may act as leader:
 //!
 //! ```no_run
 //! use std::time::Instant;
@@ -20,7 +20,8 @@
 //! # }
 //! ```
 //!
-//! Any other program runs as a command, which [`run`] starts while its node leads, and stops in time:
+//! Any other program runs as a command, which [`run`] starts while its node leads, and stops in
+//! time:
 //!
 //! ```text
 //!   campaign ──▶ node ──▶ tenure ──▶ watchdog ──▶ the command
@@ -28,12 +29,13 @@
 //!    on a thread)  loop)    of this node)  of its own)    group of its own)
 //! ```
 //!
-//! The watchdog is told again and again until when the command may run, and stops it in time, whatever becomes of the
-//! node.
+//! The node repeatedly sends the command's deadline to the watchdog. The watchdog stops the command
+//! in time even if the node fails.
 //!
-//! With Raft and Paxos there is one at a time, as long as no clock runs one percent fast or slow. With the other
-//! algorithms there may be two for a while: whoever is slow or cut off is taken for dead, and of a network in two parts
-//! each elects a leader. Epochs rise from reign to reign with all of them.
+//! With Raft and Paxos, at most one copy is active at a time, provided that no clock runs one
+//! percent fast or slow. With the other algorithms, two may be active for a while: a slow or
+//! isolated node is considered dead, and each side of a partition elects a leader. With all
+//! algorithms, each new leadership has a higher epoch.
 
 mod campaign;
 mod config;

@@ -1,4 +1,5 @@
-//! One node: takes part, tells who leads, and has the command run while it does itself.
+//! A node's main loop: takes part in the election, reports the leader, and runs the command while
+//! it leads.
 
 use std::time::Instant;
 
@@ -10,31 +11,31 @@ use crate::campaign::{Campaign, Standing};
 use crate::config::{Config, Error};
 use crate::tenure::{Ended, Tenure};
 
-/// What a node tells.
+/// An event that a node reports.
 #[derive(Clone, Copy, Debug)]
 pub enum Event {
     /// A node leads, this one or another.
     Led {
-        /// Which.
+        /// The leader's id.
         leader: u64,
-        /// Higher than that of any leader before.
+        /// The leader's epoch, higher than that of any earlier leader.
         epoch: u64,
     },
-    /// Nobody leads, as far as this node knows.
+    /// This node knows no leader.
     Leaderless,
-    /// The command runs.
+    /// The command was started.
     Started {
-        /// In which epoch.
+        /// The epoch in which the command runs.
         epoch: u64,
-        /// The process that watches over it.
+        /// The process id of the command's watchdog.
         watchdog: Option<u32>,
     },
-    /// The command runs no more.
+    /// The command has ended.
     Stopped(Ended),
 }
 
 impl Event {
-    /// For programs.
+    /// Formats the event as JSON.
     #[must_use]
     pub fn as_json(&self) -> Value {
         match self {
@@ -51,7 +52,7 @@ impl Event {
         }
     }
 
-    /// For people, in the words of this node.
+    /// Formats the event as text, from the point of view of `node`.
     #[must_use]
     pub fn told_by(&self, node: u64) -> String {
         match self {
@@ -66,10 +67,11 @@ impl Event {
     }
 }
 
-/// Runs a node until it is `asked` to stop, and returns how it was asked; or until its command ends by itself.
+/// Runs a node until `asked` completes, and returns its output. Returns `None` if the command exits
+/// successfully by itself.
 ///
 /// # Errors
-/// [`Error`]: also if the command ended by itself, and not well.
+/// [`Error`], also if the command exits by itself with a failure.
 pub async fn run<T>(
     config: &Config,
     asked: impl Future<Output = T>,
@@ -100,7 +102,7 @@ pub async fn run<T>(
     }
 }
 
-/// How the command ended, once it has; never if none runs.
+/// Waits for the command to end. Never completes if none is running.
 async fn ended(tenure: &mut Option<Tenure>) -> Ended {
     match tenure {
         Some(tenure) => tenure.ended().await,
@@ -112,16 +114,16 @@ struct Node<'a, F> {
     config: &'a Config,
     campaign: Campaign,
     tell: F,
-    /// Who led when that was told last.
+    /// The last leadership that was reported.
     told: Option<Option<Reign>>,
     tenure: Option<Tenure>,
-    /// The last reign in which the command ran. It runs once in each: what it left under way cannot be told
-    /// from what the next one does.
+    /// The last leadership in which the command ran. The command runs only once per epoch, because
+    /// the epoch could not distinguish a second run from the first one's in-flight work.
     last: Option<Reign>,
 }
 
 impl<F: FnMut(Event)> Node<'_, F> {
-    /// Does what follows from who leads.
+    /// Reports a change of leader, and starts, renews or stops the command accordingly.
     fn act(&mut self) -> Result<(), Error> {
         let Standing { reign, until } = *self.campaign.standing.borrow_and_update();
         if self.told != Some(reign) {
@@ -138,7 +140,7 @@ impl<F: FnMut(Event)> Node<'_, F> {
             (None, _) if self.last.is_some() && self.last == reign => {
                 reign.into_iter().for_each(|reign| self.campaign.anew(reign));
             }
-            // Else it would be stopped at once.
+            // With less time left, the command would be stopped immediately.
             (None, Some((until, reign))) if until > Instant::now() + self.config.stop() => {
                 self.begin(reign, until)?;
             }
@@ -157,7 +159,8 @@ impl<F: FnMut(Event)> Node<'_, F> {
         Ok(())
     }
 
-    /// The command has ended. If nobody asked it to, there is no use in leading: whether that is so.
+    /// Handles the end of the command. If it ended by itself, leaves the election, since leading is
+    /// then useless. Returns whether the node should exit.
     async fn end(&mut self, ended: Ended) -> Result<bool, Error> {
         self.tenure = None;
         (self.tell)(Event::Stopped(ended));
@@ -166,7 +169,7 @@ impl<F: FnMut(Event)> Node<'_, F> {
         if status.success() { Ok(true) } else { Err(Error::Ended(ended)) }
     }
 
-    /// The election stopped by itself.
+    /// Handles an election that stopped by itself.
     async fn fail<T>(&mut self) -> Result<Option<T>, Error> {
         let reason = self.campaign.ended().await;
         self.rest().await;
@@ -176,7 +179,7 @@ impl<F: FnMut(Event)> Node<'_, F> {
         }
     }
 
-    /// Stops the command, then the election: in this order nobody leads meanwhile.
+    /// Stops the command before the election, so that no other node leads while the command runs.
     async fn stop(&mut self) {
         self.rest().await;
         self.campaign.stop().await;

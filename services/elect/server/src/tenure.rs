@@ -1,4 +1,4 @@
-//! The command of this node during one reign.
+//! One run of this node's command, during one period of leadership.
 
 use std::fmt;
 use std::os::fd::OwnedFd;
@@ -17,20 +17,20 @@ use crate::config::{self, Config};
 use crate::leash::{Hearing, Moment, Saying, Word, ends};
 use crate::watchdog;
 
-/// A watchdog that lets a command run for so long after its end stands still itself.
+/// Time past the command's deadline after which the watchdog is considered stalled.
 const LATE: Duration = Duration::from_millis(100);
 
-/// A command that runs, and the watchdog between it and this node.
+/// A running command and the watchdog process that supervises it.
 pub(crate) struct Tenure {
     pub(crate) reign: Reign,
     watchdog: Child,
     words: Hearing,
-    /// Until when it may run; once this is gone it must stop.
+    /// Publishes the command's deadline. Dropping the sender stops the command.
     until: Option<watch::Sender<Instant>>,
-    /// By then it must have stopped.
+    /// The time by which the command must have stopped.
     end: Instant,
     stop: Duration,
-    /// The command's process group, while anything may be left of it.
+    /// The command's process group, while any of its processes may be alive.
     group: Option<Pid>,
     status: Option<ExitStatus>,
     was_stopped: bool,
@@ -38,21 +38,21 @@ pub(crate) struct Tenure {
     defies: bool,
 }
 
-/// How a command ended.
+/// The way in which a command ended.
 #[derive(Clone, Copy, Debug)]
 pub enum Ended {
-    /// Nobody had stopped it.
+    /// The command exited without being asked to.
     ByItself(ExitStatus),
-    /// As it should.
+    /// The command exited after it was asked to stop.
     Stopped(ExitStatus),
-    /// The watchdog was gone, or stood still.
+    /// The node killed the command, because the watchdog had died or stalled.
     Killed,
-    /// It became another user: it may still run.
+    /// The command switched to another user and could not be signalled. It may still be running.
     Never,
 }
 
 impl Tenure {
-    /// Starts a command of this node, which may run until then.
+    /// Starts the command, which may run until `until`.
     pub(crate) fn begin(
         config: &Config,
         what: &config::Command,
@@ -67,7 +67,7 @@ impl Tenure {
             .env("SYNOD_EPOCH", config.epoch(reign).to_string())
             .env("SYNOD_NODE", config.id.to_string())
             .stdin(Stdio::from(OwnedFd::from(theirs)))
-            // Ctrl-C is for the node, which stops the command as it should be.
+            // Ctrl-C must reach only the node, which then stops the command in an orderly way.
             .process_group(0);
         let watchdog = command.spawn()?;
         let (words, tell) = ends(ours)?;
@@ -88,12 +88,12 @@ impl Tenure {
         })
     }
 
-    /// The watchdog's process.
+    /// The watchdog's process id.
     pub(crate) fn pid(&self) -> Option<u32> {
         self.watchdog.id()
     }
 
-    /// It may run until then, if it has not been told to stop.
+    /// Moves the command's deadline, unless it was already asked to stop.
     pub(crate) fn renew(&mut self, until: Instant) {
         if let Some(last) = &self.until {
             self.end = until;
@@ -101,14 +101,14 @@ impl Tenure {
         }
     }
 
-    /// It must stop, and soon will have.
+    /// Asks the command to stop within the stop timeout.
     pub(crate) fn stop(&mut self) {
         if self.until.take().is_some() {
             self.end = self.end.min(Instant::now() + self.stop);
         }
     }
 
-    /// Waits until nothing of the command is left. Safe to cancel.
+    /// Waits until all processes of the command have exited. Safe to cancel.
     pub(crate) async fn ended(&mut self) -> Ended {
         while self.status.is_none() {
             tokio::select! {
@@ -121,7 +121,8 @@ impl Tenure {
                     }
                     None => break,
                 },
-                // It may be this node that stood still, so what the watchdog has said is still heard out.
+                // This node may be the one that stalled, so the loop still reads the watchdog's
+                // pending messages.
                 () = sleep_until((self.end + LATE).into()), if !self.was_killed => self.kill(),
             }
         }
@@ -135,7 +136,8 @@ impl Tenure {
         }
     }
 
-    /// Kills what may be left. The watchdog goes first, or it would tell that the command ended by itself.
+    /// Kills any remaining processes. The watchdog goes first, or it would report that the command
+    /// ended by itself.
     fn kill(&mut self) {
         self.was_killed = true;
         self.watchdog.start_kill().ok();
@@ -146,7 +148,7 @@ impl Tenure {
 }
 
 impl Ended {
-    /// Whether nobody had stopped it.
+    /// Whether the command exited without being asked to.
     #[must_use]
     pub fn is_by_itself(self) -> bool {
         matches!(self, Self::ByItself(_))
@@ -166,7 +168,7 @@ impl fmt::Display for Ended {
     }
 }
 
-/// Tells the watchdog of each change, and hangs up when there will be no more.
+/// Sends each new deadline to the watchdog, and closes the socket when the sender is dropped.
 async fn renew(mut watchdog: Saying, mut until: watch::Receiver<Instant>) {
     while until.changed().await.is_ok() {
         let moment = Moment::of(*until.borrow_and_update());
@@ -185,7 +187,7 @@ mod tests {
 
     use super::*;
 
-    /// A tenure until `end`, whose watchdog has said that the command ended with exit code 3, and has hung up.
+    /// A tenure until `end` whose watchdog has reported exit code 3 and closed its socket.
     fn over(end: Instant) -> Tenure {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         writeln!(theirs, "{}", serde_json::json!(Word::Ended(3 << 8))).unwrap();
@@ -220,7 +222,7 @@ mod tests {
     #[tokio::test]
     async fn a_node_that_stood_still_hears_what_its_watchdog_said_meanwhile() {
         let mut tenure = over(Instant::now() - 10 * LATE);
-        // It may learn first that it leads no more.
+        // The node may first learn that it no longer leads.
         tenure.stop();
         let ended = tenure.ended().await;
         assert!(matches!(ended, Ended::ByItself(status) if status.code() == Some(3)), "{ended}");

@@ -1,8 +1,9 @@
-//! The watchdog of a command: a process that stops it in time, also when the node that leads was killed, or
-//! stands still.
+//! The watchdog: a process that stops a command in time, even if the leading node is killed or
+//! stalls.
 //!
-//! It hears from the node until when the command may run; once the node is gone, the command must stop. It ends
-//! when nothing of the command is left. A node starts it as `synod watchdog`; nobody types it.
+//! The node sends the watchdog the command's deadline. If the node dies, the watchdog stops the
+//! command. The watchdog exits when all processes of the command have exited. A node starts it as
+//! `synod watchdog`; it is not meant to be run by hand.
 
 use std::ffi::OsString;
 use std::os::fd::AsFd;
@@ -21,41 +22,41 @@ use tokio::time::{sleep, sleep_until};
 
 use crate::leash::{Moment, Saying, Word, ends};
 
-/// Signals need a moment.
+/// Time reserved before the deadline for signal delivery.
 const MARGIN: Duration = Duration::from_millis(10);
 
-/// How often it is looked whether anything is left of a command that has ended.
+/// Interval between checks for remaining processes of a command.
 const GLANCE: Duration = Duration::from_millis(10);
 
-/// What is typed before a command to have it watched.
+/// The `synod` arguments that run a command under a watchdog.
 pub(crate) fn arguments(until: Moment, stop_ms: u64) -> [String; 6] {
     let words =
         ["watchdog", "--until", &until.0.to_string(), "--stop-ms", &stop_ms.to_string(), "--"];
     words.map(str::to_owned)
 }
 
-/// Runs a command, and stops it in time. Standard input is the line to the node that leads.
+/// Runs a command, and stops it in time. Standard input is the socket to the leading node.
 ///
-/// `until_ns` is until when the command may run unless more is heard, in nanoseconds of the clock that both processes
-/// share; `stop_ms` is how long it may take to stop. `synod watchdog --parent PID -- COMMAND` must become the command
-/// when its standard input ends, and die with this process.
+/// `until_ns` is the command's initial deadline, in nanoseconds of the clock that both processes
+/// share. `stop_ms` is the time that the command may take to stop. `synod watchdog --parent PID --
+/// COMMAND` must exec the command when its standard input closes, and must die with this process.
 ///
 /// # Errors
-/// If the system does not run it.
+/// If the command cannot be started.
 pub async fn watch(until_ns: u64, stop_ms: u64, words: &[OsString]) -> std::io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    // What that means is for the node to say; from here on it ends nothing.
+    // Ignore SIGHUP from here on. The node decides how to react to it.
     drop(signal(SignalKind::hangup())?);
     let node = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
     let (mut node, mut tell) = ends(node)?;
     let until = Moment(until_ns).instant() - MARGIN;
     if Instant::now() >= until {
-        // It took so long to begin.
+        // The deadline passed during startup.
         tell.say(Word::Stops).await;
         return Ok(());
     }
-    // Whatever the command starts and leaves behind becomes this process's child.
+    // Orphaned descendants of the command become children of this process.
     #[cfg(target_os = "linux")]
     rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
     let mut command = Command::new(std::env::current_exe()?);
@@ -65,7 +66,8 @@ pub async fn watch(until_ns: u64, stop_ms: u64, words: &[OsString]) -> std::io::
     let stop = Duration::from_millis(stop_ms);
     let mut leash = Leash { group, until, stop, last: None, tell };
     leash.tell.say(Word::Runs(group.as_raw_nonzero().get())).await;
-    // Only now may it begin: if this process fails, the node must know what to kill.
+    // Let the command start only now: if this process fails, the node must know which group to
+    // kill.
     drop(child.stdin.take());
     let mut ends = reap(group);
     let (mut status, mut is_alone) = (None, false);
@@ -96,15 +98,15 @@ pub async fn watch(until_ns: u64, stop_ms: u64, words: &[OsString]) -> std::io::
     }
 }
 
-/// Tells how the command ended, as the system words it, and hangs up when nothing is left that it has started, as far
-/// as that is known.
+/// Reaps child processes. Sends the command's raw wait status, and closes the channel when no child
+/// is left.
 fn reap(command: Pid) -> mpsc::Receiver<i32> {
     let (tell, ends) = mpsc::channel(1);
     std::thread::spawn(move || {
         loop {
             match wait(WaitOptions::empty()) {
                 Ok(Some((child, status))) if child == command => {
-                    // Whoever is killed hears nothing.
+                    // The send fails only if the watchdog is already exiting.
                     tell.blocking_send(status.as_raw()).ok();
                 }
                 Ok(_) | Err(Errno::INTR) => {}
@@ -115,11 +117,12 @@ fn reap(command: Pid) -> mpsc::Receiver<i32> {
     ends
 }
 
-/// Kills whatever has left the group of the command: its children are this process's once it has ended.
+/// Kills processes that left the command's group. They become children of this process once the
+/// command has ended.
 fn kill_strays() {
     let threads = std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
     for thread in threads {
-        // Another system, or a thread that has just ended: there is nothing to be known.
+        // The file is missing on other systems, and for a thread that has just ended.
         let children = std::fs::read_to_string(thread.path().join("children")).unwrap_or_default();
         let pids = children.split(' ').filter_map(|pid| Pid::from_raw(pid.parse().ok()?));
         for pid in pids {
@@ -128,30 +131,30 @@ fn kill_strays() {
     }
 }
 
-/// How far the command may go.
+/// The command's deadline and the signals sent to it.
 struct Leash {
-    /// It, and whatever it starts.
+    /// The process group of the command and its descendants.
     group: Pid,
     until: Instant,
-    /// How long it is given to stop.
+    /// The time that the command is given to stop.
     stop: Duration,
-    /// What it was told last.
+    /// The last signal sent.
     last: Option<Signal>,
     tell: Saying,
 }
 
 impl Leash {
-    /// When it must hear something next.
+    /// The time at which the next signal is due.
     fn next(&self) -> Instant {
         if self.last.is_none() { self.until - self.stop } else { self.until }
     }
 
-    /// The time for that has come.
+    /// Sends the signal that is due: first SIGTERM, then SIGKILL.
     async fn pull(&mut self) {
         if self.last.is_none() { self.stop().await } else { self.signal(Signal::KILL).await }
     }
 
-    /// It must stop from now on.
+    /// Notifies the node and begins to stop the command.
     async fn stop(&mut self) {
         if self.last.is_none() {
             self.tell.say(Word::Stops).await;
@@ -159,7 +162,7 @@ impl Leash {
         }
     }
 
-    /// Asks all that is left of it to stop.
+    /// Sends SIGTERM to the command's process group, once.
     async fn ask(&mut self) {
         if self.last.is_none() {
             self.until = self.until.min(Instant::now() + self.stop);
