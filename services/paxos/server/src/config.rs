@@ -1,4 +1,4 @@
-//! What a node is told when it starts, and why it may not.
+//! A node's configuration and startup errors.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -9,60 +9,60 @@ use synod_paxos::basic::{self, Learning};
 use synod_runtime::StartError;
 use synod_runtime::solo::{BadPeers, Peers};
 
-/// One of the nodes that decide together.
+/// The configuration of one of the nodes that decide together.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Which of the peers it is.
+    /// This node's id in `peers`.
     pub id: u64,
     /// All nodes.
     pub peers: Peers,
-    /// Where it keeps what it must not forget; made if it is missing.
+    /// The directory for durable state. Created if it is missing.
     pub dir: PathBuf,
-    /// How nodes learn what is chosen; the same for all.
+    /// The way in which nodes learn the chosen value. Must be the same on all nodes.
     pub learning: Way,
 }
 
-/// How nodes learn what is chosen.
+/// The way in which nodes learn the chosen value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
 pub enum Way {
-    /// Every node tells every node what it has accepted
+    /// Every node sends its accepted proposal to every node
     #[default]
     Everyone,
-    /// All tell the first node, which tells the others
+    /// All nodes notify the first node, which notifies the others
     One,
-    /// All tell the first two nodes, which tell the others
+    /// All nodes notify the first two nodes, which notify the others
     Few,
 }
 
-/// Why a node does not start.
+/// The reason why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The peers make no sense.
+    /// The peer list is invalid.
     #[error(transparent)]
     Peers(#[from] BadPeers),
-    /// So many nodes cannot decide together.
+    /// The engine's configuration is invalid for this set of nodes.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// Commands cannot reach it.
+    /// The console address could not be bound.
     #[error("cannot listen on {address} for commands: {error}; nothing was changed")]
     Listen {
-        /// Where they would.
+        /// The console address.
         address: SocketAddr,
-        /// What the system says.
+        /// The error from the operating system.
         error: std::io::Error,
     },
-    /// It cannot take part.
+    /// The node could not join the group.
     #[error(transparent)]
     Start(#[from] StartError),
 }
 
 impl Config {
-    /// A node that tells everyone what it has accepted.
+    /// The defaults: the node sends its accepted proposals to all nodes.
     pub fn new(id: u64, peers: Peers, dir: impl Into<PathBuf>) -> Self {
         Self { id, peers, dir: dir.into(), learning: Way::default() }
     }
 
-    /// How its engine behaves.
+    /// The engine's configuration.
     pub(crate) fn engine(&self) -> basic::Config {
         let nodes = || self.peers.addresses.keys().copied();
         let mut config = basic::Config::new(NodeId(self.id), nodes());
@@ -75,8 +75,8 @@ impl Config {
     }
 }
 
-/// What tells this group from others: who plays which role. Nodes that disagree on that do not hear
-/// each other.
+/// Derives the cluster id from the learners and the learning mode. Nodes that disagree on these
+/// refuse each other.
 pub(crate) fn group(config: &basic::Config) -> ClusterId {
     let roles = format!("{:?} {:?}", config.learners, config.learning);
     ClusterId(synod_codec::hash(roles.as_bytes()))

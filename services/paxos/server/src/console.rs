@@ -1,7 +1,7 @@
-//! How commands talk to a node: one question, then answers, each a frame of its own.
+//! The protocol between CLI commands and a node: one request, then answers, each in its own frame.
 //!
-//! The version of this conversation comes before the question, so that a node of another version can say
-//! so.
+//! The protocol version is sent before the request, so that a node of another version can report
+//! the mismatch.
 
 use std::fmt;
 use std::io;
@@ -21,54 +21,55 @@ use tokio::time::timeout;
 
 use crate::seen::Seen;
 
-/// The version of this conversation.
+/// The protocol version.
 const VERSION: u32 = 1;
 
-/// The kind of all its frames.
+/// The frame kind of all console messages.
 const CONSOLE: u8 = 2;
 
-/// No word is longer: values fit a packet.
+/// Maximum message size. Values fit in one packet, so no message is longer.
 const MAX_BYTES: usize = 64 << 10;
 
-/// How long a node may take to be reached, and to take in what is said to it.
+/// Timeout for connecting, and for sending or receiving a request.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What is asked.
+/// A request to a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Question {
-    /// Get this chosen and tell what you see meanwhile, until [`Answer::Seen`] answers this request.
+    /// Propose this value, and stream the node's events as [`Answer::Seen`] until the request is
+    /// answered.
     Propose(Value),
-    /// How are you?
+    /// Report the node's status.
     Status,
 }
 
-/// What a node answers.
+/// A node's answer.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Answer {
-    /// Something took place.
+    /// An event at the node.
     Seen(Seen),
-    /// The last word: this is chosen.
+    /// Final answer: this value is chosen.
     Chosen(Value),
-    /// The last word: the request was not taken up.
+    /// Final answer: the request was refused.
     Refused(String),
-    /// The last word: how the node is.
+    /// Final answer: the node's status.
     Status(Status),
 }
 
-/// How a node is.
+/// A node's Paxos state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Status {
-    /// What is chosen, as far as it knows.
+    /// The chosen value, if the node knows it.
     pub chosen: Option<Value>,
-    /// The highest ballot that it has promised to.
+    /// The highest ballot that the node has promised.
     pub promised: Option<Ballot>,
-    /// What it has accepted last.
+    /// The last proposal that the node accepted.
     pub accepted: Option<Proposal>,
-    /// All of it, in words.
+    /// The whole state as text.
     pub words: String,
 }
 
-/// One end of a conversation.
+/// One end of a console connection.
 pub struct Conversation {
     stream: TcpStream,
     buffer: BytesMut,
@@ -79,10 +80,10 @@ impl Conversation {
         Self { stream, buffer: BytesMut::new() }
     }
 
-    /// Reaches the node at `address` and asks.
+    /// Connects to the node at `address` and sends a request.
     ///
     /// # Errors
-    /// If it cannot be reached in time.
+    /// If the node cannot be reached in time.
     pub async fn ask(address: SocketAddr, question: &Question) -> io::Result<Self> {
         let stream = timeout(PATIENCE, TcpStream::connect(address)).await??;
         let mut conversation = Self::on(stream);
@@ -91,7 +92,7 @@ impl Conversation {
         Ok(conversation)
     }
 
-    /// What is asked here; an error in words that the other side should hear.
+    /// Reads the client's request. The inner error is a message to send back to the client.
     pub(crate) async fn question(&mut self) -> io::Result<Result<Question, String>> {
         let gone = || io::Error::from(io::ErrorKind::UnexpectedEof);
         let version: u32 = timeout(PATIENCE, self.word()).await??.ok_or_else(gone)?;
@@ -102,22 +103,22 @@ impl Conversation {
         timeout(PATIENCE, self.word()).await??.ok_or_else(gone).map(Ok)
     }
 
-    /// Says something, within bounds: who does not listen is left.
+    /// Sends a message. Fails with a timeout if the peer does not read.
     pub(crate) async fn say<T: Serialize>(&mut self, word: &T) -> io::Result<()> {
         let mut bytes = Vec::new();
         frame::write(CONSOLE, 0, &mut bytes, |out| synod_codec::encode(word, out));
         timeout(PATIENCE, self.stream.write_all(&bytes)).await?
     }
 
-    /// The next answer; `None` once the node has gone.
+    /// Receives the next answer; `None` once the node has closed the connection.
     ///
     /// # Errors
-    /// If the connection breaks, or something else answers there.
+    /// If the connection breaks, or the peer does not speak this protocol.
     pub async fn hear(&mut self) -> io::Result<Option<Answer>> {
         self.word().await
     }
 
-    /// The next word; `None` once the other side has gone.
+    /// Receives the next message; `None` once the peer has closed the connection.
     async fn word<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {
         let bad = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
         loop {
@@ -135,14 +136,14 @@ impl Conversation {
         }
     }
 
-    /// Whether the other side has gone, once it has: it has nothing more to say here.
+    /// Waits for the client to disconnect. A client sends nothing after its request.
     pub(crate) async fn gone(&mut self) {
-        // Whatever comes of it ends the conversation.
+        // Any result of the read ends the connection.
         self.stream.read_buf(&mut self.buffer).await.ok();
     }
 }
 
-/// No node can be reached, and why.
+/// No node could be reached. Holds the error for each node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Unreachable(Vec<String>);
 
@@ -154,10 +155,10 @@ impl fmt::Display for Unreachable {
 
 impl std::error::Error for Unreachable {}
 
-/// The first of these nodes that can be reached, asked.
+/// Sends a request to the first of `nodes` that can be reached.
 ///
 /// # Errors
-/// If none can.
+/// If no node can be reached.
 pub async fn ask_any(
     nodes: impl IntoIterator<Item = (NodeId, SocketAddr)>,
     question: &Question,
@@ -172,7 +173,7 @@ pub async fn ask_any(
     Err(Unreachable(whys))
 }
 
-/// How the node there is, if it says so in time.
+/// Queries the status of the node at `address`. Returns `None` if it does not answer in time.
 pub async fn status(address: SocketAddr) -> Option<Status> {
     let mut conversation = Conversation::ask(address, &Question::Status).await.ok()?;
     match timeout(PATIENCE, conversation.hear()).await.ok()?.ok()?? {

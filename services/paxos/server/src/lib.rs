@@ -1,5 +1,5 @@
-//! Agrees on one value, once and for ever, and shows how: Basic Paxos, the single decree of the synod, on sockets and
-//! disks.
+//! Basic Paxos (the single-decree synod) on sockets and disks. The nodes agree on one value,
+//! permanently, and report each step.
 //!
 //! ```no_run
 //! use synod_decree::console::{Answer, Question, ask_any};
@@ -25,11 +25,11 @@
 //! # }
 //! ```
 //!
-//! Nodes speak to each other in datagrams at the same port at which they answer commands over TCP. The nodes decide
-//! once: every directory belongs to one decision.
+//! Nodes exchange datagrams on the same port on which they serve console requests over TCP. The
+//! nodes decide only once, so each data directory belongs to one decision.
 //!
-//! Read on: `node`, [`console`] (how commands talk to a node), [`seen`] (what a node tells of itself meanwhile),
-//! `onlooker`.
+//! Read on: `node`, [`console`] (the protocol for CLI commands), [`seen`] (the events that a node
+//! reports), `onlooker`.
 
 mod config;
 pub mod console;

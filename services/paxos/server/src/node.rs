@@ -1,4 +1,4 @@
-//! A node: its engine, and the commands that it answers.
+//! A node: its engine, and the server for console requests.
 
 use std::sync::Arc;
 
@@ -15,19 +15,20 @@ use crate::console::{Answer, Conversation, Question, Status};
 use crate::onlooker::{Audience, Onlooker};
 use crate::seen::{Seen, What};
 
-/// How many commands may talk to a node at a time; others wait.
+/// Maximum number of concurrent console connections. Further clients wait.
 const MAX_CONVERSATIONS: usize = 64;
 
 type Running = solo::Node<Paxos>;
 
-/// A node that runs. It answers commands for as long as this value lives.
+/// A running node. It serves console requests until this value is dropped.
 pub struct Node {
     running: Arc<Running>,
     serving: JoinHandle<()>,
 }
 
 impl Node {
-    /// Starts a node, within a runtime, and tells what it sees from its first step on. Who is far behind is told no more.
+    /// Starts a node within a Tokio runtime. The returned receiver gets the node's events from its
+    /// first step on, and is closed if it falls far behind.
     ///
     /// # Errors
     /// [`Error`]; nothing was changed then.
@@ -47,12 +48,12 @@ impl Node {
         Ok((Self { running, serving }, seen))
     }
 
-    /// Waits until it stops by itself; why.
+    /// Waits until the node stops by itself, and returns the reason.
     pub async fn stopped(&self) -> StopReason {
         self.running.stopped().await
     }
 
-    /// Stops it.
+    /// Stops the node.
     pub async fn shutdown(&self) -> StopReason {
         self.running.shutdown().await
     }
@@ -64,7 +65,7 @@ impl Drop for Node {
     }
 }
 
-/// Talks to whoever comes.
+/// Accepts and serves console connections.
 async fn serve(console: TcpListener, node: Arc<Running>, audience: Arc<Audience>) {
     let places = Arc::new(Semaphore::new(MAX_CONVERSATIONS));
     loop {
@@ -73,7 +74,7 @@ async fn serve(console: TcpListener, node: Arc<Running>, audience: Arc<Audience>
             Ok((stream, _)) => {
                 let (node, audience) = (node.clone(), audience.clone());
                 tokio::spawn(async move {
-                    // Whoever asked has gone.
+                    // An error only means that the client is gone.
                     converse(stream, &node, &audience).await.ok();
                     drop(place);
                 });
@@ -106,7 +107,7 @@ async fn converse(stream: TcpStream, node: &Running, audience: &Audience) -> std
     }
 }
 
-/// Gets a value chosen, and tells all that the node sees meanwhile.
+/// Proposes a value, and streams the node's events until the request is answered.
 async fn propose(
     mut conversation: Conversation,
     node: &Running,
@@ -142,8 +143,8 @@ async fn propose(
     };
     match answer {
         Some(answer) => conversation.say(&answer).await,
-        // Nobody waits any more; the value may be chosen all the same. A node that is that busy keeps the
-        // request in its place, which does no harm.
+        // The client is gone, but the value may still be chosen. If the node is too busy to take
+        // the cancellation, the request stays pending, which is harmless.
         None => {
             node.cancel(token).ok();
             Ok(())

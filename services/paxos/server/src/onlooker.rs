@@ -1,4 +1,4 @@
-//! The local user of a node: looks on while it runs, and passes on what it sees to whoever listens.
+//! The node's local user, which observes the engine and forwards its activity to listeners.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,10 +12,10 @@ use tokio::sync::mpsc;
 
 use crate::seen::{Seen, What};
 
-/// How much a listener may be behind; beyond it nothing more is told to it.
+/// Maximum number of events queued for a listener. A listener that falls further behind is dropped.
 const BEHIND: usize = 4_096;
 
-/// Who listens to a node, and how the node is.
+/// A node's listeners and its latest state.
 #[derive(Default)]
 pub(crate) struct Audience {
     listeners: Mutex<Vec<mpsc::Sender<Seen>>>,
@@ -24,24 +24,24 @@ pub(crate) struct Audience {
 }
 
 impl Audience {
-    /// Everything from now on.
+    /// Subscribes to all events from now on.
     pub(crate) fn listen(&self) -> mpsc::Receiver<Seen> {
         let (tell, told) = mpsc::channel(BEHIND);
         lock(&self.listeners).push(tell);
         told
     }
 
-    /// A name for a request that no other has.
+    /// Allocates a unique request token.
     pub(crate) fn token(&self) -> Token {
         Token(self.tokens.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// How the node is; `None` before it has started.
+    /// The node's latest state; `None` before it has started.
     pub(crate) fn view(&self) -> Option<View> {
         lock(&self.view).clone()
     }
 
-    /// Who has gone, or is too far behind, is told nothing any more.
+    /// Sends an event to all listeners, and drops those that are closed or too far behind.
     fn tell(&self, seen: &Seen) {
         lock(&self.listeners).retain(|listener| listener.try_send(seen.clone()).is_ok());
     }
@@ -51,11 +51,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Looks on.
+/// Collects the engine's activity and publishes it to the listeners.
 pub(crate) struct Onlooker {
     node: u64,
     audience: Arc<Audience>,
-    /// What took place since the node last settled.
+    /// Events collected since the node last settled.
     fresh: Vec<What>,
     gives_way: bool,
 }
@@ -65,7 +65,7 @@ impl Onlooker {
         Self { node, audience, fresh: Vec::new(), gives_way: false }
     }
 
-    /// Whether the proposer has begun to wait, and for how long.
+    /// Records an event, with the delay, when the proposer begins to back off.
     fn look(&mut self, now: Instant, view: &View, host: &Host<Paxos>) {
         let gives_way = view.attempt == Some(Attempt::Delayed);
         let before = std::mem::replace(&mut self.gives_way, gives_way);
@@ -113,7 +113,7 @@ impl User<Paxos> for Onlooker {
         let view = host.engine().view();
         self.look(now, &view, host);
         *lock(&self.audience.view) = Some(view);
-        // Nothing is decided by it.
+        // The wall-clock time is only for display.
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         let at_us = since.map_or(0, |since| since.as_micros() as u64);
         for what in self.fresh.drain(..) {

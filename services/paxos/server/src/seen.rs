@@ -1,5 +1,5 @@
-//! What a node tells of itself: what it heard, said and wrote down, as lines for people and as JSON for
-//! programs.
+//! The events that a node reports (messages received and sent, records written), formatted as text
+//! or JSON.
 
 use std::fmt::Write as _;
 
@@ -9,37 +9,37 @@ use serde_json::{Value as Json, json};
 use synod_paxos::Ballot;
 use synod_paxos::basic::{Message, Proposal, Record, Value};
 
-/// Something that took place at a node.
+/// An event at a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Seen {
-    /// When, in microseconds since 1970.
+    /// The time of the event, in microseconds since 1970.
     pub at_us: u64,
-    /// At which node.
+    /// The node's id.
     pub node: u64,
-    /// What took place.
+    /// The event.
     pub what: What,
 }
 
-/// What can take place.
+/// The kinds of events.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "fields say what they are")]
 pub enum What {
-    /// It heard a message, from itself perhaps.
+    /// The node received a message, possibly from itself.
     Heard { from: u64, message: Message },
-    /// It said something, to one or to many.
+    /// The node sent a message to one or more nodes.
     Said { to: Vec<u64>, message: Message },
-    /// It wrote something down. Whatever is said later that rests on it waits until it is durable.
+    /// The node persisted a record. Later messages that depend on it wait until it is durable.
     Wrote(Record),
     /// The proposer was refused and waits.
     GivesWay { for_us: u64 },
-    /// It knows what is chosen; `own` are the requests that wanted to.
+    /// The node learned the chosen value. `own` lists the tokens of the requests that this answers.
     Chosen { value: Value, own: Vec<u64> },
-    /// A request was not taken up.
+    /// A request was refused.
     Refused { token: u64, why: String },
 }
 
 impl Seen {
-    /// One line; its time counts from `since`.
+    /// Formats the event as one line, with its time relative to `since_us`.
     #[must_use]
     pub fn line(&self, since_us: u64) -> String {
         let at_ms = self.at_us.saturating_sub(since_us) as f64 / 1_000.0;
@@ -66,8 +66,8 @@ impl Seen {
         line
     }
 
-    /// Whether a node only asks what it has missed, as all do now and then for as long as nothing is chosen. People
-    /// see what is answered.
+    /// Whether this is only a query for the chosen value, which all nodes send periodically until
+    /// one is chosen. The text output shows only the answers.
     #[must_use]
     pub fn is_question(&self) -> bool {
         matches!(
@@ -97,7 +97,7 @@ impl Seen {
         }
     }
 
-    /// For programs.
+    /// Formats the event as JSON.
     #[must_use]
     pub fn json(&self) -> Json {
         let mut json = match &self.what {
@@ -166,19 +166,19 @@ fn record_json(record: &Record) -> Json {
     }
 }
 
-/// A ballot, for programs.
+/// Formats a ballot as JSON.
 #[must_use]
 pub fn ballot_json(ballot: Ballot) -> Json {
     json!({ "round": ballot.round, "proposer": ballot.proposer.0 })
 }
 
-/// What was proposed in a ballot, for programs.
+/// Formats a proposal as JSON.
 #[must_use]
 pub fn proposal_json(proposal: &Proposal) -> Json {
     json!({ "ballot": ballot_json(proposal.ballot), "value": value_json(&proposal.value) })
 }
 
-/// A value, for programs: text where it is text, else its hexadecimal digits.
+/// Formats a value as JSON: a string if it is UTF-8, and otherwise hexadecimal digits.
 #[must_use]
 pub fn value_json(value: &Value) -> Json {
     match std::str::from_utf8(&value.0) {
