@@ -1,53 +1,58 @@
-//! What a node may have under way, keep in memory and keep on disk: the knobs that mean the same whatever
-//! the protocol.
+//! Limits on data in flight, in memory and on disk. These settings are shared by all protocols.
 
 use synod_consensus::Refusal;
 use synod_engine::ConfigError;
 
 use crate::SnapshotBounds;
 
-/// How much a node takes, sends, and keeps. The defaults suit ordinary networks and disks.
+/// Limits on what a node accepts, sends and keeps. The defaults suit ordinary networks and disks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Bounds {
-    /// Entries in one message, in bytes. Large enough to fill a network pipe, small enough that a
-    /// heartbeat never waits long behind one.
+    /// Maximum bytes of entries in one message. Large enough to fill a network link, small enough
+    /// that a heartbeat never waits long behind one message.
     pub max_append_bytes: usize,
-    /// Unacknowledged messages with entries to one follower; what a fast network and a slow disk need.
+    /// Maximum number of unacknowledged messages with entries per follower. The default is sized
+    /// for a fast network and a slow disk.
     pub max_in_flight_appends: usize,
-    /// The same in bytes; bounds the memory of its link, and what it keeps of entries that came too early.
+    /// Maximum bytes of unacknowledged entries per follower. Bounds the memory of the link, and the
+    /// follower's buffer of entries that arrived out of order.
     pub max_in_flight_bytes: usize,
-    /// A longer command is refused.
+    /// Maximum size of a command, in bytes. A longer command is refused.
     pub max_command_bytes: usize,
-    /// Proposals are refused while this much is not committed, or not durable on the leader itself;
-    /// bounds what an isolated leader, or one with a stalled disk, keeps.
+    /// Proposals are refused while this many bytes are uncommitted, or not durable on the leader.
+    /// Bounds the memory of a leader that is isolated or has a stalled disk.
     pub max_uncommitted_bytes: usize,
-    /// Proposals are refused, and a follower takes no more entries, while the state machine is this
-    /// many entries behind; bounds the queue between them.
+    /// Maximum number of committed entries that are not applied yet. Beyond it, proposals are
+    /// refused and a follower accepts no more entries. Bounds the queue to the state machine.
     pub max_unapplied_entries: u64,
-    /// Proposals are refused, and a follower takes no more entries, while the state machine has this
-    /// many bytes of entries to take in; bounds the memory that they hold.
+    /// Maximum bytes of committed entries that are not applied yet. Beyond it, proposals are
+    /// refused and a follower accepts no more entries. Bounds the memory of those entries.
     pub max_unapplied_bytes: usize,
-    /// Reads are refused while this many wait.
+    /// Maximum number of pending reads. Further reads are refused.
     pub max_pending_reads: usize,
-    /// Forwarded proposals that wait to be sent or answered, in bytes; beyond it they are refused.
+    /// Maximum bytes of forwarded proposals that are unsent or unanswered. Further proposals are
+    /// refused.
     pub max_forwarded_bytes: usize,
-    /// A snapshot is due when the entries since the last one weigh so many times what it weighs, within
-    /// the next three bounds. Each writes the whole state: a multiple of 4 adds a quarter to what is
-    /// written to the log, 1 would double it.
+    /// A snapshot is due when the entries since the last snapshot reach this multiple of its size,
+    /// subject to `snapshot_every_bytes`, `snapshot_every` and `max_log_bytes`. Each snapshot
+    /// writes the whole state: a multiple of 4 adds a quarter to the log's writes, and 1 doubles
+    /// them.
     pub snapshot_growth: u32,
-    /// It is due after this many bytes of entries at the earliest: a small state costs little to write,
-    /// but not nothing. Half of `max_log_bytes` is the latest.
+    /// Minimum bytes of entries before a snapshot is due by size, since even a small snapshot has a
+    /// cost. The maximum is half of `max_log_bytes`.
     pub snapshot_every_bytes: usize,
-    /// And after this many entries in any case. What a restart applies: one or two seconds of work.
+    /// Number of entries after which a snapshot is due regardless of size. Bounds the entries
+    /// applied at a restart: one or two seconds of work.
     pub snapshot_every: u64,
-    /// Bytes of entries kept on disk before a snapshot, so that a follower that is a little late needs
-    /// none: a few seconds of the heaviest load.
+    /// Bytes of entries before a snapshot that stay on disk, so that a slightly lagging follower
+    /// needs no snapshot. The default covers a few seconds of peak load.
     pub keep_log_bytes: usize,
-    /// Entries that are applied stay in memory up to this many bytes; a follower that needs older ones
-    /// is served from disk. A second or so of the heaviest load.
+    /// Maximum bytes of applied entries cached in memory. A follower that needs older entries is
+    /// served from disk. The default covers about one second of peak load.
     pub max_cached_log_bytes: usize,
-    /// Proposals are refused while so much was written since the last snapshot: none could be written.
-    /// Half of it is what a restart holds in memory until it is applied, at most.
+    /// Maximum bytes written since the last snapshot, reached when snapshots cannot be written.
+    /// Beyond it, proposals are refused. A restart holds at most half of this in memory until it is
+    /// applied.
     pub max_log_bytes: usize,
 }
 
@@ -74,7 +79,8 @@ impl Default for Bounds {
 }
 
 impl Bounds {
-    /// Sets the knob of this name, as a scenario asks; whether there is one that scenarios turn.
+    /// Changes the setting named `knob`, for scenario scripts. Returns whether scripts support that
+    /// setting.
     pub fn turn(&mut self, knob: &str, value: u64) -> bool {
         match knob {
             "snapshot_every" => self.snapshot_every = value,
@@ -85,10 +91,10 @@ impl Bounds {
         true
     }
 
-    /// Checks the knobs against each other.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         ConfigError::among([
             (self.max_append_bytes == 0, "max_append_bytes must be above 0"),
@@ -112,7 +118,7 @@ impl Bounds {
         ])
     }
 
-    /// Whether a command may be so long.
+    /// Checks the size of a command.
     ///
     /// # Errors
     /// [`Refusal::TooLarge`].
@@ -124,7 +130,7 @@ impl Bounds {
         Ok(())
     }
 
-    /// When a snapshot is due.
+    /// The settings that decide when a snapshot is due.
     #[must_use]
     pub fn snapshots(&self) -> SnapshotBounds {
         SnapshotBounds {
@@ -135,8 +141,9 @@ impl Bounds {
         }
     }
 
-    /// How much of the log is looked up on disk as one. Small enough that a checkpoint keeps about
-    /// what it should, large enough that a log of 1 GiB is 16,000 of them.
+    /// Size in bytes of a stretch, the unit in which the log is located on disk. Small enough that
+    /// a checkpoint keeps about the configured amount, large enough that a log of 1 GiB has 16,000
+    /// stretches.
     #[must_use]
     pub fn stretch_bytes(&self) -> usize {
         (self.keep_log_bytes / 16).min(64 << 10)
@@ -149,7 +156,8 @@ mod tests {
 
     use super::*;
 
-    /// Of each bound the last value that passes, and the first that is refused by the knob's name.
+    /// For each limit, the last valid value passes and the first invalid one gives an error that
+    /// names the setting.
     #[test]
     fn every_knob_is_refused_from_its_bound_on() {
         type Set = fn(&mut Bounds, u64);

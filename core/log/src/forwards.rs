@@ -1,8 +1,10 @@
-//! Proposals that a follower sends on to its leader (decision 0007), so that its user may ask any node.
+//! Proposals that a follower forwards to its leader (decision 0007), so that a user can propose at
+//! any node.
 //!
-//! A follower numbers what it forwards within a lane, which it names by chance when it first forwards
-//! to a leader. A leader takes a number of a lane once. It answers with the place of each proposal in
-//! its log, before the entries travel; the follower ends a proposal by what it then sees committed.
+//! A follower numbers its forwarded proposals within a *lane*: a sequence whose id it picks at
+//! random when it first forwards to a leader. The leader accepts each number of a lane once. It
+//! answers with the log index of each proposal before it sends the entries. The follower completes
+//! a proposal when it sees that index committed.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
@@ -14,38 +16,39 @@ use synod_engine::{NodeId, Random, Token};
 
 use crate::{Bounds, Forwarded};
 
-/// Times of a heartbeat after which an answer is taken to be lost.
+/// Heartbeat intervals after which an answer is considered lost.
 const PATIENCE_HEARTBEATS: u32 = 20;
-/// What a proposal costs besides its command, where they wait.
+/// Bytes counted for each pending proposal in addition to its command.
 const OVERHEAD_BYTES: usize = 64;
-/// Lanes of one follower that a leader remembers in one term. A follower takes another when it restarts, or
-/// campaigns in vain; the one that it has not used for longest is forgotten. What comes twice is taken twice
-/// only if its follower has used so many others in between, in one term.
+/// Maximum number of lanes per follower that a leader remembers in one term. A follower starts a
+/// new lane after a restart or a failed campaign. The least recently used lane is evicted, so a
+/// duplicate is accepted only if its follower has used this many other lanes since, in the same
+/// term.
 const MAX_LANES: usize = 64;
 
-/// What a follower forwards to its leader.
+/// A follower's pending forwarded proposals.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Forwards {
-    /// Drawn when something is first sent.
+    /// The lane id, chosen at random at the first send.
     lane: Option<u64>,
     /// The number of the next proposal.
     next: u64,
     gathered: VecDeque<(Token, Bytes)>,
     unanswered: VecDeque<Unanswered>,
-    /// Bytes of both.
+    /// Total bytes of `gathered` and `unanswered`.
     size_bytes: usize,
     placed: BTreeMap<Index, Token>,
-    /// Whether the timer runs by which proposals grow old.
+    /// Whether the timer that ages unanswered proposals is running.
     is_timed: bool,
 }
 
-/// A proposal that was sent on.
+/// A proposal that was sent to the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Unanswered {
     number: u64,
     token: Token,
     size_bytes: usize,
-    /// Times of a heartbeat since.
+    /// Heartbeat intervals since the proposal was sent.
     age: u32,
 }
 
@@ -53,15 +56,15 @@ struct Unanswered {
 pub type Parcel = (u64, u64, Vec<Bytes>);
 
 impl Forwards {
-    /// Whether everything has ended.
+    /// Whether no proposal is pending.
     pub fn is_empty(&self) -> bool {
         self.size_bytes == 0 && self.placed.is_empty()
     }
 
-    /// Something is proposed here, within these bounds.
+    /// Queues a local proposal for forwarding.
     ///
     /// # Errors
-    /// [`Refusal::TooLarge`], or [`Refusal::Busy`] while too much waits.
+    /// [`Refusal::TooLarge`], or [`Refusal::Busy`] while too many bytes are pending.
     pub fn gather(&mut self, token: Token, command: Bytes, bounds: &Bounds) -> Result<(), Refusal> {
         bounds.admit(&command)?;
         if self.size_bytes > bounds.max_forwarded_bytes {
@@ -72,7 +75,7 @@ impl Forwards {
         Ok(())
     }
 
-    /// Nobody waits for this proposal any more; returns whether it was not sent, and so never takes
+    /// Cancels a proposal. Returns whether it was still unsent, in which case it never takes
     /// effect.
     pub fn cancel(&mut self, token: Token) -> bool {
         let place = self.gathered.iter().position(|(gathered, _)| *gathered == token);
@@ -83,7 +86,7 @@ impl Forwards {
         cancelled.is_some()
     }
 
-    /// Takes out what is to be sent next, about `max_bytes` of it.
+    /// Removes and returns the next proposals to send, about `max_bytes` in total.
     pub fn parcel(&mut self, random: &mut Random, max_bytes: usize) -> Option<Parcel> {
         if self.gathered.is_empty() {
             return None;
@@ -104,9 +107,9 @@ impl Forwards {
         Some((lane, first, commands))
     }
 
-    /// The leader says what became of the proposals from number `first` on. Ends those that were refused,
-    /// and those of which the answer came too late to be of use, since everything up to `commit` was told
-    /// already.
+    /// Handles the leader's answers to the proposals from number `first` on. Returns events for
+    /// refused proposals, and for those whose answer came too late because entries up to `commit`
+    /// were already reported.
     pub fn answered(
         &mut self,
         lane: u64,
@@ -133,37 +136,39 @@ impl Forwards {
         refused.into_iter().chain(late.into_iter().map(unknown))
     }
 
-    /// Takes out the proposals up to `last`, which are committed.
+    /// Removes and returns the proposals up to `last`, which are committed.
     pub fn committed(&mut self, last: Index) -> Vec<(Index, Token)> {
         let rest = self.placed.split_off(&last.next());
         core::mem::replace(&mut self.placed, rest).into_iter().collect()
     }
 
-    /// A snapshot took the place of the entries up to `last`: whose they were is not told.
+    /// Ends the proposals up to `last` with an unknown outcome, because a snapshot replaced their
+    /// entries.
     pub fn passed(&mut self, last: Index) -> impl Iterator<Item = Event> + use<> {
         self.committed(last).into_iter().map(|(_, token)| unknown(token))
     }
 
-    /// Whether to set the timer now by which proposals grow old: some wait for an answer, and it does not
-    /// run.
+    /// Returns whether the caller must start the aging timer: proposals are unanswered and the
+    /// timer is not running.
     pub fn starts_timer(&mut self) -> bool {
         !self.unanswered.is_empty() && !core::mem::replace(&mut self.is_timed, true)
     }
 
-    /// Whether that timer runs.
+    /// Whether the aging timer is running.
     pub fn is_timed(&self) -> bool {
         self.is_timed
     }
 
-    /// The timer fired, after a heartbeat's time: ends what was not answered for so long that the answer
-    /// is lost.
+    /// Handles the aging timer, which fires after one heartbeat interval. Ends the proposals whose
+    /// answer has timed out.
     pub fn heartbeat_passed(&mut self) -> impl Iterator<Item = Event> + use<> {
         self.is_timed = false;
         self.unanswered.iter_mut().for_each(|it| it.age += 1);
         self.lose_first(self.unanswered.partition_point(|it| it.age > PATIENCE_HEARTBEATS))
     }
 
-    /// The leader, or the link to it, is lost: so is what it did not answer.
+    /// Ends all unanswered proposals with an unknown outcome, after the leader or the link to it
+    /// was lost.
     pub fn lose(&mut self) -> impl Iterator<Item = Event> + use<> {
         self.lose_first(self.unanswered.len())
     }
@@ -174,7 +179,8 @@ impl Forwards {
         lost.into_iter().map(|it| unknown(it.token))
     }
 
-    /// Follows the leader no more: what was never sent is refused; of what was, nothing can be told.
+    /// Ends all proposals when the node stops following this leader. Unsent ones are refused. Sent
+    /// ones have an unknown outcome.
     pub fn end(&mut self, leader: Option<NodeId>) -> impl Iterator<Item = Event> + use<> {
         let Self { gathered, unanswered, placed, .. } = core::mem::take(self);
         let refusal = Refusal::NotLeader { leader };
@@ -188,21 +194,21 @@ fn unknown(token: Token) -> Event {
     Event::Unknown { token }
 }
 
-/// What became of a forwarded proposal: its place in the leader's log, or why it was refused.
+/// The result of a forwarded proposal: its index in the leader's log, or the reason for refusal.
 pub type Answer = Result<Index, Refusal>;
 
-/// Answers for one follower: who it is, the lane, the number of the first, and what became of each.
+/// Answers for one follower: its id, the lane, the first proposal's number, and each result.
 pub type Receipt = (NodeId, u64, u64, Vec<Answer>);
 
-/// Which numbers of which lanes a leader has taken, and what it has still to answer.
+/// A leader's record of the numbers accepted in each lane, and of the answers not yet sent.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Lanes {
-    /// The lanes of each follower, the one that was last used at the end.
+    /// The lanes of each follower, most recently used last.
     used: BTreeMap<NodeId, VecDeque<Lane>>,
     answers: Vec<(Forwarded, Answer)>,
 }
 
-/// A lane, and the next number in it that is taken.
+/// A lane, and the lowest number that it still accepts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Lane {
     name: u64,
@@ -210,8 +216,8 @@ struct Lane {
 }
 
 impl Lanes {
-    /// So many proposals of `peer` arrived in `lane`, the first with this number. Whether they are new;
-    /// else they were taken before, or something sent after them was.
+    /// Records `count` proposals from `peer` in `lane`, numbered from `first`. Returns `false` if
+    /// they, or later ones, were already accepted.
     pub fn take(&mut self, peer: NodeId, lane: u64, first: u64, count: u64) -> bool {
         let used = self.used.entry(peer).or_default();
         let place = used.iter().rposition(|it| it.name == lane);
@@ -227,12 +233,12 @@ impl Lanes {
         true
     }
 
-    /// This proposal is not taken.
+    /// Queues a refusal of a forwarded proposal.
     pub fn refuse(&mut self, forwarded: Forwarded, refusal: Refusal) {
         self.answers.push((forwarded, Err(refusal)));
     }
 
-    /// What to tell followers now: of what was refused, and of what was `placed` in the log.
+    /// Returns the answers to send to followers: the queued refusals, and the indices in `placed`.
     pub fn receipts(
         &mut self,
         placed: impl Iterator<Item = (Forwarded, Index)>,

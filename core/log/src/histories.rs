@@ -1,8 +1,8 @@
-//! All logs as somebody sees them who looks on: what invariants are folded over.
+//! A global view of all nodes' logs, used by the invariant checkers.
 //!
-//! Every log is a chain of hashes, one per entry, each covering everything before it: two logs agree up to an index
-//! exactly if their chains have the same hash there. What is found wrong is told in words; which of its invariants
-//! that breaks is the protocol's to say.
+//! Each log is a chain of hashes, one per entry, each covering all earlier entries. Two logs agree
+//! up to an index exactly if their chains have the same hash there. Violations are returned as
+//! text, and the protocol decides which of its invariants they break.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -15,7 +15,7 @@ use synod_engine::NodeId;
 
 use crate::Answer;
 
-/// What the logs of all nodes held so far, and what was committed.
+/// The entries that any node's log has held so far, and the committed entries.
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Histories {
     /// For each index from 1 on: the entries that were ever in a log there, with their chains.
@@ -26,13 +26,13 @@ pub struct Histories {
     nodes: BTreeMap<NodeId, History>,
 }
 
-/// One node's log, and what its user was told.
+/// One node's log, and the last index reported to its user.
 #[derive(Clone, Hash, Debug, Default)]
 struct History {
     base: Index,
     base_chain: u64,
     chain: Vec<u64>,
-    /// The epoch of the last entry that came into `chain`.
+    /// The epoch of the last entry appended to `chain`.
     last_epoch: Epoch,
     told: Index,
 }
@@ -59,7 +59,7 @@ impl Histories {
         self.nodes.get(&id).map_or(Index::ZERO, History::last)
     }
 
-    /// The epoch of the entry that came into a node's log last.
+    /// The epoch of the entry most recently appended to a node's log.
     #[must_use]
     pub fn last_epoch(&self, id: NodeId) -> Epoch {
         self.nodes.get(&id).map_or(Epoch::default(), |node| node.last_epoch)
@@ -72,8 +72,8 @@ impl Histories {
         known.is_some_and(|known| known.iter().any(|(other, _)| *other == epoch))
     }
 
-    /// The entries from `first` on that a node's log has as they are committed, each with the epoch in which it
-    /// was committed.
+    /// The committed entries from `first` on in a node's log, each with the epoch in which it was
+    /// committed.
     pub fn committed_from(&self, id: NodeId, first: Index) -> impl Iterator<Item = (Index, Epoch)> {
         let node = self.nodes.get(&id);
         let first = node.map_or(first, |node| first.max(node.base.next()));
@@ -84,16 +84,16 @@ impl Histories {
         both.map(|((index, _), (_, epoch))| (index, *epoch))
     }
 
-    /// Entries from `first` on left a node's log.
+    /// Records that a node removed its entries from `first` on.
     pub fn cut(&mut self, id: NodeId, first: Index) {
         let node = self.nodes.entry(id).or_default();
         node.chain.truncate(first.0.saturating_sub(node.base.0 + 1) as usize);
     }
 
-    /// Entries came to the end of a node's log.
+    /// Records that a node appended entries.
     ///
     /// # Errors
-    /// There was another of that index and epoch, or another before it.
+    /// A log held a different entry with the same index and epoch, or different entries before it.
     pub fn extend(&mut self, id: NodeId, batch: &Batch) -> Result<(), String> {
         let (node, epoch) = (self.nodes.entry(id).or_default(), batch.epoch());
         node.last_epoch = epoch;
@@ -117,7 +117,7 @@ impl Histories {
         Ok(())
     }
 
-    /// A node's log was replaced by nothing but a snapshot, or by what follows it.
+    /// Records that a node's log was replaced by an empty log that starts after `base`.
     ///
     /// # Errors
     /// The snapshot's last entry is not committed.
@@ -136,12 +136,12 @@ impl Histories {
         Ok(())
     }
 
-    /// A node's user was told of committed entries. Their leader tells its own user first, in the epoch in which
-    /// it commits them.
+    /// Records that a node reported committed entries to its user. The leader reports them first,
+    /// in the epoch in which it commits them.
     ///
     /// # Errors
-    /// They do not follow what the user was told before, or are not what its log has, or not what others were
-    /// told.
+    /// The entries do not follow the last report, are not in the node's log, or differ from those
+    /// that other nodes reported.
     pub fn told(&mut self, id: NodeId, batch: &Batch, epoch: Epoch) -> Result<(), String> {
         let node = self.nodes.entry(id).or_default();
         if batch.first() != node.told.next() {
@@ -166,8 +166,8 @@ impl Histories {
         Ok(())
     }
 
-    /// A node's user knows everything up to `index`, by a snapshot or since an earlier life. Returns whether that
-    /// is news.
+    /// Records that a node's user has everything up to `index`, from a snapshot or from before a
+    /// restart. Returns whether the index advanced.
     pub fn told_to(&mut self, id: NodeId, index: Index) -> bool {
         let node = self.nodes.entry(id).or_default();
         core::mem::replace(&mut node.told, index) < index
@@ -183,21 +183,22 @@ impl Histories {
         (!has).then_some(last)
     }
 
-    /// A node lost all that it had.
+    /// Records that a node lost all its data.
     pub fn wiped(&mut self, id: NodeId) {
         self.nodes.remove(&id);
     }
 }
 
-/// The place that a leader gave to each proposal that a follower forwarded: by epoch, follower, lane and number.
+/// The index that a leader assigned to each forwarded proposal, by epoch, follower, lane and
+/// number.
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Places(BTreeMap<(Epoch, NodeId, u64, u64), Index>);
 
 impl Places {
-    /// The leader of an epoch answers the proposals of a follower's lane, from number `first` on.
+    /// Records a leader's answers to the proposals of a follower's lane, from number `first` on.
     ///
     /// # Errors
-    /// One of them had another place before.
+    /// A proposal was assigned a different index earlier.
     pub fn answered(
         &mut self,
         (epoch, to, lane): (Epoch, NodeId, u64),
@@ -215,8 +216,8 @@ impl Places {
     }
 }
 
-/// The chain after one more entry. The epoch is hashed by itself: seeds that differ little make equal hashes of
-/// short commands that differ little.
+/// Extends the chain by one entry. The epoch is hashed separately, because similar seeds give equal
+/// hashes for similar short commands.
 fn link(previous: u64, epoch: Epoch, payload: &Payload) -> u64 {
     let seed = hash_chained(previous, &epoch.0.to_le_bytes());
     match payload {
@@ -240,7 +241,7 @@ mod tests {
         Batch::new(Index(first), Epoch(epoch), payloads)
     }
 
-    /// Both have a, of epoch 1, which is committed in epoch 1; 2 has b behind it.
+    /// Both nodes have entry `a` of epoch 1, committed in epoch 1. Node 2 also has `b` after it.
     fn histories() -> Histories {
         let mut all = Histories::default();
         all.extend(ONE, &batch(1, 1, &["a"])).unwrap();

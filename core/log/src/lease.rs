@@ -1,15 +1,17 @@
-//! Leases: reads without a round, as long as no other leader can have been elected (Raft's thesis §6.4.1).
+//! Leases: reads without a confirmation round, while no other leader can have been elected (Raft's
+//! thesis §6.4.1).
 //!
-//! Whoever answers a round promises to vote for nobody for a time by its own clock. The leader holds a
-//! lease once a majority has promised: from when it *sent* the round, for as long as those promises last
-//! by its own clock, whatever clocks may do within the bound. What a promise binds is its maker and not
-//! its role: it outlives a change of term, a broken link, and, since a node that starts again votes for
-//! nobody for as long, a restart. Only the leader it was made to can release from it, by wishing for a
-//! successor; it holds no lease any more from then on (Raft's thesis §3.10).
+//! A node that answers a round promises not to vote for some time, measured by its own clock. The
+//! leader holds a lease once a majority has promised. The lease starts when the leader *sent* the
+//! round, and lasts as long as the promises do under the worst allowed clock drift. A promise binds
+//! the node, not its role: it survives a change of term and a broken link. It also survives a
+//! restart, because a restarted node does not vote for the same duration. Only the leader that
+//! received a promise can release it, by starting a leadership transfer. From then on that leader
+//! holds no lease (Raft's thesis §3.10).
 //!
-//! A lease is looked at in the very step that answers the read, with the time of that step: a pause
-//! before it makes the lease end; a pause after it delays an answer that was right when the read was
-//! under way.
+//! The lease is checked in the step that answers the read, with that step's time. A pause before
+//! the step lets the lease expire. A pause after it only delays an answer that was correct while
+//! the read was pending.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use core::hash::{Hash, Hasher};
@@ -20,59 +22,60 @@ use synod_quorum::Quorum;
 
 use crate::Timing;
 
-/// How far clocks can be trusted, where leases are used.
+/// The assumption about clocks on which leases rely.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Lease {
-    /// No clock of the group runs more than this many percent fast or slow, and none stands still, not
-    /// even while its machine sleeps. Beyond it, reads may be stale.
+    /// Maximum rate error of any clock in the group, in percent. No clock may stop, even while its
+    /// machine sleeps. If this is violated, reads may be stale.
     pub max_drift_percent: u8,
 }
 
 impl Lease {
-    /// For how long by a clock that may be slow a promise lasts certainly, if it was made for `promised`
-    /// by one that may be fast.
+    /// The guaranteed duration of a promise on a possibly slow clock, if it was made for `promised`
+    /// on a possibly fast clock.
     fn certain(self, promised: Duration) -> Duration {
         let drift = u32::from(self.max_drift_percent);
         promised * 100u32.saturating_sub(drift) / (100 + drift)
     }
 }
 
-/// How a lease is counted: both hold wherever it serves, as named rules of its protocol.
+/// Safety rules for computing a lease. Each protocol has them as named rules, and both are on in
+/// production.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct LeaseRules {
-    /// From when the round was sent that asked for it, not from when the promise arrived.
+    /// The lease starts when the round was sent, not when the promise arrived.
     pub counts_from_send: bool,
-    /// Shorter than the promise, by what the clocks may differ.
+    /// The lease is shorter than the promise by the allowed clock drift.
     pub allows_for_drift: bool,
 }
 
-/// What a node promised in answer to a round.
+/// A node's promise not to vote, made in answer to a round.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Promise {
-    /// Which node.
+    /// The node that promises.
     pub node: NodeId,
-    /// Which round it answers.
+    /// The round that is answered.
     pub round: u64,
-    /// For how long by its clock it votes for nobody.
+    /// Duration of the promise, by the promising node's clock.
     pub lasting: Duration,
 }
 
-/// What a leader was promised; nothing at all unless leases are used.
+/// The promises that a leader has received. Empty unless leases are enabled.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Promises {
     lease: Option<Lease>,
-    /// For how long a promise lasts at most.
+    /// Maximum duration of a promise.
     lasting: Duration,
-    /// When each round was sent whose promises may still last.
+    /// Send time of each round whose promises may still be valid.
     sent: VecDeque<(u64, Instant)>,
-    /// Until when each node certainly votes for nobody.
+    /// For each node, the time until which it is guaranteed not to vote.
     until: BTreeMap<NodeId, Instant>,
-    /// It has wished for a successor.
+    /// Whether the leader gave up its lease for a leadership transfer.
     given_up: bool,
 }
 
 impl Promises {
-    /// None yet; how far clocks can be trusted, and for how long a promise lasts at most, says the timing.
+    /// Creates an empty set. `timing` gives the clock drift and the maximum duration of a promise.
     pub fn new(timing: &Timing) -> Self {
         let (lease, lasting) = (timing.lease, timing.election_timeout_max());
         Self { lease, lasting, sent: VecDeque::new(), until: BTreeMap::new(), given_up: false }
@@ -83,7 +86,7 @@ impl Promises {
         self.lease.is_some()
     }
 
-    /// A round was sent.
+    /// Records that a round was sent.
     pub fn asked(&mut self, round: u64, now: Instant) {
         if self.are_used() {
             while self.sent.pop_front_if(|(_, sent)| now.since(*sent) > self.lasting).is_some() {}
@@ -91,7 +94,7 @@ impl Promises {
         }
     }
 
-    /// A node promises to vote for nobody.
+    /// Records a node's promise not to vote.
     pub fn promised(&mut self, rules: LeaseRules, now: Instant, promise: Promise) {
         let Some(lease) = self.lease else { return };
         let Promise { node, round, lasting } = promise;
@@ -103,12 +106,12 @@ impl Promises {
         *until = (*until).max(since + lasting);
     }
 
-    /// Whether nobody else can have been elected by now.
+    /// Whether the lease holds: no other leader can have been elected by `now`.
     pub fn hold(&self, me: NodeId, quorum: &Quorum, now: Instant) -> bool {
         self.end(me, quorum).is_some_and(|end| now < end)
     }
 
-    /// Until when nobody else can be elected, if anybody promised at all. It may be past.
+    /// The end of the lease, if a quorum has promised. The time may be in the past.
     pub fn end(&self, me: NodeId, quorum: &Quorum) -> Option<Instant> {
         let until = |node| {
             if node == me {
@@ -121,26 +124,27 @@ impl Promises {
         are_kept.then(|| quorum.reached(until).flatten()).flatten()
     }
 
-    /// Others decide now: what was promised so far counts no more.
+    /// Discards all promises after a membership change.
     pub fn members_changed(&mut self) {
         self.sent.clear();
         self.until.clear();
     }
 
-    /// It wishes for a successor, which may be elected at any time from now on.
+    /// Gives up the lease for a leadership transfer, since the successor may be elected at any
+    /// time.
     pub fn give_up(&mut self) {
         self.given_up = true;
     }
 
-    /// Takes into the node's fingerprint what time makes of this: how old the rounds are, and how long
-    /// the promises last.
+    /// Adds the ages of the rounds and the remaining durations of the promises to the node's
+    /// fingerprint.
     pub fn hash_ages<H: Hasher>(&self, now: Instant, hasher: &mut H) {
         self.sent.iter().for_each(|(round, sent)| (round, now.since(*sent)).hash(hasher));
         self.until.iter().for_each(|(node, until)| (node, until.since(now)).hash(hasher));
     }
 }
 
-/// Without instants: the node's fingerprint takes their ages in.
+/// Omits instants: the node's fingerprint hashes their ages instead.
 impl Hash for Promises {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let Self { lease: _, lasting: _, sent: _, until: _, given_up } = self;

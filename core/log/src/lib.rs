@@ -1,19 +1,19 @@
-//! What replicated logs are made of inside, whatever their protocol.
+//! Protocol-independent building blocks of replicated logs.
 //!
-//! Raft, Multi-Paxos and ZAB differ in who may lead, what a new leader must learn first, and when an
-//! entry counts as committed. Much of the rest is the same: entries lie in batches, a checkpoint keeps
-//! the records that are still needed, each request of a user ends once, a round of confirmations answers
-//! many reads, a lease saves the round. That is here, as small values with no protocol in them: they
-//! send nothing, persist nothing, set no timer, and return what is to be told. An engine owns them and
-//! decides.
+//! Raft, Multi-Paxos and ZAB differ in which node may lead, what a new leader must learn first, and
+//! when an entry counts as committed. Much of the rest is shared: entries are stored in batches, a
+//! checkpoint keeps the records that are still needed, each user request ends once, one
+//! confirmation round answers many reads, and a lease avoids that round. This crate provides those
+//! parts as small types. They send nothing, persist nothing and set no timer: they return results,
+//! and the engine that owns them acts.
 //!
-//! | value | what it knows | who owns one |
+//! | type | contents | owner |
 //! |---|---|---|
-//! | [`Part`], [`Bounds`], [`Timing`] | the knobs that mean the same in all of them | every node's configuration |
+//! | [`Part`], [`Bounds`], [`Timing`] | settings shared by all protocols | every node's configuration |
 //! | [`Runs`] | batches in memory, by index | every node |
 //! | [`Log`], [`EntryId`] | the entries in memory, and the epoch of each in the log | every node |
-//! | [`Written`] | which records hold which entries: what a checkpoint keeps, what is read back | every node |
-//! | [`Members`] | the memberships that the log names, and since which entry each counts | every node |
+//! | [`Written`] | which records hold which entries, for checkpoints and for reading back | every node |
+//! | [`Members`] | the memberships in the log, and the index at which each takes effect | every node |
 //! | [`Snapshotting`] | when a snapshot is due | every node |
 //! | [`Unapplied`] | what is committed and not taken in by the state machine: the bound between them | every node |
 //! | [`Backoff`] | how much longer than configured an election may take | every node |
@@ -30,9 +30,9 @@
 //! | [`tell()`], [`entry()`], [`Words`] | how steps that are alike in all of them are told in sentences | stories |
 //! | [`Histories`], [`Places`] | what all logs held and what was committed; where forwarded proposals went | invariants |
 //!
-//! An epoch is a reign of at most one leader: Raft's term, Multi-Paxos's ballot, ZAB's epoch. Where a
-//! safety rule decides (see `rules!` of the engine contract), it is an argument here and a named rule of
-//! each protocol.
+//! An epoch is a period with at most one leader: Raft's term, Multi-Paxos's ballot, ZAB's epoch. A
+//! safety rule (see `rules!` in the engine contract) is an argument here and a named rule in each
+//! protocol.
 
 #![no_std]
 

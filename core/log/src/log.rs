@@ -1,10 +1,9 @@
-//! The log: where each epoch begins in it, and its newest entries, in batches that are shared with the
-//! disk, the peers and the state machine.
+//! The log: the first index of each epoch, and the newest entries, in batches that are shared with
+//! the disk, the peers and the state machine.
 //!
-//! Entries that are applied may be evicted: then only their epochs are known here, which is all that
-//! elections and consistency checks ask for, and who needs the entries reads them from disk, as
-//! [`Written`](crate::Written) says where. Epochs never fall from one entry to the next: a leader's entries
-//! follow those of earlier leaders.
+//! Applied entries may be evicted from memory. Only their epochs are kept, which is enough for
+//! elections and consistency checks. [`Written`](crate::Written) locates evicted entries on disk.
+//! Epochs never decrease along the log, because a leader's entries follow those of earlier leaders.
 
 use alloc::collections::VecDeque;
 use alloc::format;
@@ -16,16 +15,16 @@ use synod_engine::Corrupt;
 
 use crate::Runs;
 
-/// An entry's identity: no two different entries share it, since a leader gives each place one entry
-/// (Raft's Log Matching, figure 3; ZAB's zxid).
+/// An entry's unique identity. A leader creates at most one entry per index (Raft's Log Matching,
+/// figure 3; ZAB's zxid).
 #[derive(
     Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize,
 )]
 pub struct EntryId {
-    /// Its epoch; first, since who compares how far two logs have come looks at it first (Raft §5.4.1, ZAB
+    /// The entry's epoch. Declared first because logs are compared by epoch first (Raft §5.4.1, ZAB
     /// §IV.A).
     pub epoch: Epoch,
-    /// Its place.
+    /// The entry's position in the log.
     pub index: Index,
 }
 
@@ -35,13 +34,14 @@ pub struct Log {
     base: EntryId,
     /// The last entry that is not in memory; the base if all are.
     evicted: EntryId,
-    /// Where epochs begin among the evicted entries; the first may begin before them.
+    /// The first entry of each epoch among the evicted entries. The first epoch may start before
+    /// them.
     epochs: VecDeque<EntryId>,
     runs: Runs,
 }
 
 impl Log {
-    /// An empty log that goes on after `base`.
+    /// Creates an empty log that starts after `base`.
     #[must_use]
     pub fn after(base: EntryId) -> Self {
         Self { base, evicted: base, ..Self::default() }
@@ -53,8 +53,9 @@ impl Log {
         self.base
     }
 
-    /// Takes in entries that an earlier life wrote, in place of what it had from their first on. Of what was
-    /// before the first ones of all nothing is known but where it ended: [`settle_base`](Self::settle_base).
+    /// Replays entries persisted before a restart, replacing the log from their first index on. For
+    /// the entry before the first replayed batch only the index is known: see
+    /// [`settle_base`](Self::settle_base).
     ///
     /// # Errors
     /// [`Corrupt`], if they leave a gap or their epoch is lower than the one before.
@@ -72,8 +73,9 @@ impl Log {
         Ok(())
     }
 
-    /// Of the entry before the first one that was replayed only the index is known. If it is the last that the
-    /// snapshot contains, that says its epoch; if not, the first takes its place.
+    /// Determines the base's epoch after a replay, which yields only its index. If the base is the
+    /// snapshot's last entry, the snapshot gives the epoch. Otherwise the first replayed entry
+    /// becomes the base.
     pub fn settle_base(&mut self, snapshot: EntryId) {
         if self.base.index == snapshot.index {
             if self.evicted.index == snapshot.index {
@@ -85,7 +87,7 @@ impl Log {
         }
     }
 
-    /// The last entry of which only the epoch is known here; the base if all others are in memory.
+    /// The last evicted entry, or the base if all entries are in memory.
     #[must_use]
     pub fn evicted(&self) -> EntryId {
         self.evicted
@@ -125,10 +127,10 @@ impl Log {
         self.epoch_at(entry.index) == Some(entry.epoch)
     }
 
-    /// Adds a batch to the end.
+    /// Appends a batch.
     ///
     /// # Panics
-    /// If it does not follow the last entry.
+    /// If the batch does not follow the last entry.
     pub fn append(&mut self, batch: Batch) {
         assert_eq!(batch.first(), self.last().index.next(), "the log has no gaps");
         self.runs.put(batch);
@@ -146,7 +148,7 @@ impl Log {
         }
     }
 
-    /// Forgets the entries up to `to`.
+    /// Discards the entries up to `to`.
     pub fn compact(&mut self, to: Index) {
         let Some(epoch) = self.epoch_at(to) else { return };
         self.base = EntryId { epoch, index: to };
@@ -184,7 +186,7 @@ impl Log {
         self.runs.range(first, last)
     }
 
-    /// Sum of the sizes of the entries behind `index`, in bytes.
+    /// Total size of the entries after `index`, in bytes.
     #[must_use]
     pub fn size_behind(&self, index: Index) -> usize {
         self.runs.size_behind(index)
@@ -344,7 +346,7 @@ mod tests {
         assert_eq!(log.run_from(Index(10), 0), None);
     }
 
-    /// Whatever is asked of the epochs has the same answer, whether the entries are in memory or not.
+    /// Queries about epochs give the same answers for evicted entries as for entries in memory.
     #[test]
     fn evicted_entries_still_have_their_terms() {
         for (evicted, compacted) in (0..=9).flat_map(|to| (0..=9).map(move |base| (to, base))) {

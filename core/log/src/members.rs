@@ -1,7 +1,7 @@
-//! Who belongs to the group: as of the newest snapshot, and as the entries behind it change that (Raft §6).
+//! Group membership: as of the newest snapshot, and as changed by later entries (Raft §6).
 //!
-//! A membership counts from the moment that its entry is in the log, committed or not; if the entry is
-//! replaced, the one before it counts again.
+//! A membership takes effect as soon as its entry is in the log, committed or not. If the entry is
+//! replaced, the previous membership applies again.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -12,26 +12,26 @@ use synod_quorum::Quorum;
 
 use crate::{Standing, Successor};
 
-/// The memberships that the log knows, each with the index from which on it counts.
+/// The memberships in the log, each with the index at which it takes effect.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Members {
-    /// Never empty; the first is the one of the newest snapshot, or of the founders.
+    /// Never empty. The first is the newest snapshot's membership, or the founding one.
     known: VecDeque<(Index, Arc<Membership>)>,
-    /// Who decides by the newest.
+    /// The quorum of the newest membership.
     quorum: Quorum,
-    /// Whether both majorities of a joint membership decide: a rule.
+    /// Safety rule: whether a joint membership needs both majorities.
     both: bool,
 }
 
 impl Members {
-    /// Of a node that belongs to no group yet. `both` is whether both majorities of a joint membership
-    /// decide.
+    /// Creates the state of a node that belongs to no group yet. `both` is whether a joint
+    /// membership needs both majorities.
     pub fn none(both: bool) -> Self {
         let known = VecDeque::from([(Index::ZERO, Arc::default())]);
         Self { known, quorum: Quorum::default(), both }
     }
 
-    /// The newest membership: the one that counts.
+    /// The newest membership, which is the one in effect.
     pub fn current(&self) -> &Arc<Membership> {
         &self.newest().1
     }
@@ -43,12 +43,12 @@ impl Members {
         self.known.iter().rev().take(if is_settled { 1 } else { 2 }).map(|(_, members)| members)
     }
 
-    /// The entry that it came with.
+    /// The index at which the current membership took effect.
     pub fn since(&self) -> Index {
         self.newest().0
     }
 
-    /// Who decides.
+    /// The quorum of the current membership.
     pub fn quorum(&self) -> &Quorum {
         &self.quorum
     }
@@ -59,13 +59,13 @@ impl Members {
         &known.unwrap_or(&self.known[0]).1
     }
 
-    /// The priority of a member; 0 for who is none.
+    /// The priority of a member, or 0 for a non-member.
     pub fn priority(&self, node: NodeId) -> u8 {
         self.current().member(node).map_or(0, |member| member.priority)
     }
 
-    /// Those that may lead in place of `leader`, who knows how far each is: who votes, will go on voting,
-    /// and has a priority.
+    /// The members that may succeed `leader`: voters that are not leaving and have a priority above
+    /// 0. `standing` gives the progress of each.
     pub fn successors(
         &self,
         leader: NodeId,
@@ -81,9 +81,9 @@ impl Members {
         })
     }
 
-    /// What these wishes lead to, if the learners among the new voters have caught up with the log of
-    /// `leader`, which ends with `last`, and so many answer it that the change can be committed (Raft's thesis
-    /// §4.2.1). Arbiters have nothing to catch up with, and commit nothing.
+    /// Computes the membership after the changes in `wishes`. New voters must have caught up with
+    /// the log of `leader`, which ends at `last`. Enough voters must respond to commit the change
+    /// (Raft's thesis §4.2.1). Arbiters need not catch up, and do not count for the commit.
     ///
     /// # Errors
     /// [`Refusal::BadChange`], [`Refusal::NotCaughtUp`], or [`Refusal::TooFewVoters`].
@@ -110,13 +110,14 @@ impl Members {
         Ok(next)
     }
 
-    /// An entry at `index` says so.
+    /// Adopts the membership in the entry at `index`.
     pub fn adopt(&mut self, index: Index, membership: Arc<Membership>) {
         self.known.push_back((index, membership));
         self.decide();
     }
 
-    /// The entries from `from` on are gone; returns whether another membership counts now.
+    /// Removes the memberships from index `from` on. Returns whether the current membership
+    /// changed.
     pub fn truncate(&mut self, from: Index) -> bool {
         let before = self.known.len();
         while self.known.len() > 1 && self.since() >= from {
@@ -129,7 +130,8 @@ impl Members {
         fell_back
     }
 
-    /// These entries take the place of those from their first on; returns whether another membership counts now.
+    /// Accounts for a batch that replaces the log from its first index on. Returns whether the
+    /// current membership changed.
     pub fn replaced_by(&mut self, batch: &Batch) -> bool {
         let fell_back = self.truncate(batch.first());
         let Some(membership) = batch.members() else { return fell_back };
@@ -137,8 +139,7 @@ impl Members {
         true
     }
 
-    /// A snapshot reaches to `index`, as of which `membership` counts; what its entries said is not
-    /// asked for any more.
+    /// Replaces the memberships up to `index` with `membership`, from a snapshot that ends there.
     pub fn rebase(&mut self, index: Index, membership: Arc<Membership>) {
         self.known.retain(|(since, _)| *since > index);
         self.known.push_front((index, membership));
@@ -205,7 +206,7 @@ mod tests {
         assert!(!members.truncate(Index(1)), "what a snapshot says is never gone");
     }
 
-    /// Nodes 1 to 3 vote, the third without a priority, and node 4 learns.
+    /// Nodes 1 to 3 are voters, node 3 with priority 0. Node 4 is a learner.
     fn mixed() -> Members {
         let founder = |node| Member::founder(NodeId(node));
         let members = [

@@ -1,38 +1,39 @@
-//! What a node is to its group.
+//! A node's identity within its group.
 
 use synod_consensus::{MAX_MEMBERS, Member};
 use synod_engine::{ConfigError, Incarnation, NodeId};
 use synod_quorum::Voters;
 
-/// Who a node is, how its group began, and which life of its directory this is.
+/// A node's id, its group's initial voters, and the incarnation of its data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Part {
     /// This node.
     pub node: NodeId,
-    /// The voters of a new cluster, the same on all of them. They become the first record; after
-    /// that the records count and this is ignored. `None` on a node that is to join a cluster.
+    /// The voters of a new cluster, identical on all of them. They become the first record, after
+    /// which this setting is ignored. `None` on a node that joins an existing cluster.
     pub initial_voters: Option<Voters>,
-    /// Which life of its directory this is, where the driver keeps account of lives. A node that lost its
-    /// data reads on its way about members under its own name: only those of its own life are itself.
+    /// The incarnation of the data directory, if the driver tracks it. A node that lost its data
+    /// finds members with its own id while it catches up. Only a member with this incarnation is
+    /// the node itself.
     pub incarnation: Option<Incarnation>,
 }
 
 impl Part {
-    /// `node` of a new cluster of `voters`.
+    /// Describes `node` as a founding member of a new cluster of `voters`.
     pub fn founder(node: NodeId, voters: impl IntoIterator<Item = NodeId>) -> Self {
         Self { node, initial_voters: Some(Voters::new(voters)), incarnation: None }
     }
 
-    /// The same node after it lost all that it had: it founds nothing, and waits to be admitted.
+    /// Describes this node after it lost all its data: it founds no cluster and waits to be added.
     #[must_use]
     pub fn reborn(&self, incarnation: Incarnation) -> Self {
         Self { node: self.node, initial_voters: None, incarnation: Some(incarnation) }
     }
 
-    /// Checks it in itself.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         let voters = self.initial_voters.as_ref();
         ConfigError::among([
@@ -47,9 +48,9 @@ impl Part {
         ])
     }
 
-    /// Whether this member of the node's own name is the node as it is, and not one that lost its data
-    /// (what that one was entitled to, this one is not). A member of the first hour is meant as it was
-    /// founded.
+    /// Whether `member`, which has this node's id, is the current incarnation. The rights of an
+    /// incarnation that lost its data do not carry over. A member without a contact matches only a
+    /// founding node.
     #[must_use]
     pub fn is_this_life(&self, member: &Member) -> bool {
         let Some(incarnation) = self.incarnation else { return true };

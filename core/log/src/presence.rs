@@ -1,75 +1,76 @@
-//! Whether a follower answers its leader, and whether it is still a member.
+//! Tracks whether a follower responds to its leader, and whether it is still a member.
 
 use synod_consensus::{Index, Member};
 use synod_engine::Incarnation;
 
-/// Heartbeats that a member which was removed still gets, unless it acknowledges sooner.
+/// Number of heartbeats still sent to a removed member, unless it acknowledges its removal sooner.
 const FAREWELL_HEARTBEATS: u32 = 40;
 
-/// What a leader knows of a follower apart from its log.
+/// A leader's state for one follower, apart from replication progress.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Presence {
-    /// Which life of its directory is meant, if the members say so. Another one has nothing of this.
+    /// The incarnation of the follower's directory, if the membership has it. This state does not
+    /// apply to another incarnation.
     life: Option<Incarnation>,
-    /// Whether it answered since the last check of the quorum.
+    /// Whether the follower responded since the last quorum check.
     heard: bool,
-    /// Whether it had answered before that check.
+    /// Whether the follower responded in the interval before the last quorum check.
     heard_before: bool,
     leaving: Option<Leaving>,
 }
 
-/// A member that was removed, and should hear of it.
+/// A removed member that should still learn of its removal.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Leaving {
-    /// The entry by which it was.
+    /// The index of the entry that removed the member.
     since: Index,
-    /// Heartbeats since.
+    /// Heartbeats since the removal.
     age: u32,
 }
 
 impl Presence {
-    /// A member that was not heard yet.
+    /// Creates the state of a member that has not responded yet.
     pub fn of(member: &Member) -> Self {
         Self { life: life(member), ..Self::default() }
     }
 
-    /// Whether it is this member, as it is known: in the same life, and not removed in between.
+    /// Whether this state belongs to `member`: the same incarnation, and not removed since.
     pub fn is(&self, member: &Member) -> bool {
         self.life == life(member) && !self.is_leaving()
     }
 
-    /// It answered something.
+    /// Records a response from the follower.
     pub fn hear(&mut self) {
         self.heard = true;
     }
 
-    /// Whether it answered since the last check of the quorum.
+    /// Whether the follower responded since the last quorum check.
     pub fn was_heard(&self) -> bool {
         self.heard
     }
 
-    /// Whether it answered lately: within the last one or two checks of the quorum.
+    /// Whether the follower responded in the current or the previous quorum check interval.
     pub fn is_heard(&self) -> bool {
         self.heard || self.heard_before
     }
 
-    /// The quorum was checked.
+    /// Starts a new quorum check interval.
     pub fn checked(&mut self) {
         self.heard_before = core::mem::take(&mut self.heard);
     }
 
-    /// It is no member any more, by the entry `since`.
+    /// Records that the entry at `since` removed the follower.
     pub fn leave(&mut self, since: Index) {
         self.leaving.get_or_insert(Leaving { since, age: 0 });
     }
 
-    /// Whether it is no member any more.
+    /// Whether the follower was removed.
     pub fn is_leaving(&self) -> bool {
         self.leaving.is_some()
     }
 
-    /// At a heartbeat: whether it needs nothing more, since what it knows to be committed reaches its
-    /// removal, or it had time enough to hear of that.
+    /// Counts a heartbeat. Returns whether a removed follower can be dropped: its commit index
+    /// `knows` covers its removal, or the grace period is over.
     pub fn has_left(&mut self, knows: Index) -> bool {
         let Some(leaving) = &mut self.leaving else { return false };
         leaving.age += 1;
@@ -121,7 +122,8 @@ mod tests {
         assert_eq!([seen(true), seen(true)], [(false, true), (false, false)]);
     }
 
-    /// Raft's thesis §4.2.2 lets it fall silent; it should hear of its removal first, but not for ever.
+    /// Raft's thesis §4.2.2 lets the leader stop sending to a removed member. The member should
+    /// learn of its removal first, within a time limit.
     #[test]
     fn a_member_that_was_removed_has_left_once_it_knows_or_after_so_many_heartbeats() {
         let mut presence = Presence::default();

@@ -1,4 +1,5 @@
-//! The proposals of a leader's own user, each of which ends exactly once, and of its followers' users.
+//! A leader's pending proposals, from its local user and from followers. Each local proposal ends
+//! exactly once.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -8,23 +9,23 @@ use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Event, Index, Payload, Refusal};
 use synod_engine::{NodeId, Token};
 
-/// Whose proposal it is.
+/// The origin of a proposal.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Owner {
-    /// The local user's.
+    /// The local user.
     User(Token),
-    /// A follower's user's.
+    /// A follower's user.
     Peer(Forwarded),
 }
 
-/// A proposal that was forwarded, as its follower counts.
+/// The identity of a forwarded proposal, assigned by its follower.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Forwarded {
-    /// Whose user proposed it.
+    /// The follower that forwarded the proposal.
     pub from: NodeId,
-    /// The lane that it came in.
+    /// The lane: the follower's randomly chosen sequence id.
     pub lane: u64,
-    /// Its number in that lane.
+    /// The proposal's number in that lane.
     pub number: u64,
 }
 
@@ -44,15 +45,15 @@ impl Proposals {
         self.gathered_bytes
     }
 
-    /// A command was proposed.
+    /// Queues a command for the next flush.
     pub fn gather(&mut self, owner: Owner, command: Bytes) {
         let payload = Payload::Command(command);
         self.gathered_bytes += payload.size_bytes();
         self.gathered.push((owner, payload));
     }
 
-    /// Nobody waits for this proposal any more; returns whether it was still only gathered, and so
-    /// never takes effect.
+    /// Cancels a proposal. Returns whether it was not appended yet, in which case it never takes
+    /// effect.
     pub fn cancel(&mut self, token: Token) -> bool {
         let is_it = |(owner, _): &(Owner, Payload)| *owner == Owner::User(token);
         let Some(place) = self.gathered.iter().position(is_it) else { return false };
@@ -61,8 +62,8 @@ impl Proposals {
         true
     }
 
-    /// Turns what was gathered first into entries from `first` on, about `max_bytes` of them; `None` if
-    /// nothing is left.
+    /// Turns the oldest queued proposals into entries from `first` on, about `max_bytes` in total.
+    /// Returns `None` if the queue is empty.
     pub fn append(&mut self, first: Index, epoch: Epoch, max_bytes: usize) -> Option<Batch> {
         if self.gathered.is_empty() {
             return None;
@@ -93,24 +94,24 @@ impl Proposals {
         Some(batch)
     }
 
-    /// Takes out what was appended for followers.
+    /// Removes and returns the indices assigned to forwarded proposals.
     pub fn placed(&mut self) -> impl Iterator<Item = (Forwarded, Index)> {
         self.placed.drain(..)
     }
 
-    /// The entry at `index` was asked for by `token`.
+    /// Records that the request `token` created the entry at `index`.
     pub fn appended(&mut self, index: Index, token: Token) {
         self.appended.push_back((index, token));
     }
 
-    /// Takes out the proposals up to `last`, which are committed.
+    /// Removes and returns the proposals up to `last`, which are committed.
     pub fn committed(&mut self, last: Index) -> Vec<(Index, Token)> {
         let count = self.appended.partition_point(|(index, _)| *index <= last);
         self.appended.drain(..count).collect()
     }
 
-    /// It leads no more: ends the own user's proposals that were never appended. Other nodes hear of that
-    /// by other ways.
+    /// Refuses the local proposals that were never appended, when leadership ends. Followers learn
+    /// of the change by other means.
     pub fn refuse(&mut self, leader: Option<NodeId>) -> impl Iterator<Item = Event> + use<> {
         self.gathered_bytes = 0;
         let refusal = Refusal::NotLeader { leader };
@@ -121,7 +122,8 @@ impl Proposals {
         })
     }
 
-    /// ... and those that were, and are not committed: another leader may keep them or not.
+    /// Ends the appended but uncommitted proposals with an unknown outcome, since the next leader
+    /// may or may not keep them.
     pub fn lose(self) -> impl Iterator<Item = Event> {
         self.appended.into_iter().map(|(_, token)| Event::Unknown { token })
     }

@@ -1,35 +1,35 @@
-//! Whether a follower keeps up with what is written (Raft's thesis §4.2.1): it is not made a voter, nor a
-//! leader, before it does.
+//! Tracks whether a follower keeps up with new entries (Raft's thesis §4.2.1). A follower is not
+//! made a voter or a leader until it does.
 //!
-//! The thesis counts rounds: in each, a follower gets what there was when the round began, and it keeps up if
-//! that took it less than an election timeout. A heartbeat would be too short for a round: where the way there
-//! and back takes longer, nobody far away could ever keep up while anything is written.
+//! The thesis counts rounds. In each, the follower receives the entries that existed when the round
+//! began. It keeps up if the round takes less than an election timeout. One heartbeat would be too
+//! short a limit: a follower with a longer round trip could never keep up under load.
 
 use synod_consensus::Index;
 
-/// A round that took more heartbeats was too long.
+/// Maximum length of a round, in heartbeats, for the follower to count as caught up.
 const SWIFT_HEARTBEATS: u32 = 5;
 
-/// How a follower gets on.
+/// A follower's progress in catching up.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Pursuit {
-    /// What there was when the round began.
+    /// The leader's last index when the round began.
     goal: Index,
-    /// Heartbeats since; no more are counted than it takes to be too many.
+    /// Heartbeats since the round began, capped just above the limit.
     age: u32,
     has_caught_up: bool,
 }
 
 impl Default for Pursuit {
-    /// A follower of whom nothing is known: there was no round yet.
+    /// The state of a follower before its first round.
     fn default() -> Self {
         Self { goal: Index::ZERO, age: SWIFT_HEARTBEATS + 1, has_caught_up: false }
     }
 }
 
 impl Pursuit {
-    /// At a heartbeat: the follower has everything up to `matched`, of a log that ended with `before` at the
-    /// last one and ends with `last` now.
+    /// Updates the state at a heartbeat. The follower has everything up to `matched`. The log ended
+    /// at `before` at the previous heartbeat and ends at `last` now.
     pub fn heartbeat(&mut self, matched: Index, before: Index, last: Index) {
         let was_swift = self.age <= SWIFT_HEARTBEATS;
         if matched >= self.goal {
@@ -40,7 +40,7 @@ impl Pursuit {
         self.age = (self.age + 1).min(SWIFT_HEARTBEATS + 1);
     }
 
-    /// Whether it keeps up.
+    /// Whether the follower keeps up.
     #[must_use]
     pub fn has_caught_up(&self) -> bool {
         self.has_caught_up
@@ -53,8 +53,8 @@ mod tests {
 
     use super::*;
 
-    /// A log is a hundred entries long, ten more come with each heartbeat, and the follower has what there was so many heartbeats ago; whether
-    /// it keeps up, heartbeat by heartbeat.
+    /// Returns, for each heartbeat, whether a follower that lags `by` heartbeats keeps up. The log
+    /// starts with 100 entries and grows by 10 per heartbeat.
     fn late(by: u64) -> Vec<bool> {
         let mut pursuit = Pursuit::default();
         let heartbeat = |now: u64| {

@@ -1,11 +1,11 @@
-//! Reads at a node that does not lead: it asks its leader which index they must reach, once per flush
-//! for all that wait (Raft's thesis §6.4, last paragraph).
+//! Follower reads. Once per flush, a follower sends its leader one read-index request (a
+//! *question*) for all waiting reads (Raft's thesis §6.4, last paragraph).
 //!
-//! A read is answered only by a question that was asked after it. So every question has a name that no
-//! other life of this node uses, and an answer counts for the reads of that question and of earlier
-//! ones, not for later ones. A question that may be lost is asked again by the same name, and the answer
-//! to either copy counts: where an answer takes longer than a heartbeat, it still finds its reads. What is
-//! doubled finds nothing to answer. The leader's side is [`Reads`](crate::Reads).
+//! Only a request sent after a read arrived may answer that read. Each request therefore has an id
+//! that is unique across the node's incarnations. An answer applies to the reads of that request
+//! and of earlier ones, never later ones. A request that may be lost is resent with the same id,
+//! and the answer to either copy counts, so an answer that takes longer than a heartbeat is still
+//! useful. Duplicate answers have no effect. The leader's side is [`Reads`](crate::Reads).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -15,34 +15,35 @@ use serde::{Deserialize, Serialize};
 use synod_consensus::{Event, Index, Refusal};
 use synod_engine::{NodeId, Random, Token};
 
-/// The name of a question which index reads must reach, never used twice.
+/// The unique id of a read-index request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct ReadId {
-    /// Drawn at random by each life of a node: what was meant for another finds nobody.
+    /// A random value chosen once per run of the node, so that answers meant for another run are
+    /// ignored.
     pub life: u64,
-    /// Counts the questions of that life.
+    /// The request's sequence number within that run.
     pub number: u64,
 }
 
-/// What comes of a question.
+/// The answer to a read-index request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum ReadResult {
-    /// When the question arrived, nothing beyond this index had been committed.
+    /// The read index: no later entry was committed when the request arrived.
     Index(Index),
     /// Too many reads wait at the leader.
     Busy,
-    /// It does not lead.
+    /// The receiver is not the leader.
     NotLeader,
 }
 
-/// Names the questions of one life.
+/// Generates the request ids of one run of a node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ReadIds {
     newest: Option<ReadId>,
 }
 
 impl ReadIds {
-    /// A name that was never used, in this life or another.
+    /// Returns an id that was never used, in this run or another.
     fn next(&mut self, random: &mut Random) -> ReadId {
         let newest = self.newest.get_or_insert_with(|| ReadId { life: random.bits(), number: 0 });
         newest.number += 1;
@@ -50,21 +51,21 @@ impl ReadIds {
     }
 }
 
-/// The reads of a follower's own user.
+/// The pending reads of a follower's local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Questions {
-    /// For the next flush.
+    /// Reads that wait for the next flush.
     waiting: Vec<Token>,
-    /// In the order of their names.
+    /// Requests that were sent, in id order.
     asked: VecDeque<Question>,
-    /// Waiting for the log to be known as committed up to an index.
+    /// Reads that wait for the commit index to reach their read index.
     answered: VecDeque<(Index, Vec<Token>)>,
     len: usize,
-    /// Whether the next flush asks again for what was asked, since it may be lost.
+    /// Whether the next flush resends the newest request, which may be lost.
     asks_again: bool,
-    /// Heartbeats with a question and without any answer.
+    /// Consecutive heartbeats with a pending request and no answer.
     silence: u64,
-    /// Whether the timer that counts them runs.
+    /// Whether the retry timer is running.
     is_timed: bool,
 }
 
@@ -72,15 +73,15 @@ pub struct Questions {
 struct Question {
     id: ReadId,
     tokens: Vec<Token>,
-    /// Whether it had been asked when the timer last fired.
+    /// Whether the request was already sent when the timer last fired.
     is_old: bool,
 }
 
 impl Questions {
-    /// A read is asked for; refused while so many wait.
+    /// Queues a read.
     ///
     /// # Errors
-    /// [`Refusal::Busy`].
+    /// [`Refusal::Busy`] if `max_pending` reads are pending.
     pub fn ask(&mut self, token: Token, max_pending: usize) -> Result<(), Refusal> {
         if self.len >= max_pending {
             return Err(Refusal::Busy);
@@ -90,8 +91,8 @@ impl Questions {
         Ok(())
     }
 
-    /// The next question to ask, for all reads that wait; `None` if none does. The answer to it counts for
-    /// those of earlier questions, so it is also how these are asked again.
+    /// Returns the next request to send, for all waiting reads, or `None` if none is needed. Its
+    /// answer also covers earlier requests, so it serves as their retry.
     pub fn next(&mut self, ids: &mut ReadIds, random: &mut Random) -> Option<ReadId> {
         let asks_again = core::mem::take(&mut self.asks_again);
         if self.waiting.is_empty() {
@@ -102,8 +103,9 @@ impl Questions {
         Some(id)
     }
 
-    /// The leader answers question `id`. Its index counts for the reads of that question and of earlier
-    /// ones, unless answers need not be `fresh`; that it has none ends those of this question.
+    /// Handles the leader's answer to request `id`. An index applies to the reads of that request
+    /// and of earlier ones, or of all requests if the rule `fresh` is off. A refusal ends only the
+    /// reads of this request.
     pub fn answered(&mut self, id: ReadId, result: ReadResult, fresh: bool) -> Vec<Event> {
         let refusal = match result {
             ReadResult::Index(index) => {
@@ -139,7 +141,8 @@ impl Questions {
         }
     }
 
-    /// Answers the reads whose index was told, now that everything up to `commit` was.
+    /// Completes the reads whose read index is at most `commit`, the last index reported as
+    /// committed.
     pub fn ready(&mut self, commit: Index) -> impl Iterator<Item = Event> {
         core::iter::from_fn(move || {
             let (index, tokens) = self.answered.pop_front_if(|(index, _)| *index <= commit)?;
@@ -148,19 +151,21 @@ impl Questions {
         })
     }
 
-    /// Whether to set the timer now by which questions grow old: there are some, and it does not run.
+    /// Returns whether the caller must start the retry timer: requests are pending and the timer is
+    /// not running.
     pub fn starts_timer(&mut self) -> bool {
         let is_asking = !(self.asked.is_empty() && self.waiting.is_empty());
         is_asking && !core::mem::replace(&mut self.is_timed, true)
     }
 
-    /// Whether that timer runs.
+    /// Whether the retry timer is running.
     pub fn is_timed(&self) -> bool {
         self.is_timed
     }
 
-    /// The timer fired, after a heartbeat's time: if a question had all of it, the next flush asks again.
-    /// After so many heartbeats without any answer all reads end.
+    /// Handles the retry timer, which fires after one heartbeat interval. If a request was pending
+    /// for the whole interval, the next flush resends. After `patience` heartbeats without any
+    /// answer, all reads are refused.
     pub fn heartbeat_passed(
         &mut self,
         patience: u64,
@@ -174,7 +179,7 @@ impl Questions {
         gives_up.then(|| self.refuse(leader)).into_iter().flatten()
     }
 
-    /// Nobody waits for this read any more; returns whether it was here.
+    /// Cancels a read. Returns whether it was pending.
     pub fn cancel(&mut self, token: Token) -> bool {
         let asked = self.asked.iter_mut().map(|question| &mut question.tokens);
         let answered = self.answered.iter_mut().map(|(_, tokens)| tokens);
@@ -190,7 +195,7 @@ impl Questions {
         found
     }
 
-    /// The leader is lost, and with it all that it was asked: every read ends.
+    /// Refuses all reads, because the leader is lost.
     pub fn refuse(&mut self, leader: Option<NodeId>) -> impl Iterator<Item = Event> + use<> {
         let Self { waiting, asked, answered, .. } =
             core::mem::replace(self, Self { is_timed: self.is_timed, ..Self::default() });
@@ -223,13 +228,13 @@ mod tests {
         ReadId { life: LIFE, number }
     }
 
-    /// Asks for what waits.
+    /// Sends a request for the waiting reads.
     fn ask(questions: &mut Questions, number: u64) {
         let mut ids = ReadIds { newest: Some(id(number - 1)) };
         assert_eq!(questions.next(&mut ids, &mut Random::new(1)), Some(id(number)));
     }
 
-    /// A question for each of these tokens.
+    /// Sends one request for each token.
     fn asked(tokens: impl IntoIterator<Item = u64>) -> Questions {
         let mut questions = Questions::default();
         for token in tokens {
@@ -282,7 +287,8 @@ mod tests {
         assert_eq!((ready(&mut questions, 99), questions.len), (vec![], 1));
     }
 
-    /// Lets a heartbeat's time pass, in which nothing ends; the question that is asked then, if any is.
+    /// Lets one heartbeat interval pass, in which no read ends. Returns the request sent next, if
+    /// any.
     fn pass(questions: &mut Questions) -> Option<ReadId> {
         assert!(questions.starts_timer() && !questions.starts_timer());
         assert_eq!(questions.heartbeat_passed(9, None).collect::<Vec<_>>(), []);
@@ -302,7 +308,8 @@ mod tests {
         assert!(!questions.starts_timer(), "nothing is asked");
     }
 
-    /// Where a round trip takes longer than a heartbeat, every answer is to a question that was asked again.
+    /// If a round trip takes longer than a heartbeat, every answer arrives after its request was
+    /// resent.
     #[test]
     fn an_answer_that_comes_after_heartbeats_counts_for_its_reads_and_for_no_later_ones() {
         let mut questions = asked(1..=1);

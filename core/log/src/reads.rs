@@ -19,28 +19,29 @@ pub struct Reads {
     len: usize,
 }
 
-/// What is to be told to whom, once reads are answered.
+/// A read result and its recipient.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ReadAnswer {
-    /// To the leader's own user.
+    /// An event for the leader's local user.
     User(Event),
-    /// To a follower that asked.
+    /// An answer to a follower's read-index request.
     Node {
-        /// Which one.
+        /// The follower.
         node: NodeId,
-        /// What it asked.
+        /// The id of the request.
         id: ReadId,
         /// The answer.
         result: ReadResult,
     },
 }
 
-/// Who waits for the same index.
+/// The readers that wait for the same index.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Readers {
     /// Reads of the leader's own user.
     tokens: Vec<Token>,
-    /// Other nodes, with the newest question of each: its answer counts for their earlier ones too.
+    /// Other nodes, each with its newest request. The answer also covers that node's earlier
+    /// requests.
     nodes: Vec<(NodeId, ReadId)>,
 }
 
@@ -60,7 +61,7 @@ impl Readers {
         self.tokens.len() + self.nodes.len()
     }
 
-    /// They may be answered at `index`.
+    /// Answers all readers with the read index `index`.
     fn at(self, index: Index) -> impl Iterator<Item = ReadAnswer> {
         let Self { tokens, nodes } = self;
         let result = ReadResult::Index(index);
@@ -71,15 +72,15 @@ impl Readers {
 }
 
 impl Reads {
-    /// How many reads wait; the questions of a node in one round are one.
+    /// The number of pending reads. The requests of one node in one round count as one.
     pub fn count(&self) -> usize {
         self.len
     }
 
-    /// A read is asked for, to be confirmed by the next round; refused while so many wait.
+    /// Queues a local read for the next round.
     ///
     /// # Errors
-    /// [`Refusal::Busy`].
+    /// [`Refusal::Busy`] if `max_pending` reads are pending.
     pub fn ask(&mut self, token: Token, max_pending: usize) -> Result<(), Refusal> {
         if self.len >= max_pending {
             return Err(Refusal::Busy);
@@ -89,10 +90,10 @@ impl Reads {
         Ok(())
     }
 
-    /// Another node asks for its reads, which join the same round.
+    /// Queues another node's read-index request for the next round.
     ///
     /// # Errors
-    /// [`ReadResult::Busy`] to tell it, while so many wait.
+    /// [`ReadResult::Busy`], to be sent to that node, if `max_pending` reads are pending.
     pub fn ask_for(
         &mut self,
         node: NodeId,
@@ -112,7 +113,7 @@ impl Reads {
         Ok(())
     }
 
-    /// Nobody waits for this read any more; returns whether it was here.
+    /// Cancels a read. Returns whether it was pending.
     pub fn cancel(&mut self, token: Token) -> bool {
         let rounds = self.rounds.iter_mut().map(|round| &mut round.readers.tokens);
         let found = rounds.chain([&mut self.waiting.tokens]).any(|tokens| {
@@ -161,14 +162,15 @@ impl Reads {
         self.newest
     }
 
-    /// A majority has confirmed round `confirmed`: answers the reads of that one and of earlier ones.
+    /// Answers the reads of round `confirmed`, which a majority has confirmed, and of earlier
+    /// rounds.
     pub fn confirmed(&mut self, confirmed: u64) -> impl Iterator<Item = ReadAnswer> {
         let count = self.rounds.partition_point(|round| round.number <= confirmed);
         self.len -= self.rounds.range(..count).map(|round| round.readers.len()).sum::<usize>();
         self.rounds.drain(..count).flat_map(|round| round.readers.at(round.index))
     }
 
-    /// It leads no more: every read of the own user ends. Other nodes hear of that by other ways.
+    /// Refuses all local reads when leadership ends. Followers learn of the change by other means.
     pub fn refuse(self, leader: Option<NodeId>) -> impl Iterator<Item = Event> {
         let rounds = self.rounds.into_iter().flat_map(|round| round.readers.tokens);
         let refusal = Refusal::NotLeader { leader };
@@ -228,7 +230,7 @@ mod tests {
         assert_eq!(reads.refuse(None).collect::<Vec<_>>(), refused);
     }
 
-    /// Where a lease stands for the round.
+    /// A lease replaces the round.
     #[test]
     fn reads_that_are_answered_without_a_round_wait_no_more() {
         let mut reads = asked(1..=3);

@@ -1,11 +1,11 @@
-//! Batches in memory, by index: found from the end, cut to fit, and counted in bytes.
+//! Batches in memory, with lookup by index, slicing, and a total size in bytes.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use synod_consensus::{Batch, Index};
 
-/// Batches in the order of their indices; none lies over another, and there may be gaps.
+/// Batches in index order. They never overlap, but there may be gaps.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Runs {
     pub(crate) batches: VecDeque<Batch>,
@@ -19,7 +19,7 @@ impl Runs {
         self.size_bytes
     }
 
-    /// All of them.
+    /// Iterates over all batches.
     pub fn iter(&self) -> impl Iterator<Item = &Batch> {
         self.batches.iter()
     }
@@ -41,8 +41,9 @@ impl Runs {
         self.batches.range(self.place(index)..)
     }
 
-    /// The entries from `from` on that go into one message: of one epoch, one at least, and no more than `max_bytes` of
-    /// them. Small batches are joined, so that who lags far behind needs few messages.
+    /// The entries from `from` on that fit into one message: all of one epoch, at least one entry,
+    /// otherwise at most `max_bytes`. Small batches are joined, so that a lagging follower needs
+    /// few messages.
     #[must_use]
     pub fn run_from(&self, from: Index, max_bytes: usize) -> Option<Batch> {
         let batch = self.at(from)?;
@@ -71,7 +72,7 @@ impl Runs {
         self.reaching(first).map_while(move |batch| batch.slice(first..=last))
     }
 
-    /// Sum of the sizes of the entries behind `index`.
+    /// Total size of the entries after `index`, in bytes.
     #[must_use]
     pub fn size_behind(&self, index: Index) -> usize {
         let from = index.next();
@@ -82,7 +83,7 @@ impl Runs {
         self.reaching(from).map(size).sum()
     }
 
-    /// Puts a batch in place of what is there.
+    /// Inserts a batch, replacing any entries at the same indices.
     pub fn put(&mut self, batch: Batch) {
         self.size_bytes += batch.size_bytes();
         if self.last().is_none_or(|last| last.last() < batch.first()) {
@@ -133,7 +134,8 @@ impl Runs {
         }
     }
 
-    /// Takes out the first batch, if it does not reach beyond `to` and more than `max_bytes` are here.
+    /// Removes the first batch, if it ends at or before `to` and the total size exceeds
+    /// `max_bytes`.
     pub fn evict(&mut self, to: Index, max_bytes: usize) -> Option<Batch> {
         let is_too_much = self.size_bytes > max_bytes;
         let batch = self.batches.pop_front_if(|batch| is_too_much && batch.last() <= to)?;
@@ -141,8 +143,8 @@ impl Runs {
         Some(batch)
     }
 
-    /// The place of the first batch that ends at `index` or later. Nearly every question is about the
-    /// end, so the search begins there: one of the whole would touch memory that no cache holds.
+    /// The position of the first batch that ends at `index` or later. The search starts at the end,
+    /// where nearly all lookups are. A full binary search would cause cache misses.
     fn place(&self, index: Index) -> usize {
         let count = self.batches.len();
         let (mut low, mut high, mut step) = (0, count, 1);

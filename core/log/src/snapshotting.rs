@@ -1,29 +1,29 @@
-//! When a snapshot is due. The engine starts it, writes the checkpoint that names it, and compacts the log
-//! behind it.
+//! Decides when a snapshot is due. The engine starts the snapshot, writes the checkpoint that names
+//! it, and compacts the log.
 
 use synod_consensus::{Index, Snapshot};
 use synod_engine::{Blob, TaskId};
 
-/// How much log may gather behind a snapshot: knobs of the engine's configuration.
+/// Settings that limit the log's growth after a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct SnapshotBounds {
-    /// The next one is due when the entries behind the last weigh so many times what it weighs.
+    /// A snapshot is due when the entries since the last snapshot reach this multiple of its size.
     pub growth: u32,
-    /// After this many bytes of entries at the earliest.
+    /// Minimum bytes of entries before a snapshot is due by size.
     pub every_bytes: usize,
-    /// And after this many entries in any case.
+    /// Number of entries after which a snapshot is due regardless of size.
     pub every: u64,
-    /// Nothing more is appended while so many bytes are in no snapshot; half of it is the latest that one
-    /// comes due.
+    /// Maximum bytes of entries not covered by a snapshot. Beyond it nothing is appended. A
+    /// snapshot is due at half of this at the latest.
     pub max_log_bytes: usize,
 }
 
-/// What lies behind the newest snapshot.
+/// The log's progress since the newest snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Behind {
     /// The newest snapshot.
     pub snapshot: Option<Snapshot>,
-    /// What the state machine has applied.
+    /// The last index that the state machine has applied.
     pub applied: Index,
     /// Bytes of entries that were written since the snapshot.
     pub fresh_bytes: usize,
@@ -34,34 +34,37 @@ pub struct Behind {
 pub struct Snapshotting {
     bounds: SnapshotBounds,
     running: Option<TaskId>,
-    /// Whether the driver asked for it: then nothing is kept behind it for late followers.
+    /// Whether the driver requested the snapshot. If so, no earlier entries are kept for lagging
+    /// followers.
     is_asked: bool,
-    /// After a failure: not again before this much is applied, unless the driver asks or the log is full.
+    /// After a failure, the applied index required for the next attempt, unless the driver asks or
+    /// the log is full.
     not_before: Index,
 }
 
-/// Why one may be wanted.
+/// The reason to check whether a snapshot is needed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cause {
-    /// Entries were applied: perhaps one is due.
+    /// Entries were applied, so a snapshot may be due.
     Applied {
-        /// Whether a follower installs the newest.
+        /// Whether a follower is installing the newest snapshot.
         installs: bool,
     },
-    /// Time passes: perhaps the log is as long as it may become.
+    /// Time has passed, and the log may be full.
     Passing,
-    /// The driver asks, though none is due: the disk is short of room.
+    /// The driver requests a snapshot early because disk space is low.
     Asked,
 }
 
-/// What is to be done.
+/// The action that the engine must take.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wanted {
-    /// Nothing.
+    /// No action.
     Nothing,
-    /// A task that builds a snapshot; [`Snapshotting::begin`] is told which.
+    /// Start a task that builds a snapshot, and pass its id to [`Snapshotting::begin`].
     Snapshot,
-    /// The newest holds all that there is: a checkpoint that keeps nothing before it for late followers.
+    /// Write a checkpoint that keeps no earlier entries for lagging followers. The newest snapshot
+    /// is already up to date.
     Checkpoint,
 }
 
@@ -70,17 +73,18 @@ pub enum Wanted {
 pub struct Built {
     /// The last entry in it.
     pub index: Index,
-    /// Its bytes.
+    /// The snapshot's data.
     pub blob: Blob,
-    /// Whether the driver had asked for it: then nothing is kept behind it for late followers.
+    /// Whether the driver requested the snapshot. If so, no earlier entries are kept for lagging
+    /// followers.
     pub was_asked: bool,
 }
 
 impl SnapshotBounds {
-    /// How many bytes of entries behind the snapshot `last` make the next one due. Its size times
-    /// `growth`, for a snapshot writes the whole state, so that writing it all again and again adds
-    /// 1/`growth` to what the log writes anyhow; but `every_bytes` at least, and half of `max_log_bytes`
-    /// at most, so that there is room for what is written meanwhile.
+    /// Bytes of entries after the snapshot `last` at which the next snapshot is due: its size times
+    /// `growth`. Snapshots write the whole state, so they add 1/`growth` to the log's writes. The
+    /// result is at least `every_bytes`. Otherwise it is at most half of `max_log_bytes`, which
+    /// leaves room for writes during the snapshot.
     fn due_bytes(&self, last: Option<Snapshot>) -> usize {
         let size_bytes = last.map_or(0, |snapshot| snapshot.blob.size_bytes);
         let outweighs = size_bytes.saturating_mul(self.growth.into());
@@ -95,21 +99,21 @@ impl Behind {
         self.snapshot.map_or(Index::ZERO, |snapshot| snapshot.index)
     }
 
-    /// Entries that a snapshot would hold and the newest does not.
+    /// The number of applied entries that the newest snapshot does not cover.
     fn entries(&self) -> u64 {
         self.applied.0.saturating_sub(self.covered().0)
     }
 }
 
 impl Snapshotting {
-    /// None is being built.
+    /// Creates the state with no snapshot in progress.
     #[must_use]
     pub fn new(bounds: SnapshotBounds) -> Self {
         Self { bounds, running: None, is_asked: false, not_before: Index::ZERO }
     }
 
-    /// What is to be done for this cause. Who `is_member` knows who belongs to the group at what is applied: a
-    /// node that joined and has not read that yet cannot write it down.
+    /// Decides the action for `cause`. `is_member` is whether the node knows the membership at the
+    /// applied index. A node that has just joined may not, and then cannot record it in a snapshot.
     pub fn wanted(&mut self, cause: Cause, behind: Behind, is_member: bool) -> Wanted {
         let holds_more = behind.entries() > 0;
         let is_time = match cause {
@@ -131,8 +135,9 @@ impl Snapshotting {
         }
     }
 
-    /// Whether one is due. While a follower installs the newest one, the next waits until the log is half
-    /// again as long as it may become: what the follower has of it would be in vain.
+    /// Whether a snapshot is due. While a follower installs the newest snapshot, the entry limit
+    /// doubles and the byte limit moves halfway to `max_log_bytes`, because a new snapshot would
+    /// waste the partial transfer.
     fn is_due(&self, behind: Behind, installs: bool) -> bool {
         let mut max_entries = self.bounds.every;
         let mut max_bytes = self.bounds.due_bytes(behind.snapshot);
@@ -144,8 +149,9 @@ impl Snapshotting {
         entries >= max_entries || entries > 0 && behind.fresh_bytes >= max_bytes
     }
 
-    /// Whether the log is as long as it may become. Then one is due if it holds more than the last, though
-    /// the last attempt failed just now: nothing more is applied by which it would come due.
+    /// Whether the log has reached its maximum size. A snapshot of any newly applied entries is
+    /// then due even right after a failure, because no further entries would be applied to trigger
+    /// it.
     #[must_use]
     pub fn is_full(&self, behind: Behind) -> bool {
         behind.fresh_bytes > self.bounds.max_log_bytes
@@ -156,20 +162,20 @@ impl Snapshotting {
         self.not_before = Index::ZERO;
     }
 
-    /// Whether one may begin: none is being built, and the last did not fail just now.
+    /// Whether a snapshot may start: none is in progress, and no backoff after a failure applies.
     fn may_begin(&self, behind: Behind) -> bool {
         let is_time = behind.applied >= self.not_before || self.is_full(behind);
         self.running.is_none() && is_time
     }
 
-    /// This task builds one.
+    /// Records that `task` is building a snapshot.
     pub fn begin(&mut self, task: TaskId) {
         self.running = Some(task);
     }
 
-    /// A task has ended, with what it built if it could. The snapshot that takes the place of the newest, if it
-    /// was this task that built one and it holds more. If it could not, the next attempt waits for half as much
-    /// again.
+    /// Handles the end of a task, with its result if it succeeded. Returns the new snapshot if
+    /// `task` was the running snapshot task and its snapshot covers more than the newest. After a
+    /// failure, the next attempt waits for 50 % more entries.
     pub fn ended(
         &mut self,
         task: TaskId,

@@ -1,49 +1,48 @@
-//! Who leads in a leader's place, asked for ([`Transfer`]) or not ([`Takeover`]).
+//! Leadership transfer, on request ([`Transfer`]) or by priority ([`Takeover`]).
 //!
-//! A leader that hands over appends nothing more until its successor has all of its log, and leads on until
-//! somebody else does. A request for it ends exactly once: when it is known who leads next, or that nobody
-//! took over.
+//! During a transfer the leader appends nothing, so that its successor can catch up. It remains
+//! leader until another node is elected. A transfer request ends exactly once: when the next leader
+//! is known, or when no node took over.
 //!
-//! Unasked, a leader yields to a voter of higher priority, once that has been up to date for a while.
-//! Priorities are of no concern to the papers; the model is MongoDB's takeover by priority: the wait is
-//! longer for lower ranks, so that of two that come up together the higher one leads next, and leadership
-//! moves once. After each transfer that failed the wait doubles, so that a voter which cannot lead, for
-//! whatever reason, does not stop the group again and again. Where all priorities are equal, as they are
-//! by default, nothing happens.
+//! Without a request, a leader yields to a voter of higher priority that has been up to date for a
+//! while. The papers have no priorities; the model is MongoDB's priority takeover. Lower ranks wait
+//! longer, so if two voters start together, leadership moves once, to the higher one. The wait
+//! doubles after each failed transfer, so that a voter that cannot lead does not stall the group
+//! repeatedly. With equal priorities, the default, no takeover happens.
 //!
-//! Those that may lead are found by [`Members::successors`](crate::Members::successors).
+//! [`Members::successors`](crate::Members::successors) lists the eligible members.
 
 use synod_consensus::{Event, Index, Refusal};
 use synod_engine::{NodeId, Token};
 
-/// The wait for a takeover doubles at most so often.
+/// Maximum number of times that the takeover wait doubles.
 const MAX_DOUBLINGS: u32 = 6;
 
-/// How far a follower is, as its leader knows.
+/// A follower's progress, as known to its leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Standing {
-    /// Up to here it has the leader's log, durably.
+    /// The last index of the leader's log that is durable on the follower.
     pub matched: Index,
-    /// Whether it had, at the last heartbeat, all that there was at the one before.
+    /// Whether the follower kept up with the log as of the last heartbeat.
     pub caught_up: bool,
-    /// Whether it answered lately.
+    /// Whether the follower responded recently.
     pub is_heard: bool,
 }
 
-/// A member that may lead in the leader's place.
+/// A member that is eligible to succeed the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Successor {
-    /// Which one.
+    /// The member's id.
     pub node: NodeId,
-    /// Its priority, above 0.
+    /// The member's priority, above 0.
     pub priority: u8,
-    /// How far it is.
+    /// The member's replication progress.
     pub standing: Standing,
 }
 
 impl Successor {
-    /// The best of those that are heard, where the leader's log ends with `last`: who is up to date before
-    /// who is not, then who has the higher priority, then who has more.
+    /// Chooses among the responsive successors, given that the leader's log ends at `last`. Prefers
+    /// an up-to-date member, then a higher priority, then a longer log.
     pub fn best(successors: impl Iterator<Item = Self>, last: Index) -> Option<NodeId> {
         let heard = successors.filter(|it| it.standing.is_heard);
         let best = heard.max_by_key(|Self { priority, standing, .. }| {
@@ -54,21 +53,22 @@ impl Successor {
     }
 }
 
-/// A transfer of leadership under way.
+/// A leadership transfer in progress.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Transfer {
     successor: NodeId,
-    /// Who asked; `None` if the leader itself wants it.
+    /// The user's request, or `None` if the leader started the transfer itself.
     token: Option<Token>,
-    /// Whether the next flush calls the successor, if that is up to date.
+    /// Whether the next flush asks the successor to campaign, if it is up to date.
     due: bool,
-    /// Whether it was called.
+    /// Whether the successor was asked to campaign.
     called: bool,
 }
 
 impl Transfer {
-    /// To whom a user's request leads: the successor that it names, or the best. A request waits for no
-    /// other: while one is `under_way` the next is refused, but what the leader wanted by itself yields.
+    /// Chooses the target of a user's request: the `named` successor, or else the best one.
+    /// Requests are not queued: while another request is `under_way`, this one is refused. A
+    /// transfer that the leader started itself is overridden.
     ///
     /// # Errors
     /// [`Refusal::Busy`], or [`Refusal::NoSuccessor`].
@@ -88,48 +88,50 @@ impl Transfer {
         chosen.ok_or(Refusal::NoSuccessor)
     }
 
-    /// To this successor, as this request wishes, or the leader itself.
+    /// Creates a transfer to `successor`. `token` is the user's request, or `None` if the leader
+    /// starts it.
     #[must_use]
     pub fn to(successor: NodeId, token: Option<Token>) -> Self {
         Self { successor, token, due: true, called: false }
     }
 
-    /// Who shall lead.
+    /// The target of the transfer.
     #[must_use]
     pub fn successor(&self) -> NodeId {
         self.successor
     }
 
-    /// Whether a user asked for it.
+    /// Whether a user requested the transfer.
     #[must_use]
     pub fn is_asked(&self) -> bool {
         self.token.is_some()
     }
 
-    /// Whether this request asked for it.
+    /// Whether the request `token` started the transfer.
     #[must_use]
     pub fn is_for(&self, token: Token) -> bool {
         self.token == Some(token)
     }
 
-    /// Whether to call the successor, which is up to date: not twice before the next heartbeat.
+    /// Returns whether to ask the up-to-date successor to campaign now. True at most once per
+    /// heartbeat.
     pub fn call(&mut self) -> bool {
         self.called |= self.due;
         core::mem::take(&mut self.due)
     }
 
-    /// A heartbeat went out: the call may have been lost.
+    /// Allows a resend after a heartbeat, since the request to campaign may be lost.
     pub fn call_again(&mut self) {
         self.due = true;
     }
 
-    /// Who was called, and most likely leads next.
+    /// The successor, if it was asked to campaign. It is then the likely next leader.
     #[must_use]
     pub fn called(&self) -> Option<NodeId> {
         self.called.then_some(self.successor)
     }
 
-    /// The old leader knows now that `leader` leads, or that nobody does.
+    /// Ends the transfer once the old leader knows that `leader` leads, or that no node does.
     #[must_use]
     pub fn end(self, leader: Option<NodeId>) -> Option<Event> {
         let token = self.token?;
@@ -140,13 +142,13 @@ impl Transfer {
         })
     }
 
-    /// The local user no longer waits.
+    /// Ends the transfer because the local user cancelled it.
     #[must_use]
     pub fn cancel(self) -> Option<Event> {
         self.refused(Refusal::Cancelled)
     }
 
-    /// The successor did not take over in time.
+    /// Ends the transfer because the successor did not take over in time.
     #[must_use]
     pub fn give_up(self) -> Option<Event> {
         self.refused(Refusal::NoSuccessor)
@@ -157,16 +159,16 @@ impl Transfer {
     }
 }
 
-/// A voter of higher priority than the leader's.
+/// A takeover candidate: a voter with a higher priority than the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Heir {
     node: NodeId,
-    /// How many voters have a higher priority still.
+    /// The number of voters with an even higher priority.
     above: u64,
 }
 
 impl Heir {
-    /// The voter of the highest priority above the leader's `own` that is heard and has caught up.
+    /// Finds the responsive, caught-up voter with the highest priority above the leader's `own`.
     pub fn among(successors: impl Iterator<Item = Successor> + Clone, own: u8) -> Option<Self> {
         let better = successors.clone().filter(|Successor { priority, standing, .. }| {
             *priority > own && standing.is_heard && standing.caught_up
@@ -177,19 +179,20 @@ impl Heir {
     }
 }
 
-/// Whether an heir has waited for long enough.
+/// Tracks how long a takeover candidate has waited.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Takeover {
     heir: Option<NodeId>,
-    /// Heartbeats for which it has been the best.
+    /// Heartbeats for which `heir` has been the best candidate.
     heartbeats: u64,
-    /// Transfers to an heir that failed, in this reign.
+    /// Failed takeovers in this epoch.
     failures: u32,
 }
 
 impl Takeover {
-    /// At a heartbeat: who takes over now, unless a transfer is under way, after `wait` heartbeats if
-    /// nobody has a higher priority and nobody failed.
+    /// Counts a heartbeat and returns the node that should take over now, unless a transfer is in
+    /// progress. The delay is `wait` heartbeats if no voter has a higher priority and no takeover
+    /// has failed.
     pub fn heartbeat(
         &mut self,
         heir: Option<Heir>,
@@ -223,7 +226,7 @@ mod tests {
     const LAST: Index = Index(9);
     const TOKEN: Token = Token(1);
 
-    /// Node, priority, and how far it is; all are heard.
+    /// Creates a responsive successor with the given id, priority and progress.
     fn successor(node: u64, priority: u8, matched: u64, caught_up: bool) -> Successor {
         let standing = Standing { matched: Index(matched), caught_up, is_heard: true };
         Successor { node: NodeId(node), priority, standing }

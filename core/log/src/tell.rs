@@ -1,8 +1,7 @@
-//! Steps that are alike in all replicated logs, told in sentences: what was stored and what it replaced, what
-//! was committed and on whose word, what users were told.
+//! Describes in sentences the steps that all replicated logs share: entries stored and replaced,
+//! commits and their quorums, and events for users.
 //!
-//! Elections, refusals and how a leader finds out what its followers lack are each protocol's own: `tell.rs`
-//! there.
+//! Each protocol's own `tell.rs` describes its elections, rejections and follower catch-up.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -13,30 +12,31 @@ use synod_consensus::{
 };
 use synod_engine::{Effect, Input, NodeId, Scene, Span, Tale, all};
 
-/// Longer commands are not spelled out.
+/// Maximum length of a command that is printed, in bytes.
 const MOST_SPELLED: usize = 20;
 
-/// What a protocol calls what all of them do.
+/// A protocol's vocabulary for the shared steps.
 #[derive(Clone, Copy, Debug)]
 pub struct Words {
-    /// A leader puts an entry into its log.
+    /// The verb for a leader that adds an entry to its log.
     pub appended: &'static str,
-    /// A follower does.
+    /// The verb for a follower that adds an entry to its log.
     pub stored: &'static str,
-    /// A leader finds that a majority has an entry.
+    /// The verb for a leader that finds an entry on a majority.
     pub committed: &'static str,
-    /// What the majority did with it.
+    /// The verb for the majority that holds the entry.
     pub held: &'static str,
-    /// Another node hears of it.
+    /// The verb for another node that learns of the commit.
     pub learned: &'static str,
-    /// What can be said of an entry that was replaced.
+    /// The remark about an entry that was replaced.
     pub never: &'static str,
-    /// Whether entries stand alone: a new one replaces no later ones, and the same command in another epoch is
-    /// the same entry.
+    /// Whether entries are independent: a new one replaces no later ones, and the same command in
+    /// another epoch is the same entry.
     pub stands_alone: bool,
 }
 
-/// Tells what a step came to, as far as that is alike in all logs. Up to `stored` a leader's own disk has its log.
+/// Describes the protocol-independent effects of a step. `stored` is the last index that is durable
+/// on the leader.
 pub fn tell<E: Scripted>(scene: &Scene<'_, E>, tale: &mut Tale, words: &Words, stored: Index) {
     let (node, status) = (scene.node, scene.after.status());
     let leads = status.role == Role::Leader;
@@ -83,7 +83,8 @@ pub fn holders(status: &Status, stored: Index, index: Index) -> Vec<NodeId> {
     status.members.quorum().iter().filter(|node| matched(*node) >= index).collect()
 }
 
-/// Entries that a batch takes the place of, if they said something else: nobody was told that they are committed.
+/// Describes the entries that `batch` replaces with different ones. They were never reported as
+/// committed.
 fn replaced<E: Scripted>(scene: &Scene<'_, E>, tale: &mut Tale, words: &Words, batch: &Batch) {
     let new = |index: Index| {
         let place = index.0.checked_sub(batch.first().0)? as usize;
@@ -92,7 +93,8 @@ fn replaced<E: Scripted>(scene: &Scene<'_, E>, tale: &mut Tale, words: &Words, b
     cut(scene, tale, words, batch.first(), new);
 }
 
-/// Entries from `first` on are gone from a log; what `new` puts in their place may be the same.
+/// Describes the removal of the entries from `first` on, except those that `new` replaces with the
+/// same entry.
 pub fn cut<'a, E: Scripted>(
     scene: &Scene<'_, E>,
     tale: &mut Tale,
@@ -155,7 +157,7 @@ fn user_told(node: NodeId, event: &Event, tale: &mut Tale) {
     }
 }
 
-/// The first and the last entry of a batch, each as `2@1 (what it says)`.
+/// Formats the first and the last entry of a batch, each as `2@1 (payload)`.
 fn span<E: Scripted>(batch: &Batch) -> Span {
     let spell = |(index, payload)| one::<E>(index, batch.epoch(), payload);
     let mut entries = batch.iter().map(spell);
@@ -179,7 +181,7 @@ fn one<E: Scripted>(index: Index, epoch: Epoch, payload: &Payload) -> String {
     }
 }
 
-/// An entry as stories name it: its index, and the epoch as its protocol writes that.
+/// Formats an entry for narrated traces: its index, and its epoch in the protocol's notation.
 #[must_use]
 pub fn entry<E: Scripted>(index: Index, epoch: Epoch) -> String {
     format!("{index}@{}", E::spell(epoch))

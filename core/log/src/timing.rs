@@ -1,5 +1,5 @@
-//! When a node is silent, impatient and trusting, where a group elects by timeouts as Raft and Multi-Paxos
-//! do.
+//! Heartbeat, election timeout and lease settings for protocols that elect by timeout, such as Raft
+//! and Multi-Paxos.
 
 use core::time::Duration;
 
@@ -10,22 +10,22 @@ use crate::Lease;
 /// One day: far beyond any sensible timeout, and far from where nanoseconds overflow.
 pub const MAX_TIMEOUT_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// How often a leader is heard, how long it is missed, and what clocks are good for. The defaults suit a
-/// cluster within one data centre.
+/// The heartbeat interval, election timeouts and lease setting. The defaults suit a cluster within
+/// one data centre.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timing {
     /// The shortest election timeout. Several heartbeats, so that one lost or late heartbeat is not
     /// taken for a dead leader.
     pub election_timeout_min_ms: u64,
-    /// The longest election timeout. Twice the shortest, so that candidates rarely meet and split votes are
-    /// rare (Raft's thesis §9.3).
+    /// The longest election timeout. Twice the shortest, so that split votes are rare (Raft's
+    /// thesis §9.3).
     pub election_timeout_max_ms: u64,
-    /// The leader is heard at least this often. Far above the round trip, far below the timeout.
+    /// Interval between heartbeats. Far above the round-trip time, far below the election timeout.
     pub heartbeat_ms: u64,
-    /// How far clocks can be trusted, so that a leader may read without asking a majority each time
-    /// (Raft's thesis §6.4.1). Off unless somebody vouches for the clocks of all nodes. A node that is
-    /// started with it taken away, or with a shorter `election_timeout_min_ms`, must have been down for as
-    /// long as that was.
+    /// Enables leases, so that a leader can read without asking a majority each time (Raft's thesis
+    /// §6.4.1). Off by default, because it needs a bound on the drift of all nodes' clocks. Before
+    /// restarting a node without leases, or with a shorter `election_timeout_min_ms`, keep it down
+    /// for the old `election_timeout_min_ms`.
     pub lease: Option<Lease>,
 }
 
@@ -41,10 +41,10 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// Checks the knobs against each other.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         ConfigError::among([
             (self.heartbeat_ms == 0, "heartbeat_ms must be above 0"),
@@ -67,7 +67,7 @@ impl Timing {
         ])
     }
 
-    /// Between two heartbeats.
+    /// The interval between heartbeats.
     #[must_use]
     pub fn heartbeat(&self) -> Duration {
         Duration::from_millis(self.heartbeat_ms)
@@ -92,7 +92,8 @@ mod tests {
 
     use super::*;
 
-    /// Of each bound the last value that passes, and the first that is refused by the knob's name.
+    /// For each limit, the last valid value passes and the first invalid one gives an error that
+    /// names the setting.
     #[test]
     fn every_knob_is_refused_from_its_bound_on() {
         type Set = fn(&mut Timing, u64);

@@ -1,5 +1,5 @@
-//! What is committed and the state machine has not taken in: it lies in memory until then, so it is
-//! bounded by refusing proposals and entries while it is too much.
+//! Committed entries that the state machine has not applied yet. They stay in memory, so proposals
+//! and entries are refused while there are too many.
 
 use alloc::collections::VecDeque;
 
@@ -15,20 +15,21 @@ pub struct Unapplied {
 }
 
 impl Unapplied {
-    /// The user is told that this is committed.
+    /// Records a batch that was reported to the user as committed.
     pub fn committed(&mut self, batch: &Batch) {
         self.batches.push_back((batch.last(), batch.size_bytes()));
         self.size_bytes += batch.size_bytes();
     }
 
-    /// The state machine has taken in everything up to `index`.
+    /// Records that the state machine has applied everything up to `index`.
     pub fn applied(&mut self, index: Index) {
         while let Some((_, size_bytes)) = self.batches.pop_front_if(|(last, _)| *last <= index) {
             self.size_bytes -= size_bytes;
         }
     }
 
-    /// Whether it is too far behind to be given more, while so many entries are committed and not applied.
+    /// Whether the state machine lags too far to accept more. `entries` is the number of committed,
+    /// unapplied entries.
     #[must_use]
     pub fn lags(&self, bounds: &Bounds, entries: u64) -> bool {
         entries > bounds.max_unapplied_entries || self.size_bytes > bounds.max_unapplied_bytes

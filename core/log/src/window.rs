@@ -1,11 +1,11 @@
-//! What a leader has sent to one follower and is not acknowledged yet: bounded in messages and bytes, for
-//! it lies in the queues of the link.
+//! Unacknowledged messages from a leader to one follower. Their number and size are bounded,
+//! because they occupy the link's queues.
 
 use alloc::collections::VecDeque;
 
 use synod_consensus::Index;
 
-/// The messages with entries that are under way, in the order of their last entries.
+/// The in-flight messages with entries, ordered by their last entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Window {
     in_flight: VecDeque<(Index, usize)>,
@@ -19,20 +19,20 @@ impl Window {
         self.in_flight.len() < max_messages && self.size_bytes < max_bytes
     }
 
-    /// A message with entries up to `last` was sent.
+    /// Records a sent message with entries up to `last`.
     pub fn sent(&mut self, last: Index, size_bytes: usize) {
         self.in_flight.push_back((last, size_bytes));
         self.size_bytes += size_bytes;
     }
 
-    /// Everything up to `index` is acknowledged.
+    /// Records that everything up to `index` is acknowledged.
     pub fn acknowledged(&mut self, index: Index) {
         while let Some((_, size_bytes)) = self.in_flight.pop_front_if(|(last, _)| *last <= index) {
             self.size_bytes -= size_bytes;
         }
     }
 
-    /// What was under way may be lost.
+    /// Forgets all in-flight messages, which may be lost.
     pub fn clear(&mut self) {
         self.in_flight.clear();
         self.size_bytes = 0;

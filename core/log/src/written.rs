@@ -1,4 +1,5 @@
-//! Which of a node's records hold the entries of its log, so that a checkpoint knows what to keep.
+//! Maps log entries to the records that hold them, so that a checkpoint knows which records to
+//! keep.
 
 use alloc::collections::VecDeque;
 use core::hash::{Hash, Hasher};
@@ -19,7 +20,7 @@ pub struct Written {
 struct Stretch {
     /// The first of the records.
     number: u64,
-    /// The first entry in it.
+    /// The first entry in the records.
     first: Index,
     /// The last entry in them that no later record replaces.
     last: Index,
@@ -27,7 +28,8 @@ struct Stretch {
 }
 
 impl Written {
-    /// No record yet. Those that follow each other are counted together up to this size.
+    /// Creates an empty map. Consecutive records are grouped into stretches of up to
+    /// `max_stretch_bytes`.
     pub fn new(max_stretch_bytes: usize) -> Self {
         Self { count: 0, stretches: VecDeque::new(), max_stretch_bytes }
     }
@@ -37,12 +39,12 @@ impl Written {
         self.count == 0
     }
 
-    /// A record without entries was written.
+    /// Counts a record without entries.
     pub fn other(&mut self) {
         self.count += 1;
     }
 
-    /// A record with these entries was written; it replaces what the log had from their first on.
+    /// Counts a record with these entries, which replace the log from their first index on.
     pub fn entries(&mut self, batch: &Batch) {
         self.count += 1;
         let (before, last, size_bytes) =
@@ -65,7 +67,7 @@ impl Written {
         }
     }
 
-    /// A record was written that cuts the log behind `last`.
+    /// Counts a record that truncates the log after `last`.
     pub fn truncated(&mut self, last: Index) {
         self.count += 1;
         for stretch in self.stretches.iter_mut().rev().take_while(|stretch| stretch.last > last) {
@@ -73,9 +75,9 @@ impl Written {
         }
     }
 
-    /// A snapshot covers everything up to `index`: gives up the oldest records, so that about
-    /// `keep_bytes` of entries before it are kept. How many of the newest records a checkpoint must keep,
-    /// and the last entry that is given up, if any is.
+    /// Drops the oldest records after a snapshot up to `index`, keeping about `keep_bytes` of the
+    /// entries that it covers. Returns how many of the newest records a checkpoint must keep, and
+    /// the last dropped entry, if any.
     pub fn keep(&mut self, index: Index, keep_bytes: usize) -> (u64, Option<Index>) {
         let covered = self.stretches.iter().take_while(|stretch| stretch.last <= index);
         let mut size_bytes: usize = covered.map(|stretch| stretch.size_bytes).sum();
@@ -86,8 +88,8 @@ impl Written {
             size_bytes -= stretch.size_bytes;
             given_up = Some(stretch.last);
         }
-        // What was replaced from its beginning on stands before what replaced it: nothing could be
-        // replayed from there.
+        // A replay cannot start at a stretch that was replaced entirely, because that stretch
+        // precedes its replacement.
         while self.stretches.pop_front_if(|stretch| stretch.last < stretch.first).is_some() {}
         (self.stretches.front().map_or(0, |stretch| self.count + 1 - stretch.number), given_up)
     }
@@ -112,13 +114,14 @@ impl Written {
         self.stretches.get(place).map(|stretch| (stretch.number, last))
     }
 
-    /// The log was given up: no record holds entries.
+    /// Records that the log was discarded: no record holds entries.
     pub fn clear(&mut self) {
         self.stretches.clear();
     }
 }
 
-/// Seen from the newest record: how many there were before makes no difference.
+/// Hashes record numbers relative to the newest record, so the number of earlier records does not
+/// matter.
 impl Hash for Written {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         for Stretch { number, first, last, size_bytes } in &self.stretches {
@@ -135,7 +138,7 @@ mod tests {
 
     use super::*;
 
-    /// 8 bytes an entry.
+    /// Creates a batch with 8 bytes per entry.
     fn batch(first: u64, last: u64) -> Batch {
         let count = (last - first + 1) as usize;
         Batch::new(Index(first), Epoch(1), vec![Payload::Noop; count])
@@ -201,7 +204,8 @@ mod tests {
         assert_eq!(written.holding(Index(21), 1000), None);
     }
 
-    /// The first record kept must not begin behind one that is kept after it: nothing could be replayed.
+    /// The first kept record must not start at a later index than a record kept after it, or the
+    /// replay would fail.
     #[test]
     fn a_stretch_that_is_replaced_from_its_beginning_is_not_continued() {
         let mut written = Written::new(1000);
