@@ -1,54 +1,59 @@
-//! A node that could have a majority, but whose log is behind, catches up before it campaigns again.
+//! Catch-up without a leader: a node that could get a majority, but whose log is behind, fetches
+//! the missing entries before it campaigns again.
 //!
-//! **Why.** In the constrained shape of Omni-Paxos (EuroSys 2023, section 2) everyone hears one node only,
-//! and that one was away while the others went on: who could get a majority may not lead (§5.4.1), and
-//! who may lead cannot get one. Plain Raft waits there until a link comes back. The same happens where
-//! the only up-to-date node has priority 0. The model is MongoDB's catch-up; what is pulled are log
-//! entries with the terms that they have.
+//! **Why.** In the constrained partition of Omni-Paxos (EuroSys 2023, section 2), all nodes can
+//! reach only one node, whose log is stale. That node could get a majority but may not lead
+//! (§5.4.1). The nodes that may lead cannot get a majority. Plain Raft stalls until a link
+//! recovers. It also stalls if the only up-to-date node has priority 0. The model is MongoDB's
+//! catch-up. Pulled entries keep their original terms.
 //!
-//! **How.** A voter that hears no leader and refuses a pre-vote only since its own log is more up to date
-//! says what that ends with. A candidate whose pre-vote campaign came to nothing *pulls* from the best of
-//! these: it names its last entry and one that both are known to hold, at first the last committed one,
-//! and gets the entries behind the later of the two that the other holds, piece by piece. When its log ends as the other's did, it campaigns. It
-//! acknowledges nothing to anyone, and nobody but the puller changes. Nobody serves, or takes in, a pull
-//! while there is a leader: that brings everyone up to date.
+//! **How.** A voter without a leader may refuse a pre-vote only because its own log is more up to
+//! date. It then includes its last entry in the reply. A candidate whose pre-vote campaign failed
+//! *pulls* from the best of these voters. It sends its last entry and an entry that both are known
+//! to hold, initially its last committed one. The voter picks the later of the two that it holds,
+//! and returns the entries after it, piece by piece. The candidate campaigns when its log ends as
+//! the voter's did. It acknowledges nothing, and no other node changes state. Pulls are neither
+//! served nor accepted while there is a leader, because the leader brings all nodes up to date.
 //!
-//! **Why it is safe.** Let L be the puller's log, which ends in term l, and M the other's when it answered,
-//! at least as up to date as L: last(M) >= last(L), the comparison of §5.4.1. What of L departs from M is
-//! cut. Two things must stay true of that.
+//! **Why it is safe.** Let L be the puller's log, which ends in term l. Let M be the sender's log
+//! when it answered, at least as up to date as L: last(M) >= last(L), the comparison of §5.4.1. The
+//! part of L that diverges from M is truncated. Two properties must hold.
 //!
-//! *No leader counts this node for what it cuts.* A leader of term t commits by counting who holds some
-//! entry f of term t itself (§5.4.2). So only if f is in L, and then t <= l, may this node be counted.
-//! Claim: then M holds f as well, or f is never committed by counting.
+//! *No leader counts this node for a truncated entry.* A leader of term t commits by counting the
+//! holders of some entry f of term t itself (§5.4.2). This node can be counted only if f is in L,
+//! and then t <= l. Claim: M then holds f as well, or f is never committed by counting.
 //!
-//! * If both logs end in the same term, M holds last(L): its leader wrote both, at most one per index, and
-//!   L's is not behind M's. By Log Matching L is the beginning of M, and nothing is cut.
-//! * Else M ends in a later term u > l >= t, with an entry that the leader of u wrote. If f was committed
-//!   in term t, or a majority had it before u's leader was elected, then by Leader Completeness that
-//!   leader had it, and before its own entries; by Log Matching so has M. If not, a majority had by then
-//!   promised to take nothing from the leader of t any more, so it never will be by that one.
+//! * If both logs end in the same term, M holds last(L): that term's leader wrote both last
+//!   entries, at most one per index, and L's is not after M's. By Log Matching L is a prefix of M,
+//!   and nothing is truncated.
+//! * Otherwise M ends in a later term u > l >= t, with an entry that the leader of u wrote. Suppose
+//!   f was committed in term t, or a majority had it before u's leader was elected. By Leader
+//!   Completeness that leader had f before its own entries, and by Log Matching M has f too. If
+//!   not, a majority had by then promised to accept nothing more from the leader of t, so that
+//!   leader never commits f.
 //!
-//! *No leader believes that this node still holds what it cuts.* The leader of this node's own term may live
-//! on among others, and t may be later than u: it was told of entries of L from before its term, as it
-//! brought this node up to date, and none of its own arrived. It counts this node for nothing yet; but it
-//! says in its heartbeats how far the logs agree, and the node would commit up to there. So before
-//! anything is cut the node enters the next term, and that is durable first: the leader of the old one
-//! reaches it no more. That is the rule [`Rules::new_term_before_cut`]. An entry that is committed among
-//! others may be cut here, as it may by a leader of an earlier term in plain Raft; what invariant 7 says
-//! is that this happens to no log that may have been counted.
+//! *No leader believes that this node still holds a truncated entry.* The leader of this node's own
+//! term may still be active elsewhere, and t may be later than u. While that leader brought this
+//! node up to date, the node may have acknowledged entries of L from before term t, and received
+//! none of term t. The leader does not count this node for any commit yet. But its heartbeats state
+//! how far the logs agree, and the node would commit up to there. The node therefore durably enters
+//! the next term before it truncates, and then rejects the old leader. That is the rule
+//! [`Rules::new_term_before_cut`]. An entry that is committed elsewhere may be truncated here, as
+//! it may be by a leader of an earlier term in plain Raft. Invariant 7 states that this never
+//! happens to a log that may have been counted.
 //!
-//! By Log Matching again, what both hold is where they begin alike, and what comes behind it is as some
-//! leader wrote it: the node is as if it had followed that leader. This holds after every piece, so it may
-//! crash in between, and the other may be another one, or have another log, the next time. It needs M to
-//! be at least as up to date as L *when the piece is taken in*: a piece that comes late, when the node has
-//! followed a leader meanwhile, could cut what that leader counted. That is the rule
-//! [`Rules::catch_up_on_better_log_only`].
+//! By Log Matching again, the entries that both logs hold are a common prefix, and the entries
+//! after it are as some leader wrote them. The node's state is as if it had followed that leader.
+//! This holds after every piece, so the node may crash between pieces, and the next piece may come
+//! from another node or another log. M must be at least as up to date as L *when the piece is
+//! accepted*. A late piece, arriving after the node has followed a leader, could truncate entries
+//! that this leader counted. That is the rule [`Rules::catch_up_on_better_log_only`].
 //!
-//! The pieces say the sender's term, which is at least that of all its entries, and count only in that
-//! term: so no log holds an entry of a later term than its node's.
+//! A piece carries the sender's term, which is at least that of all its entries, and is valid only
+//! in that term. No log therefore holds an entry of a later term than its node's.
 //!
-//! **Limits.** Who has compacted what the puller lacks, or has it on disk only, sends nothing: snapshots
-//! and old log come from leaders only.
+//! **Limits.** A voter sends nothing if the missing entries are compacted or only on disk. Only
+//! leaders send snapshots and evicted entries.
 //!
 //! Next: `elections.rs`.
 
@@ -62,7 +67,7 @@ use crate::state::State;
 use crate::{EntryId, Message, Raft, Rules};
 
 impl<R: Rules> Raft<R> {
-    /// Asks for what the log lacks, if the campaign that came to nothing found a better one.
+    /// Requests missing entries, if the failed campaign found a more up-to-date log.
     pub(crate) fn pull(&self, context: &mut Context<'_, Self>, better: Option<(EntryId, NodeId)>) {
         let State { log, commit, .. } = &self.state;
         if let Some((_, from)) = better.filter(|(last, _)| *last > log.last()) {
@@ -94,8 +99,8 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Takes in a piece of a better log: replaces its own from where they differ, in a new term. Campaigns
-    /// once it has all of it, and asks for more until then.
+    /// Accepts a piece of a more up-to-date log. Conflicting entries are replaced, in a new term.
+    /// Campaigns once the log is complete, and otherwise requests the next piece.
     pub(crate) fn pulled(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -135,7 +140,7 @@ impl<R: Rules> Raft<R> {
     }
 }
 
-/// The entries from `first` on, in batches, as many as one message takes. None, if they are not in
+/// The entries from `first` on that fit into one message, in batches. Empty if they are not in
 /// memory.
 fn piece<R: Rules>(state: &State<R>, first: Index) -> Vec<Batch> {
     let mut room = state.config.bounds.max_append_bytes;

@@ -1,29 +1,30 @@
-//! Every knob of a Raft node.
+//! The settings of a Raft node.
 
 use synod_engine::{ConfigError, NodeId, Sound};
 use synod_log::{Bounds, MAX_TIMEOUT_MS, Part, Timing};
 
-/// How a node behaves. The defaults suit a cluster within one data centre on ordinary disks.
+/// A node's settings. The defaults suit a cluster within one data centre on ordinary disks.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
-    /// What it is to its group.
+    /// The node's identity within its group.
     pub part: Part,
-    /// How often a leader is heard, and how long it is missed.
+    /// The heartbeat interval, election timeouts and lease setting.
     pub timing: Timing,
-    /// A voter of higher priority leads once it was heard and up to date for this long; longer for each
-    /// voter of a higher priority still, and after each time that it failed to take over. Long enough that
-    /// a node which just restarted, or comes and goes, moves leadership once. `None`: never.
+    /// Time for which a voter of higher priority must be responsive and up to date before it takes
+    /// over. The wait grows for each voter of even higher priority, and after each failed takeover.
+    /// The default is long enough that a restarted or flapping node moves leadership only once.
+    /// `None` disables takeovers.
     pub priority_takeover_ms: Option<u64>,
-    /// A leader that nobody asks for anything falls quiet after so many heartbeats, and its group with it,
-    /// until something happens. For nodes with thousands of groups; needs a driver that closes the links
-    /// of peers which died or stand still. `None`: never.
+    /// Number of idle heartbeats after which the leader and its group hibernate until the next
+    /// activity. Intended for nodes with thousands of groups. Needs a driver that closes the links
+    /// to dead or paused peers. `None` disables hibernation.
     pub hibernate_after_heartbeats: Option<u32>,
-    /// Whether a follower sends its user's proposals on to its leader. Off: a client that goes to the
-    /// leader itself saves a hop.
+    /// Whether a follower forwards its user's proposals to the leader. Off by default, because a
+    /// client that contacts the leader directly saves a hop.
     pub forward_proposals: bool,
-    /// How much it takes, sends, and keeps.
+    /// Limits on what the node accepts, sends and keeps.
     pub bounds: Bounds,
-    /// The rules it keeps.
+    /// The safety rules in force.
     pub rules: R,
 }
 
@@ -35,12 +36,12 @@ impl Config<Sound> {
 }
 
 impl<R> Config<R> {
-    /// The defaults, keeping `rules`.
+    /// The default settings, with the safety rules `rules`.
     pub fn with_rules(node: NodeId, voters: impl IntoIterator<Item = NodeId>, rules: R) -> Self {
         Self::of(Part::founder(node, voters), rules)
     }
 
-    /// The defaults for a node that takes part like this, keeping `rules`.
+    /// The default settings for the node that `part` describes, with the safety rules `rules`.
     pub fn of(part: Part, rules: R) -> Self {
         Self {
             part,
@@ -53,10 +54,10 @@ impl<R> Config<R> {
         }
     }
 
-    /// Checks the knobs against each other.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         self.part.check()?;
         self.timing.check()?;
@@ -80,8 +81,9 @@ mod tests {
 
     use super::*;
 
-    /// Of each bound the last value that passes, and the first that is refused by the knob's name. What all
-    /// logs share has tables of its own; here is one knob of each, for it must be asked.
+    /// For each limit, the last valid value passes and the first invalid one gives an error that
+    /// names the setting. The shared settings have their own tests; one of each kind here shows
+    /// that their checks are called.
     #[test]
     fn every_knob_is_refused_from_its_bound_on() {
         type Set = fn(&mut Config, u64);

@@ -1,8 +1,8 @@
-//! Who may campaign, and how a node answers whoever does (§5.2, §5.4.1; thesis §3.10, §4.2.3, §9.6).
+//! Rules for starting a campaign and for answering one (§5.2, §5.4.1; thesis §3.10, §4.2.3, §9.6).
 //!
-//! A leader that is heard is not deposed: neither by pre-votes (thesis §9.6) nor by votes (thesis
-//! §4.2.3), unless it wished so itself. Who has a higher term and is not listened to gets back in by its
-//! answers to the leader, which then steps down.
+//! A live leader is not deposed by pre-votes (thesis §9.6) or by votes (thesis §4.2.3), unless it
+//! started a transfer. A node whose higher term is ignored rejoins through its replies to the
+//! leader, which then steps down.
 //!
 //! Next: the private `role::candidate`, and `role::leader::transfer`.
 
@@ -13,9 +13,9 @@ use crate::role::{Asks, Becomes, Campaign, Candidate, Role};
 use crate::{EntryId, Message, Raft, Rules, Term, Timer};
 
 impl<R: Rules> Raft<R> {
-    /// Whether a leader was heard within the shortest election timeout, so that nobody is needed in its
-    /// place, or has this node's promise. A leader hears itself: it steps down when no majority answers
-    /// (thesis §6.2).
+    /// Whether this node has a live leader: one that it received from within the shortest election
+    /// timeout, or that holds its lease promise. Always true on a leader, which steps down when no
+    /// majority responds (thesis §6.2).
     pub(crate) fn hears_leader(&self, now: Instant) -> bool {
         let is_bound = !self.state.bound_for(now).is_zero();
         is_bound
@@ -26,15 +26,16 @@ impl<R: Rules> Raft<R> {
             }
     }
 
-    /// Whether it comes of a campaign that no leader wished for, while there is one: it changes nothing,
-    /// not even the term (thesis §4.2.3).
+    /// Whether `message` belongs to a campaign against a live leader that started no transfer. Such
+    /// a message changes nothing, not even the term (thesis §4.2.3).
     pub(crate) fn would_depose_a_leader(&self, now: Instant, message: &Message) -> bool {
         let is_unasked =
             matches!(message, Message::Vote { transfer: false, .. } | Message::Pull { .. });
         is_unasked && message.term() > self.state.term() && self.hears_leader(now)
     }
 
-    /// Would this node vote for the sender in `term`? Promises nothing, changes nothing.
+    /// Answers whether this node would vote for the sender in `term`. Makes no promise and changes
+    /// no state.
     pub(crate) fn pre_vote_asked(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -53,8 +54,8 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// RequestVote, receiver's part (figure 2). A leader that wishes for a successor releases from what
-    /// it was promised.
+    /// RequestVote, receiver's part (figure 2). A leadership transfer releases the node from its
+    /// lease promise.
     pub(crate) fn vote_asked(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -81,8 +82,8 @@ impl<R: Rules> Raft<R> {
         context.send(from, Message::VoteReply { term, granted });
     }
 
-    /// An answer to a campaign, if that is still the one this node is in; `better` is how the log of who
-    /// refuses ends, if it is the better one.
+    /// Counts a reply, if it belongs to the current campaign. `better` is the last entry of a
+    /// refusing voter whose log is more up to date.
     pub(crate) fn answer(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -103,8 +104,8 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// The leader wants this node in its place (thesis §3.10). It campaigns at once, if its log still is
-    /// what the leader's was: who was overtaken since would only stop the group.
+    /// Handles `TimeoutNow` (thesis §3.10). Campaigns at once if the log still ends with `last`. A
+    /// node that has fallen behind since would only stall the group.
     pub(crate) fn told_to_campaign(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -117,7 +118,8 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Nobody was heard for an election timeout (§5.2), or a campaign came to nothing for as long.
+    /// Handles the election timeout: the leader was silent (§5.2), a campaign failed, or a leader
+    /// must check its quorum.
     pub(crate) fn election_timeout(&mut self, context: &mut Context<'_, Self>) {
         self.state.backoff.timed_out(self.state.term());
         if let Role::Candidate(Candidate { better, .. }) = self.role {
@@ -139,7 +141,7 @@ impl<R: Rules> Raft<R> {
                 if let Some(transfer) = follower.transfer.take() {
                     context.emit_all_now(transfer.end(None));
                 }
-                // It may have been removed; whom it heard last need not lead any more.
+                // This node may have been removed, and its last known leader may be out of date.
                 Becomes::Follower { leader: None }
             }
             Role::Candidate(_) => Becomes::Follower { leader: None },

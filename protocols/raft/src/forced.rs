@@ -1,12 +1,14 @@
-//! Forced recovery: a majority is lost for good, and an operator makes one survivor the whole group.
+//! Forced recovery: after a majority is lost permanently, an operator makes one survivor the whole
+//! group.
 //!
-//! This breaks the promise that Raft makes, since the lost majority may have committed what the survivor
-//! never saw; so it is never done by an engine on its own, and only between two lives of a node. The
-//! driver must fence the old members off (a new cluster id does), or there may be two groups.
+//! This breaks Raft's guarantee, because the lost majority may have committed entries that the
+//! survivor never received. An engine therefore never does it on its own, and it is done only while
+//! the node is stopped. The driver must fence off the old members, for example with a new cluster
+//! id. Otherwise there may be two groups.
 //!
-//! The survivor's log is kept whole: its last entries may have been committed. A membership of the
-//! survivor alone is put behind it, in a term that no leader of the old group had, and the survivor
-//! elects itself and commits all of it.
+//! The survivor's whole log is kept, because its last entries may have been committed. A membership
+//! with only the survivor is appended, in a term that no leader of the old group had. The survivor
+//! then elects itself and commits the whole log.
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -17,16 +19,16 @@ use crate::record::HardState;
 use crate::state::{Context, State};
 use crate::{Raft, Rules};
 
-/// How far the term leaps, so that it is beyond whatever the lost majority elected meanwhile.
+/// Amount added to the term, to exceed any term that the lost majority may have reached.
 const TERM_LEAP: u64 = 1 << 20;
 
 impl<R: Rules> Raft<R> {
-    /// Makes this node, which has replayed its records and not been started, the only member of its
-    /// group. What is persisted must be durable before its next life.
+    /// Makes this node the only member of its group. Call it after the replay and before the start.
+    /// The persisted records must be durable before the node restarts.
     ///
     /// # Errors
-    /// [`NothingToRecover`] if it never belonged to a group, or not as the life that it is, as far as it
-    /// knows; nothing was changed.
+    /// [`NothingToRecover`] if the node's log shows no group, or no membership of this incarnation.
+    /// Nothing was changed.
     pub fn force_alone(&mut self, context: &mut Context<'_, R>) -> Result<(), NothingToRecover> {
         let State { hard, members, log, config, .. } = &self.state;
         let known = members.current();
@@ -51,12 +53,13 @@ impl<R: Rules> Raft<R> {
     }
 }
 
-/// Why a node cannot be made a group of its own.
+/// The reason why forced recovery is impossible on a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NothingToRecover {
-    /// It never belonged to a group.
+    /// The node never belonged to a group.
     NoGroup,
-    /// Its log names no member that it is: it was being added, or lost its data. It would never lead.
+    /// The log does not list this incarnation as a member: the node was being added, or lost its
+    /// data. It could never become leader.
     NoMember,
 }
 

@@ -1,6 +1,7 @@
-//! Figure 3 as folds over the steps of all nodes. Each step costs what it changed.
+//! Checks the invariants of figure 3 incrementally, over the steps of all nodes. The cost of a
+//! check is proportional to what the step changed.
 //!
-//! What the logs held is seen by core's [`Histories`].
+//! Core's [`Histories`] tracks the contents of the logs.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -14,29 +15,29 @@ use synod_log::{Histories, Places};
 use crate::role::Role;
 use crate::{AppendResult, Message, Raft, Record, Rules, Term};
 
-/// What the nodes did so far, as far as the invariants need it.
+/// The invariant checker, with the history that it needs.
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Invariants {
-    /// Who led each term.
+    /// The leader of each term.
     leaders: BTreeMap<Term, NodeId>,
-    /// What the logs held, and what was committed.
+    /// The history of all logs and commits.
     histories: Histories,
     nodes: BTreeMap<NodeId, Node>,
-    /// Whom each node told of its vote in each term, across crashes.
+    /// The vote that each node sent in each term, kept across crashes.
     votes: BTreeMap<(Term, NodeId), NodeId>,
-    /// The place that a leader gave to each forwarded proposal.
+    /// The index that a leader assigned to each forwarded proposal.
     places: Places,
-    /// Leaders that rest.
+    /// Leaders that are hibernating.
     resting: BTreeSet<NodeId>,
 }
 
-/// What one node was when it was looked at last.
+/// A node's state at its last check.
 #[derive(Clone, Hash, Debug, Default)]
 struct Node {
     leads: Option<Term>,
-    /// Whether the newest membership in its log is a joint one.
+    /// Whether the newest membership in the node's log is joint.
     joint: bool,
-    /// Up to where it told the leader of a term to have that leader's log.
+    /// The highest term and index that the node acknowledged to a leader.
     acknowledged: (Term, Index),
 }
 
@@ -105,7 +106,8 @@ impl<R: Rules> synod_engine::Invariants<Raft<R>> for Invariants {
         self.leads_alone(step)
     }
 
-    /// Only what was told counts, and it counts across crashes.
+    /// Records votes and acknowledgements only when they are actually sent. They stay binding
+    /// across crashes.
     fn performed(&mut self, id: NodeId, effect: &Effect<Raft<R>>) -> Result<(), Violation> {
         let Effect::Send { to: To::Node(to), message, .. } = effect else { return Ok(()) };
         match message {
@@ -135,7 +137,7 @@ impl<R: Rules> synod_engine::Invariants<Raft<R>> for Invariants {
         Ok(())
     }
 
-    /// What a node promised in an earlier incarnation binds nobody; Election Safety holds all the same.
+    /// Forgets the promises of the node's earlier incarnation. Election Safety must still hold.
     fn wiped(&mut self, node: NodeId) {
         self.nodes.remove(&node);
         self.histories.wiped(node);
@@ -169,7 +171,7 @@ impl<R: Rules> synod_engine::Invariants<Raft<R>> for Invariants {
 }
 
 impl Invariants {
-    /// A vote was told: 6. One Vote Per Term.
+    /// Checks a vote that was sent: 6. One Vote Per Term.
     fn voted(&mut self, node: NodeId, term: Term, candidate: NodeId) -> Result<(), Violation> {
         let other = *self.votes.entry((term, node)).or_insert(candidate);
         if other == candidate {
@@ -179,8 +181,8 @@ impl Invariants {
         Err(violation("One Vote Per Term")(detail))
     }
 
-    /// Entries entered a log: 2. Leader Append-Only, 3. Log Matching, 7. Committed Entries Stay, 10.
-    /// Acknowledged Entries Stay.
+    /// Checks appended entries: 2. Leader Append-Only, 3. Log Matching, 7. Committed Entries Stay,
+    /// 10. Acknowledged Entries Stay.
     fn wrote<R: Rules>(
         &mut self,
         id: NodeId,
@@ -223,7 +225,8 @@ impl Invariants {
         self.histories.extend(id, batch).map_err(violation("Log Matching"))
     }
 
-    /// A log was replaced by what follows `base`: 5. State Machine Safety, 3. Log Matching.
+    /// Checks a log that was replaced by the entries after `base`: 5. State Machine Safety, 3. Log
+    /// Matching.
     fn rewrote(&mut self, id: NodeId, base: Index, entries: &[Batch]) -> Result<(), Violation> {
         self.histories.rebase(id, base).map_err(violation("State Machine Safety"))?;
         entries.iter().try_for_each(|batch| {
@@ -249,7 +252,7 @@ impl Invariants {
         }
     }
 
-    /// Someone leads: 1. Election Safety, 4. Leader Completeness.
+    /// Checks a change of leadership: 1. Election Safety, 4. Leader Completeness.
     fn leads<R: Rules>(
         &mut self,
         id: NodeId,

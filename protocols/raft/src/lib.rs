@@ -1,23 +1,24 @@
 //! Raft (Ongaro and Ousterhout, 2014) as a pure engine.
 //!
-//! **The problem.** A cluster of nodes agrees on one growing log although nodes crash and messages
-//! are lost, late, doubled and out of order, and goes on as long as a majority is up and connected.
+//! **The problem.** A cluster agrees on one growing log, although nodes crash and messages are
+//! lost, delayed, duplicated and reordered. It makes progress as long as a majority is up and
+//! connected.
 //!
-//! **The roles.** A *leader*, at most one per term, decides the order of entries and replicates them;
-//! *followers* store and acknowledge; a *candidate* campaigns when no leader is heard, first for
-//! pre-votes, so that a node which merely lost its link disturbs nobody, then for votes.
+//! **The roles.** A *leader*, at most one per term, orders entries and replicates them. *Followers*
+//! store and acknowledge them. A *candidate* campaigns when the leader is silent. It asks for
+//! pre-votes before votes, so that a node that merely lost its link does not disrupt the others.
 //!
 //! | message | from, to | meaning | paper |
 //! |---|---|---|---|
-//! | `PreVote`, `PreVoteReply` | candidate, all | would you vote for me? | thesis §9.6 |
+//! | `PreVote`, `PreVoteReply` | candidate, all | asks whether the receiver would vote | thesis §9.6 |
 //! | `Vote`, `VoteReply` | candidate, all | RequestVote | §5.2, §5.4.1 |
-//! | `Append`, `AppendReply` | leader, follower | AppendEntries with entries, or a question how far the logs agree | §5.3 |
+//! | `Append`, `AppendReply` | leader, follower | AppendEntries with entries, or a probe of how far the logs agree | §5.3 |
 //! | `Heartbeat`, `HeartbeatReply` | leader, follower | AppendEntries without entries; confirms reads, and grants leases | §5.2, §8, thesis §6.4 |
-//! | `TimeoutNow` | leader, successor | campaign at once in my place | thesis §3.10 |
-//! | `ReadIndex`, `ReadIndexReply` | follower, leader | which index must my reads reach? | thesis §6.4 |
-//! | `Forward`, `Forwarded` | follower, leader | my user's proposals; their places in the log | |
-//! | `Rest` | leader, follower | nothing is to be done: fall quiet | |
-//! | `Pull`, `Pulled` | candidate, voter | my campaign came to nothing since your log is better: send it | |
+//! | `TimeoutNow` | leader, successor | asks the successor to campaign at once | thesis §3.10 |
+//! | `ReadIndex`, `ReadIndexReply` | follower, leader | requests the index that reads must wait for | thesis §6.4 |
+//! | `Forward`, `Forwarded` | follower, leader | forwarded proposals; their log indices | |
+//! | `Rest` | leader, follower | the group is idle and hibernates | |
+//! | `Pull`, `Pulled` | candidate, voter | fetches entries from a more up-to-date log after a failed campaign | |
 //! | `Install` | leader, follower | InstallSnapshot; answered by `AppendReply` | §7 |
 //!
 //! # Invariants (figure 3)
@@ -25,16 +26,16 @@
 //! 1. **Election Safety**: at most one leader is elected in a term.
 //! 2. **Leader Append-Only**: a leader never overwrites or deletes entries of its log.
 //! 3. **Log Matching**: two logs with an entry of the same index and term are the same up to it.
-//! 4. **Leader Completeness**: an entry committed in a term is in the log of the leaders of all later
-//!    terms.
-//! 5. **State Machine Safety**: no two nodes are told different committed entries for an index.
-//! 6. **One Vote Per Term**: no node tells two candidates of a term that it votes for them (§5.2).
-//! 7. **Committed Entries Stay**: a log that holds a committed entry, and ends in the term that it was
-//!    committed in or later, never loses it.
-//! 8. **Forwarded Once**: a proposal that a follower forwarded has one place in its leader's log.
-//! 9. **Lease Safety**: while a leader holds a lease, nobody leads a later term (thesis §6.4.1).
-//! 10. **Acknowledged Entries Stay**: what a node told the leader of a term to have, it has as long as it is in that
-//!     term, and after a crash.
+//! 4. **Leader Completeness**: an entry committed in a term is in the log of the leaders of all
+//!    later terms.
+//! 5. **State Machine Safety**: no two nodes report different committed entries for an index.
+//! 6. **One Vote Per Term**: no node sends its vote to two candidates of a term (§5.2).
+//! 7. **Committed Entries Stay**: a log that holds a committed entry, and ends in the term that it
+//!    was committed in or later, never loses it.
+//! 8. **Forwarded Once**: a forwarded proposal has at most one index in its leader's log.
+//! 9. **Lease Safety**: while a leader holds a lease, no node leads a later term (thesis §6.4.1).
+//! 10. **Acknowledged Entries Stay**: a node keeps the entries that it acknowledged to a term's
+//!     leader as long as it is in that term, even across a crash.
 //!
 //! # Where it departs from the paper
 //!
@@ -59,20 +60,20 @@
 //!
 //! # What is left out
 //!
-//! Witnesses, which would count for what is committed; forwarding of changes and transfers: their refusal
-//! names the leader.
+//! Witnesses, which would count towards commits. Forwarding of membership changes and transfers:
+//! their refusal names the leader.
 //!
 //! # Reading order
 //!
-//! [`Message`], [`Record`], core's [`synod_log`], the private `state`, then [`Raft`] with its dispatch table and
-//! the roles; [`Rules`] and [`Invariants`] say what must not break.
+//! [`Message`], [`Record`], core's [`synod_log`], the private `state`, then [`Raft`] with its
+//! dispatch table and the roles. [`Rules`] and [`Invariants`] state the safety requirements.
 //!
 //! | section | file |
 //! |---|---|
 //! | figure 2, state | `state`, `record` (persistent), `progress` (`nextIndex`, `matchIndex`); core's `log`, `members`, `written` |
 //! | figure 2, rules for servers; §5.1 terms | `node`, `terms` |
 //! | figure 4 and §5 roles | `role`, `role/follower`, `role/candidate`, `role/leader` |
-//! | §5.2 election, §5.4.1 who may win; thesis §9.6 pre-vote | `elections`, `role/candidate`; timeouts: `role/follower`, `config` (§5.6, §9.3) |
+//! | §5.2 election, §5.4.1 election restriction; thesis §9.6 pre-vote | `elections`, `role/candidate`; timeouts: `role/follower`, `config` (§5.6, §9.3) |
 //! | thesis §4.2.3 disruptive servers | `elections` |
 //! | thesis §3.10 transfer | `role/leader/transfer` (the leader, and priorities), `elections` (its successor) |
 //! | §5.3 replication, thesis §10.2.1 parallel writes | `role/leader/replication`, `progress` (the leader), `role/follower` |
@@ -81,8 +82,8 @@
 //! | thesis §6.2 leaders step down | `role/leader/replication` |
 //! | §7 compaction and InstallSnapshot | `compaction` (when: core's `snapshotting`), `role/leader/replication`, `role/follower` |
 //! | §8, thesis §6.4 reads | `role/leader/reading`; at followers `role/follower/reading`; core's `reads`, `questions`, `lease` |
-//! | figure 3 | `invariants`; what it rests on: `rules` |
-//! | none of the papers | `catch_up`, `role/leader/rest`, `forced`, `view`; core's `proposals`, `forwards` (what a user waits for) |
+//! | figure 3 | `invariants`; the rules behind them: `rules` |
+//! | none of the papers | `catch_up`, `role/leader/rest`, `forced`, `view`; core's `proposals`, `forwards` (pending user requests) |
 //!
 //! Papers: D. Ongaro, J. Ousterhout, *In Search of an Understandable Consensus Algorithm (Extended
 //! Version)*, 2014 ("§", "figure"); D. Ongaro, *Consensus: Bridging Theory and Practice*, 2014
@@ -120,5 +121,5 @@ pub use rules::{MEANINGS, RULES, Rules};
 pub use synod_log::{Answer, EntryId, Lease, Log, ReadId, ReadResult};
 pub use view::View;
 
-/// A term: a reign of at most one leader (§5.1).
+/// A term: a period with at most one leader (§5.1).
 pub type Term = synod_consensus::Epoch;

@@ -1,27 +1,29 @@
-//! What Raft nodes say to each other.
+//! The messages between Raft nodes.
 //!
-//! # What is sent now, and why it may be
+//! # Messages that are sent immediately, and why that is safe
 //!
-//! Everything is held until the sender's records are durable, but for these:
+//! Every message is held until the sender's records are durable, except these:
 //!
-//! * **Append** and **Heartbeat** reveal entries that their leader may not have on disk yet, and it
-//!   does not count itself until it has (its own acknowledgement is a held message to itself). They
-//!   reveal its term too, but that is durable: it asked for votes in held messages, and leads.
-//! * **HeartbeatReply** says that its sender had seen no higher term *when it answered*. A read rests
-//!   on a majority of such answers: a later leader needs a vote of one of them, cast afterwards. That
-//!   stays true if the sender then forgets the term, so nothing needs to be durable. Its promise, where
-//!   leases are used, is kept by a restart without any record: see `lease.rs`.
-//! * **Rest** says no more than a heartbeat, and that there is nothing else to say.
-//! * **TimeoutNow** promises nothing and reveals no more than an append does. Whoever obeys it makes its
-//!   own term and vote durable first.
-//! * **ReadIndex** promises nothing, and goes to a leader whose term its sender is in: no news to it.
-//! * **ReadIndexReply** says that an index was committed and current, which a majority's answers and
-//!   disks vouch for, in a term that is durable: its sender leads it. (Where the sender does not lead,
-//!   it is held.)
-//! * **Forward** promises nothing, and goes to a leader whose term its sender is in. **Forwarded** says
-//!   where a leader put it in its log: no more than the append that follows it.
-//! * **PreVote** and **PreVoteReply** promise nothing: they speak of a term that may come to be. (A
-//!   refusal that names the sender's own term is held, since that is an identity.)
+//! * **Append** and **Heartbeat** reveal entries that the leader may not have on disk yet. The
+//!   leader does not count itself until it has them (its own acknowledgement is a held message to
+//!   itself). They also reveal its term, which is already durable because its vote requests were
+//!   held.
+//! * **HeartbeatReply** states that its sender had seen no higher term *when it answered*. A read
+//!   relies on a majority of such replies: a later leader needs a later vote from one of their
+//!   senders. That stays true if the sender then forgets the term, so nothing needs to be durable.
+//!   A lease promise survives a restart without any record: see `lease.rs`.
+//! * **Rest** reveals no more than a heartbeat, plus that the leader is idle.
+//! * **TimeoutNow** promises nothing and reveals no more than an append. Its receiver makes its own
+//!   term and vote durable before it campaigns.
+//! * **ReadIndex** promises nothing, and goes to the leader of the sender's term, which already
+//!   knows that term.
+//! * **ReadIndexReply** states that an index was committed and current, which a majority's replies
+//!   and disks guarantee. Its term is durable, because the sender leads it. (A reply from a
+//!   non-leader is held.)
+//! * **Forward** promises nothing, and goes to the leader of the sender's term. **Forwarded** gives
+//!   the assigned indices, which reveals no more than the append that follows.
+//! * **PreVote** and **PreVoteReply** promise nothing: they refer to a possible future term. (A
+//!   refusal carries the sender's actual term, so it is held.)
 
 mod display;
 
@@ -36,14 +38,15 @@ use synod_log::{Answer, EntryId, ReadId, ReadResult};
 
 use crate::Term;
 
-/// No log comes near it; beyond it, indices could not be counted on.
+/// Upper bound on indices in messages. No real log comes near it, and larger values could overflow.
 const LAST_INDEX: Index = Index(1 << 62);
 
-/// A message. All carry the sender's term (§5.1), the pre-vote's being the term that may come.
+/// A message between nodes. Each carries the sender's term (§5.1), except that a pre-vote carries
+/// the proposed term.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
-    /// Would you vote for me in this term? From a node that has not heard of its leader, to all
-    /// (thesis §9.6).
+    /// Asks whether the receiver would vote for the sender in `term`. Sent to all voters when the
+    /// leader is silent (thesis §9.6).
     PreVote {
         /// The term that an election would be held in.
         term: Term,
@@ -54,26 +57,26 @@ pub enum Message {
     PreVoteReply {
         /// The term that was asked about if granted, else the sender's own.
         term: Term,
-        /// Whether it would.
+        /// Whether the sender would vote for the candidate.
         granted: bool,
-        /// The last entry of its log, if that is more up to date and it knows no leader who would share
-        /// it.
+        /// The sender's last entry, if its log is more up to date and it has no live leader.
         better: Option<EntryId>,
     },
     /// RequestVote: from a candidate to all (§5.2).
     Vote {
         /// The candidate's term.
         term: Term,
-        /// The last entry of its log (§5.4.1).
+        /// The last entry of the candidate's log (§5.4.1).
         last: EntryId,
-        /// Whether the leader wished it: then also who hears that leader may vote (thesis §4.2.3).
+        /// Whether the campaign is a leadership transfer. If so, nodes with a live leader may vote
+        /// too (thesis §4.2.3).
         transfer: bool,
     },
-    /// Answer to `Vote`; the candidate's own vote comes to it in the same form.
+    /// Answer to `Vote`. A candidate sends its own vote to itself in this form.
     VoteReply {
         /// The voter's term.
         term: Term,
-        /// Whether it votes for the candidate.
+        /// Whether the sender votes for the candidate.
         granted: bool,
     },
     /// AppendEntries: from the leader to a follower (§5.3).
@@ -82,29 +85,32 @@ pub enum Message {
         term: Term,
         /// The entry before the new ones.
         previous: EntryId,
-        /// The new entries; none to ask how far the logs agree.
+        /// The new entries, or `None` to probe how far the logs agree.
         entries: Option<Batch>,
-        /// What the leader knows to be committed.
+        /// The leader's commit index.
         commit: Index,
     },
-    /// Answer to `Append` and `Install`; the leader's own disk answers it in the same form.
+    /// Answer to `Append` and `Install`. A leader acknowledges its own disk writes to itself in
+    /// this form.
     AppendReply {
         /// The follower's term.
         term: Term,
-        /// How far the logs agree.
+        /// The extent to which the logs agree.
         result: AppendResult,
     },
-    /// AppendEntries without entries: the leader is there (§5.2), and something was committed.
+    /// AppendEntries without entries: shows that the leader is alive (§5.2) and carries its commit
+    /// index.
     Heartbeat {
         /// The leader's term.
         term: Term,
-        /// What the leader knows to be committed; counts up to what the follower knows to share.
+        /// The leader's commit index. Applies only as far as the follower knows that the logs
+        /// agree.
         commit: Index,
-        /// Up to here the leader knows the follower's log to be its own, by an answer of this term.
-        /// A follower that forgot (it restarted, or campaigned in vain) knows it again: it cuts nothing
-        /// of that before it leaves the term.
+        /// The last index that the follower acknowledged in this term. Restores that knowledge on a
+        /// follower that restarted or lost a campaign. This is safe because the follower truncates
+        /// none of these entries before it leaves the term.
         matched: Index,
-        /// The round of read confirmations to answer (thesis §6.4); `None` where none is wanted.
+        /// The read confirmation round to answer (thesis §6.4), or `None` if no reply is needed.
         round: Option<u64>,
     },
     /// Answer to a `Heartbeat` that asks for one.
@@ -113,78 +119,78 @@ pub enum Message {
         term: Term,
         /// The round answered.
         round: u64,
-        /// For this long by its own clock the follower votes for nobody; 0 where leases are off.
+        /// Time for which the follower promises not to vote, by its own clock. 0 if leases are off.
         promise_ms: u64,
     },
-    /// Campaign at once: from a leader to the one it wants in its place (thesis §3.10).
+    /// Asks the target of a leadership transfer to campaign at once (thesis §3.10).
     TimeoutNow {
         /// The leader's term.
         term: Term,
-        /// The last entry of its log. It counts only for a log that ends with the same: a message that
-        /// comes late, to a follower that the leader has sent more since, is void.
+        /// The leader's last entry. The message applies only if the receiver's log ends with this
+        /// entry, so a late copy is ignored once the follower has received more.
         last: EntryId,
     },
-    /// Which index must a read reach that is asked for now? From a follower or learner to its leader,
-    /// for all its reads that wait (thesis §6.4).
+    /// Requests the index that reads must wait for. A follower or learner sends one to its leader
+    /// for all its waiting reads (thesis §6.4).
     ReadIndex {
         /// The follower's term.
         term: Term,
-        /// What to answer to.
+        /// The id of the request, echoed in the reply.
         id: ReadId,
     },
     /// Answer to `ReadIndex`.
     ReadIndexReply {
         /// The sender's term.
         term: Term,
-        /// The question.
+        /// The id of the request.
         id: ReadId,
-        /// What came of it.
+        /// The read index, or the reason for refusal.
         result: ReadResult,
     },
     /// Proposals of a follower's user (decision 0007).
     Forward {
         /// The follower's term.
         term: Term,
-        /// The lane that they are numbered in, which the follower named by chance.
+        /// The lane: the follower's randomly chosen sequence id.
         lane: u64,
-        /// The number of the first.
+        /// The number of the first proposal.
         first: u64,
-        /// What is proposed.
+        /// The proposed commands.
         commands: Vec<Bytes>,
     },
-    /// Answer to `Forward`, or to a part of one: travels before the entries.
+    /// Answer to all or part of a `Forward`. Sent before the entries.
     Forwarded {
         /// The leader's term.
         term: Term,
         /// The lane.
         lane: u64,
-        /// The number of the first.
+        /// The number of the first proposal.
         first: u64,
-        /// What became of each.
+        /// The result of each proposal.
         answers: Vec<Answer>,
     },
-    /// I rest, since nothing is to be done, and so may you: from an idle leader to its followers.
+    /// Announces that the idle leader hibernates, and lets its followers do the same.
     Rest {
         /// The leader's term.
         term: Term,
-        /// The last entry of its log, which is committed.
+        /// The leader's last entry, which is committed.
         last: EntryId,
     },
-    /// Send me what I lack: from a node whose campaign came to nothing, to one whose log is more up to
+    /// Requests missing entries. Sent after a failed campaign to a node whose log is more up to
     /// date. See the private module `catch_up`.
     Pull {
         /// The sender's term.
         term: Term,
-        /// The last entry of its log.
+        /// The last entry of the sender's log.
         last: EntryId,
         /// An entry that both hold: one that is committed, or was in the last piece.
         shared: EntryId,
     },
-    /// Answer to `Pull`: a piece of a log, as it is. Claims and acknowledges nothing.
+    /// Answer to `Pull`: a piece of the sender's log. It commits and acknowledges nothing.
     Pulled {
         /// The sender's term, at least that of all entries.
         term: Term,
-        /// The entry before them, which the receiver named.
+        /// The entry before `entries`: one of the two that the `Pull` named.
         previous: EntryId,
         /// Some entries, without a gap.
         entries: Vec<Batch>,
@@ -196,32 +202,32 @@ pub enum Message {
     Install {
         /// The leader's term.
         term: Term,
-        /// What to install.
+        /// The snapshot to install.
         snapshot: Snapshot,
-        /// Who belongs to the group, as of the snapshot.
+        /// The membership as of the snapshot.
         members: Arc<Membership>,
     },
 }
 
-/// How far a follower's log agrees with its leader's.
+/// The result of an append: how far the follower's log agrees with the leader's.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum AppendResult {
-    /// Up to this index, and all of it is durable.
+    /// The logs agree up to this index, and those entries are durable.
     Matches(Index),
-    /// It does not hold the entry before the new ones.
+    /// The follower does not hold the entry before the new ones.
     Conflict {
-        /// The index that it was asked to hold.
+        /// The index of the rejected append's `previous` entry.
         previous: Index,
-        /// The last index it holds.
+        /// The follower's last index.
         last: Index,
-        /// The first entry of the term that it has at `previous`, or at `last` where its log is too
-        /// short (end of §5.3).
+        /// The follower's first entry of the term that it has at `previous`, or at `last` if its
+        /// log is too short (end of §5.3).
         hint: EntryId,
     },
 }
 
 impl Message {
-    /// The term that it carries.
+    /// The term in the message.
     #[must_use]
     pub fn term(&self) -> Term {
         match self {
@@ -245,7 +251,7 @@ impl Message {
         }
     }
 
-    /// Whether it answers something that its receiver said.
+    /// Whether the message is a reply.
     pub(crate) fn is_reply(&self) -> bool {
         match self {
             Self::PreVoteReply { .. }
@@ -268,8 +274,8 @@ impl Message {
         }
     }
 
-    /// Whether a correct node could have sent it, as far as it shows by itself. A message that was
-    /// decoded may still be nonsense.
+    /// Whether the message is internally consistent, so that a correct node could have sent it.
+    /// Decoding does not check this.
     pub(crate) fn makes_sense(&self) -> bool {
         match self {
             Self::Append { term, previous, entries: Some(entries), .. } => {
@@ -338,7 +344,8 @@ impl synod_engine::Message for Message {
         if let Self::Install { snapshot, .. } = self { Some(snapshot.blob) } else { None }
     }
 
-    /// The answers. A leader is followed whoever it was before: a majority chose it as what it is.
+    /// Only replies count in quorums. A leader is followed regardless of its incarnation, because a
+    /// majority elected it as it is now.
     fn counts(&self) -> bool {
         match self {
             Self::PreVoteReply { .. }
@@ -361,8 +368,8 @@ impl synod_engine::Message for Message {
         }
     }
 
-    /// Not the no-op of a new leader: nothing could be committed, and so nothing read, without it. Nor
-    /// a change of members: it may be what brings a disk with room.
+    /// Exempts a new leader's no-op, without which nothing could be committed or read. Also exempts
+    /// a membership change, which may add a node with free disk space.
     fn fills_disk(&self) -> bool {
         match self {
             Self::Append { entries: Some(entries), .. } => {
@@ -387,8 +394,8 @@ impl synod_engine::Message for Message {
     }
 }
 
-/// Whether these entries follow `previous` without a gap, in terms that do not fall, and belong to a log
-/// that ends with `last`.
+/// Whether `entries` follow `previous` without a gap, have non-decreasing terms, and fit a log that
+/// ends with `last`.
 fn is_a_piece(previous: EntryId, entries: &[Batch], last: EntryId) -> bool {
     let mut end = previous;
     for batch in entries {
@@ -420,8 +427,8 @@ mod tests {
         assert!(append(Payload::Command(Bytes::new())).fills_disk());
     }
 
-    /// What rests on an earlier promise counts only if its sender is who made it; a leader is followed
-    /// whoever it was before.
+    /// A reply that relies on an earlier promise counts only from the incarnation that made the
+    /// promise. A leader is followed regardless of its incarnation.
     #[test]
     fn answers_count_in_quorums_and_what_a_leader_or_candidate_says_does_not() {
         let (term, last, commit) = (Term::default(), EntryId::default(), Index::ZERO);

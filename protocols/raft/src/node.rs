@@ -25,25 +25,25 @@ pub struct Raft<R: Rules = Sound> {
     announced: Option<Leadership>,
 }
 
-/// What the local user was last told.
+/// The role, leader and term last reported to the local user.
 type Leadership = (OutsideRole, Option<NodeId>, Term);
 
-/// Elections take milliseconds, so a node cannot have slept through this many terms; without a bound,
-/// one damaged message would use them all up.
+/// Largest accepted increase of the term. Elections take milliseconds, so no node can miss this
+/// many terms. Without a bound, one corrupt message could exhaust all terms.
 const MAX_TERM_LEAP: u64 = 1 << 40;
 
 /// The timers of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
-    /// A follower's or candidate's patience; a leader's check that a majority follows.
+    /// The election timeout of a follower or candidate, or a leader's quorum check.
     Election,
     /// A leader's next heartbeat.
     Heartbeat,
-    /// A leader's patience with its successor.
+    /// The timeout of a leadership transfer.
     Transfer,
-    /// A follower's patience with questions about reads.
+    /// A follower's retry timer for read-index requests.
     Read,
-    /// A follower's patience with what it forwarded.
+    /// A follower's timer for unanswered forwarded proposals.
     Forward,
 }
 
@@ -183,7 +183,8 @@ impl<R: Rules> ReplicatedLog for Raft<R> {
         self.state.config.part.initial_voters = None;
     }
 
-    /// From here on it is as after a restart, also where it has voted by now, or follows a founder that was sooner.
+    /// Continues as after a restart, even if the node has already voted or follows a founding
+    /// member that started earlier.
     fn found(&mut self, context: &mut Context<'_, Self>, members: Arc<Membership>) {
         if self.state.members.current().is_empty() {
             self.state.members.rebase(Index::ZERO, members);
@@ -208,7 +209,8 @@ impl<R: Rules> Raft<R> {
         &self.state.log
     }
 
-    /// The first input of a life: a new cluster's voters become the first record.
+    /// Handles the first input of a run. In a new cluster, the initial voters become the first
+    /// record.
     fn start(&mut self, context: &mut Context<'_, Self>) {
         let is_new = self.state.has_no_record();
         if let Some(voters) = self.state.config.part.initial_voters.as_ref().filter(|_| is_new) {
@@ -231,7 +233,7 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// The term rule (§5.1), once.
+    /// Validates a message and applies the term rule (§5.1) before dispatching it.
     fn receive(&mut self, context: &mut Context<'_, Self>, from: NodeId, message: Message) {
         if !self.is_credible(from, &message) {
             return;
@@ -252,7 +254,7 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Who handles which message of this term.
+    /// Dispatches a message of the current term to its handler.
     fn dispatch(&mut self, context: &mut Context<'_, Self>, from: NodeId, message: Message) {
         match message {
             Message::PreVote { .. } => {}
@@ -322,9 +324,10 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Whether a correct node could have said this. Whatever else a peer sends changes nothing. A
-    /// stranger may be a member of whom this node has not read yet, so it is heard (thesis §4.1); what
-    /// it answers counts in no quorum. To itself a node says only that its records are durable.
+    /// Whether a correct node could have sent this message. Other messages are ignored. An unknown
+    /// sender may be a member that this node's log does not list yet, so its messages are accepted
+    /// (thesis §4.1), but its replies count in no quorum. A node sends itself only confirmations
+    /// that its records are durable.
     fn is_credible(&self, from: NodeId, message: &Message) -> bool {
         let may_speak = from != self.state.me()
             || matches!(
@@ -338,7 +341,7 @@ impl<R: Rules> Raft<R> {
             && message.makes_sense()
     }
 
-    /// A follower asks which index its reads must reach.
+    /// Handles a follower's read-index request.
     fn read_asked(&mut self, context: &mut Context<'_, Self>, from: NodeId, id: ReadId) {
         if let Role::Leader(leader) = &mut self.role {
             leader.read_asked(&self.state, context, from, id);
@@ -348,7 +351,8 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// A message of this term's leader: whoever is not leading follows it.
+    /// Follows `leader` after a message from it in the current term. Returns `None` if this node is
+    /// the leader.
     pub(crate) fn follow(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -410,8 +414,9 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// The one place where the role changes. Who followed already goes on waiting, unless it rested: only
-    /// a leader that is heard, or a vote that is granted, starts the timeout anew (figure 2).
+    /// Changes the role; no other code does. A node that was already a follower keeps its election
+    /// timer, unless it was hibernating. Only a message from the leader or a granted vote resets
+    /// that timer (figure 2).
     pub(crate) fn become_(&mut self, context: &mut Context<'_, Self>, becomes: Becomes) {
         let state = &mut self.state;
         let (role, next) = match becomes {
@@ -444,7 +449,8 @@ impl<R: Rules> Raft<R> {
         self.become_(context, next);
     }
 
-    /// A transfer whose leader leads no more ends once it is known who does, or that nobody is.
+    /// Carries a transfer over a role change. The transfer ends once it is known which node leads,
+    /// or that none does.
     fn pass_on(&mut self, context: &mut Context<'_, Self>, transfer: Transfer) {
         match &mut self.role {
             Role::Follower(follower) if follower.leader.is_none() => {
@@ -456,7 +462,7 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Tells the local user of a change of role, leader or term.
+    /// Reports a change of role, leader or term to the local user.
     fn announce(&mut self, context: &mut Context<'_, Self>) {
         let now = self.leadership();
         if self.announced != Some(now) {

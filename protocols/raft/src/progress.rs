@@ -1,76 +1,76 @@
-//! What a leader knows of one follower.
+//! A leader's replication state for one follower.
 //!
-//! **Arbiters** vote, are heard, and are sent heartbeats only. To all others such a node is a voter to whom every
-//! append was lost so far, which Raft allows for as long as one likes:
+//! **Arbiters** vote and respond, but receive only heartbeats. To the other nodes an arbiter is a
+//! voter that has missed every append so far, which Raft allows indefinitely:
 //!
-//! * *What is committed stays.* A majority of the voters holds it, and none of these is an arbiter, by the rule
-//!   [`Rules::arbiters_hold_nothing`](crate::Rules::arbiters_hold_nothing). Whoever is elected later has the vote of
-//!   one of them, who compares logs (§5.4.1). So does the arbiter, by what it has: nothing, or what it took in when
-//!   it had another seat, before it was removed. What it once acknowledged it answers for ever after.
-//! * *Who confirms a read, or promises for a lease*, says only that nobody else was elected, or will be. Votes decide
-//!   that, and an arbiter votes: so it counts there (§8; thesis §6.4), and where a leader asks whether a majority still
-//!   follows (thesis §6.2).
+//! * *Committed entries stay.* A majority of the voters holds them, and none of these is an
+//!   arbiter, by the rule [`Rules::arbiters_hold_nothing`](crate::Rules::arbiters_hold_nothing).
+//!   Any later leader has the vote of one of them, which compares logs (§5.4.1). The arbiter also
+//!   compares logs. Its own is empty, or holds entries from an earlier member role, before it was
+//!   removed. Its past acknowledgements stay binding.
+//! * *A read confirmation or a lease promise* states only that no other leader was or will be
+//!   elected. Votes decide that, and an arbiter votes. It therefore counts for these (§8; thesis
+//!   §6.4), and for the leader's quorum check (thesis §6.2).
 //!
-//! An arbiter does not know that it is one: the membership that says so is an entry. It campaigns no more than any
-//! node whose log does not say that it votes.
+//! An arbiter does not know that it is one, because the membership is a log entry. Like any node
+//! whose log does not list it as a voter, it does not campaign.
 
 use synod_consensus::Index;
 use synod_engine::TaskId;
 use synod_log::{Presence, Pursuit, Standing, Window};
 
-/// How far a follower has come (`nextIndex` and `matchIndex` of figure 2, and what is under way).
+/// A follower's progress: `nextIndex` and `matchIndex` of figure 2, and the appends in flight.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Progress {
-    /// Whether it answers, and is still a member.
+    /// Whether the follower responds, and is still a member.
     pub(crate) presence: Presence,
-    /// Up to here its log is durable and agrees with the leader's.
+    /// The last index at which the follower's log is durable and agrees with the leader's.
     pub(crate) matched: Index,
     /// The next entry to send.
     pub(crate) next: Index,
-    /// What the follower was told to be committed.
+    /// The commit index last sent to the follower.
     pub(crate) told_commit: Index,
-    /// How entries are sent.
     pub(crate) mode: Mode,
-    /// The last read round that it confirmed (thesis §6.4).
+    /// The last read round that the follower confirmed (thesis §6.4).
     pub(crate) round: u64,
-    /// Whether it keeps up with what is written.
+    /// Whether the follower keeps up with new entries.
     pub(crate) pursuit: Pursuit,
-    /// `matched` at the last heartbeat; unchanged at the next means that something was lost, or its
-    /// disk is slow.
+    /// `matched` at the last heartbeat. No change by the next heartbeat means a lost message or a
+    /// slow disk.
     pub(crate) matched_at_heartbeat: Index,
-    /// The entry that it was asked about while appends were under way. Other conflicts come from
-    /// appends that overtook each other, and are no reason to send the window again.
+    /// The index that was probed while appends were in flight. Conflicts at other indices come from
+    /// reordered appends, and do not justify resending the window.
     pub(crate) asked: Option<Index>,
-    /// What it needs next, from this entry on, is being read from disk.
+    /// The task that is reading the follower's next entries from disk, and their first index.
     pub(crate) reading: Option<(TaskId, Index)>,
-    /// That could not be read; not again before the next heartbeat.
+    /// Whether that read failed. It is not retried before the next heartbeat.
     pub(crate) is_unread: bool,
     window: Window,
 }
 
-/// How entries are sent to a follower.
+/// The way in which entries are sent to a follower.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Mode {
-    /// It is not known where the logs agree: one append at a time.
+    /// The point where the logs agree is unknown, so one append is sent at a time.
     Probe {
-        /// Whether that append is under way.
+        /// Whether that append is in flight.
         asked: bool,
     },
     /// The logs agree up to what was sent: a window of appends.
     Replicate,
-    /// It lacks entries that are compacted: it gets the snapshot up to this index.
+    /// The follower needs compacted entries, so it receives the snapshot.
     Install {
-        /// What it will have afterwards.
+        /// The last index of the snapshot.
         index: Index,
-        /// Heartbeats since it was sent.
+        /// Heartbeats since the snapshot was sent.
         age: u32,
     },
-    /// It is an arbiter: no entries are sent, and what it says of any counts for nothing.
+    /// The follower is an arbiter: no entries are sent, and its acknowledgements are ignored.
     Arbiter,
 }
 
 impl Progress {
-    /// A follower of whom nothing is known; `next` is a guess.
+    /// Creates the state of a follower whose log is unknown. `next` is a guess.
     pub(crate) fn new(next: Index, presence: Presence) -> Self {
         Self {
             presence,
@@ -93,12 +93,12 @@ impl Progress {
         Self { mode: Mode::Arbiter, ..Self::new(Index(1), presence) }
     }
 
-    /// Whether it votes and has no log.
+    /// Whether the follower is an arbiter, which votes but has no log.
     pub(crate) fn is_arbiter(&self) -> bool {
         self.mode == Mode::Arbiter
     }
 
-    /// Whether it is to be told of this commit index before the next heartbeat.
+    /// Whether `commit` should be sent to the follower before the next heartbeat.
     pub(crate) fn waits_for(&self, commit: Index) -> bool {
         self.told_commit < commit && !self.is_arbiter()
     }
@@ -112,7 +112,7 @@ impl Progress {
         }
     }
 
-    /// An append that ends with `last` was sent.
+    /// Records a sent append that ends with `last`.
     pub(crate) fn sent(&mut self, last: Index, size_bytes: usize) {
         match &mut self.mode {
             Mode::Probe { asked } => *asked = true,
@@ -124,7 +124,7 @@ impl Progress {
         }
     }
 
-    /// The follower has everything up to `index`; returns whether that is news.
+    /// Records that the follower has everything up to `index`. Returns whether `matched` advanced.
     pub(crate) fn matches(&mut self, index: Index) -> bool {
         self.window.acknowledged(index);
         let news = index > self.matched;
@@ -151,8 +151,8 @@ impl Progress {
         self.window.clear();
     }
 
-    /// What was under way may be lost. A guess where the logs agree stays a guess: from what is known
-    /// to match on, it would be the whole log for a follower of whom nothing is known yet.
+    /// Handles the possible loss of all appends in flight. A probe keeps its guess: restarting from
+    /// `matched` would send the whole log to a follower whose log is still unknown.
     pub(crate) fn lost(&mut self) {
         match &mut self.mode {
             Mode::Probe { asked } => *asked = false,
@@ -161,19 +161,19 @@ impl Progress {
         }
     }
 
-    /// How far it is.
+    /// Summarizes the follower's progress.
     pub(crate) fn standing(&self) -> Standing {
         let is_heard = self.presence.is_heard();
         Standing { matched: self.matched, caught_up: self.pursuit.has_caught_up(), is_heard }
     }
 
-    /// At a heartbeat: whether it needs nothing more, since it knows that its removal is committed, or
-    /// had time enough to hear of it.
+    /// Counts a heartbeat. Returns whether a removed follower can be dropped: it knows that its
+    /// removal is committed, or the grace period is over.
     pub(crate) fn has_left(&mut self, commit: Index) -> bool {
         self.presence.has_left(self.matched.min(self.told_commit).min(commit))
     }
 
-    /// The snapshot up to `index` was sent.
+    /// Records that the snapshot up to `index` was sent.
     pub(crate) fn installing(&mut self, index: Index) {
         self.mode = Mode::Install { index, age: 0 };
         self.window.clear();
@@ -214,7 +214,8 @@ mod tests {
         assert_eq!(progress.next, Index(6));
     }
 
-    /// Thesis §4.2.2 lets it fall silent; it should hear of its removal first, but not for ever.
+    /// Thesis §4.2.2 lets the leader stop sending to a removed member. The member should learn of
+    /// its removal first, within a time limit.
     #[test]
     fn a_member_that_was_removed_has_left_once_it_knows_or_after_so_many_heartbeats() {
         let mut progress = Progress::new(Index(9), Presence::default());

@@ -1,4 +1,4 @@
-//! What survives a crash.
+//! The durable records, which survive a crash.
 
 use alloc::sync::Arc;
 use core::fmt;
@@ -14,34 +14,34 @@ use crate::Term;
 pub struct HardState {
     /// The latest term seen (`currentTerm`).
     pub term: Term,
-    /// Who got this node's vote in that term (`votedFor`).
+    /// The candidate that this node voted for in that term (`votedFor`).
     pub vote: Option<NodeId>,
 }
 
-/// A durable fact.
+/// A durable record.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Record {
     /// The term or the vote changed.
     HardState(HardState),
-    /// These entries are in the log; whatever it held from their first index on is gone.
+    /// Entries that replace the log from their first index on.
     Entries(Batch),
-    /// Everything, with the records that it keeps. The first record of every founder is one; who joins
-    /// writes its first when it takes or installs a snapshot.
+    /// The whole state, together with the records that it keeps. A founding member's first record
+    /// is a checkpoint. A joining node writes its first one when it takes or installs a snapshot.
     Checkpoint(Checkpoint),
 }
 
-/// The whole durable state but for entries in the records that are kept.
+/// The whole durable state, except for the entries in the kept records.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Checkpoint {
     /// Term and vote.
     pub hard: HardState,
-    /// Who belongs to the group, as of the snapshot.
+    /// The membership as of the snapshot.
     pub members: Arc<Membership>,
     /// The state machine up to an index; `None` while that index is 0.
     pub snapshot: Option<Snapshot>,
-    /// How many of the records right before it hold entries that are kept: those behind the snapshot, and
-    /// some before it, for followers that lack them. If none, then the log is empty behind the snapshot,
-    /// whatever it was.
+    /// The number of records directly before this one that are kept. They hold the entries after
+    /// the snapshot, and some before it for lagging followers. If 0, the log is empty after the
+    /// snapshot.
     pub keeps: u64,
 }
 

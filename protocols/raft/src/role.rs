@@ -15,7 +15,7 @@ pub(crate) use candidate::{Asks, Campaign, Candidate};
 pub(crate) use follower::{Follower, news};
 pub(crate) use leader::Leader;
 
-/// What a node is at a time.
+/// A node's current role, with that role's state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Role {
     Follower(Follower),
@@ -24,7 +24,7 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// Up to here the log may be evicted from memory.
+    /// The last index that may be evicted from memory.
     pub(crate) fn evictable<R: Rules>(&self, state: &State<R>) -> Index {
         match self {
             Self::Leader(leader) => leader.evictable(state),
@@ -32,7 +32,7 @@ impl Role {
         }
     }
 
-    /// Who rests wakes for what its user or a peer asks, and when links come and go.
+    /// Ends hibernation on a request from the user or a peer, or when a link opens or closes.
     pub(crate) fn wake_for<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -57,7 +57,7 @@ impl Role {
         }
     }
 
-    /// Whether a follower that is heard installs a snapshot of this node.
+    /// Whether a responsive follower is installing this node's snapshot.
     pub(crate) fn installs(&self) -> bool {
         match self {
             Self::Leader(leader) => leader.installs(),
@@ -66,7 +66,7 @@ impl Role {
     }
 }
 
-/// What a handler makes of its node.
+/// The role change that a handler requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub(crate) enum Becomes {

@@ -1,4 +1,4 @@
-//! What every role shares: the durable state in memory, and what is committed and applied.
+//! State shared by all roles: the durable state in memory, and the commit and applied indices.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -26,14 +26,14 @@ pub(crate) struct State<R> {
     /// The newest snapshot that a checkpoint record names.
     pub(crate) snapshot: Option<Snapshot>,
     pub(crate) commit: Index,
-    /// What is known to be committed from an earlier life, until this one begins.
+    /// The commit index known from before a restart. Used once, at the start.
     recalled: Index,
     pub(crate) applied: Index,
     /// Bytes of entries written since the newest snapshot.
     pub(crate) fresh_bytes: usize,
     pub(crate) written: Written,
     pub(crate) snapshots: Snapshotting,
-    /// Until then this node votes for nobody: it promised (thesis §6.4.1).
+    /// The end of this node's promise not to vote (thesis §6.4.1).
     bound_until: Option<Instant>,
     pub(crate) backoff: Backoff,
     /// The names of its questions to a leader.
@@ -79,20 +79,20 @@ impl<R: Rules> State<R> {
         self.config.rules
     }
 
-    /// Whether no life of this node has written anything.
+    /// Whether this node has never written a record.
     pub(crate) fn has_no_record(&self) -> bool {
         self.written.is_empty()
     }
 
-    /// A life begins. What an earlier one promised is not known, nor whether there was one, if its disk
-    /// was slow: so all of it is promised again.
+    /// Renews the lease promise at the start of a run. Earlier promises are unknown, and with a
+    /// slow disk an earlier run may have left no record at all.
     pub(crate) fn begin(&mut self, now: Instant) {
         if self.rules().promise_outlives_restart() {
             self.promise(now);
         }
     }
 
-    /// Promises to vote for nobody from now on, if leases are used; returns for how long, in ms.
+    /// Promises not to vote from now on, if leases are used. Returns the duration in ms.
     pub(crate) fn promise(&mut self, now: Instant) -> u64 {
         if self.config.timing.lease.is_none() {
             return 0;
@@ -101,7 +101,7 @@ impl<R: Rules> State<R> {
         self.config.timing.election_timeout_min_ms
     }
 
-    /// For how long it votes for nobody.
+    /// The remaining duration of this node's promise not to vote.
     pub(crate) fn bound_for(&self, now: Instant) -> Duration {
         let left = self.bound_until.map_or(Duration::ZERO, |until| until.since(now));
         if self.rules().promise_is_kept() { left } else { Duration::ZERO }
@@ -124,9 +124,9 @@ impl<R: Rules> State<R> {
         self.quorum().contains(self.me())
     }
 
-    /// Whether this node may campaign: a voter of priority 0 never does, whoever else is there. Who is no
-    /// voter any more does as long as the entry that says so is not committed: it may be the only one to
-    /// have that entry, and so the only one whom the others can elect (thesis §4.2.2).
+    /// Whether this node may campaign. A voter of priority 0 never does. A removed voter may until
+    /// its removal is committed: it may be the only node with that entry, and so the only electable
+    /// one (thesis §4.2.2).
     pub(crate) fn may_lead(&self) -> bool {
         self.members.possible(self.commit).any(|members| {
             let may =
@@ -148,14 +148,14 @@ impl<R: Rules> State<R> {
         })
     }
 
-    /// What lies behind the newest snapshot.
+    /// The log's progress since the newest snapshot.
     pub(crate) fn behind(&self) -> Behind {
         let Self { snapshot, applied, fresh_bytes, .. } = *self;
         Behind { snapshot, applied, fresh_bytes }
     }
 
-    /// Takes in a record that an earlier life persisted. The first may be one that a checkpoint kept:
-    /// what the log held before it is not known until that checkpoint comes.
+    /// Applies a record persisted before a restart. The first record may be one that a checkpoint
+    /// kept. The log before it is then unknown until that checkpoint is replayed.
     pub(crate) fn replay(&mut self, record: Record) -> Result<(), Corrupt> {
         match record {
             Record::HardState(hard) => {
@@ -167,7 +167,7 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// Terms never fall, and a vote is not taken back (§5.2).
+    /// Replays a term and vote. Terms never decrease, and a vote is never changed (§5.2).
     fn replay_hard(&mut self, hard: HardState) -> Result<(), Corrupt> {
         let HardState { term, vote } = self.hard;
         let votes_again = hard.term == term && vote.is_some() && hard.vote != vote;
@@ -178,7 +178,7 @@ impl<R: Rules> State<R> {
         Ok(())
     }
 
-    /// The log has no gaps, and terms do not fall in it.
+    /// Replays entries. The log has no gaps, and its terms never decrease.
     fn replay_entries(&mut self, batch: Batch) -> Result<(), Corrupt> {
         let is_first = self.written.is_empty();
         self.members.replaced_by(&batch);
@@ -228,8 +228,8 @@ impl<R: Rules> State<R> {
         self.persist(context, Record::HardState(hard));
     }
 
-    /// Puts a batch into the log, in place of what it had from the batch's first entry on. A
-    /// membership in it counts from here on, and one that it replaces counts no more.
+    /// Writes a batch to the log, replacing the entries from its first index on. A membership in
+    /// the batch takes effect at once, and a replaced one is reverted.
     pub(crate) fn store(&mut self, context: &mut Context<'_, R>, batch: Batch) {
         self.log.truncate(batch.first());
         let changed = self.members.replaced_by(&batch);
@@ -241,7 +241,7 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// Tells the driver who belongs to the group, as far as this node knows.
+    /// Reports the current membership to the driver.
     pub(crate) fn tell_members(&self, context: &mut Context<'_, R>) {
         context.emit_now(Event::Members(self.members.current().clone()));
     }
@@ -252,8 +252,8 @@ impl<R: Rules> State<R> {
         last >= self.log.last() || !self.rules().vote_for_up_to_date_log()
     }
 
-    /// Moves the commit index to `to` and tells the state machine; `own` yields the token of an
-    /// index that was proposed here, up to the index it is given.
+    /// Advances the commit index to `to` and reports the entries to the state machine. `own`
+    /// returns the tokens of local proposals up to a given index.
     pub(crate) fn commit_to(
         &mut self,
         context: &mut Context<'_, R>,
@@ -271,12 +271,12 @@ impl<R: Rules> State<R> {
         self.commit = to;
     }
 
-    /// An earlier life knew that everything up to `committed` is.
+    /// Records that entries up to `committed` were known to be committed before the restart.
     pub(crate) fn recall(&mut self, committed: Index) {
         self.recalled = committed.min(self.log.last().index);
     }
 
-    /// Tells the state machine what an earlier life knew to be committed.
+    /// Reports the entries known to be committed before the restart to the state machine.
     pub(crate) fn commit_recalled(&mut self, context: &mut Context<'_, R>) {
         let recalled = core::mem::take(&mut self.recalled);
         self.commit_to(context, recalled, |_| Vec::new());
@@ -288,18 +288,18 @@ impl<R: Rules> State<R> {
         self.unapplied.lags(&self.config.bounds, entries)
     }
 
-    /// The state machine has reached `index`.
+    /// Records that the state machine has applied everything up to `index`.
     pub(crate) fn applied(&mut self, index: Index) {
         self.applied = self.applied.max(index.min(self.commit));
         self.unapplied.applied(self.applied);
     }
 
-    /// Lets go of entries up to `to`, which are applied, as far as too many are in memory.
+    /// Evicts applied entries up to `to` while the cache exceeds its limit.
     pub(crate) fn evict(&mut self, to: Index) {
         self.log.evict(to, self.config.bounds.max_cached_log_bytes);
     }
 
-    /// A name for a task that no other has in this life.
+    /// Returns a task id that is unique within this run.
     pub(crate) fn new_task(&mut self) -> TaskId {
         self.tasks += 1;
         TaskId(self.tasks)

@@ -1,7 +1,7 @@
-//! What a step of Raft came to, in sentences: who asks for votes and who grants them, why entries are refused
-//! and how the leader backs up, who holds what is committed.
+//! Describes Raft's steps in sentences: campaigns and votes, rejected appends and the leader's
+//! backtracking, and the holders of committed entries.
 //!
-//! What all replicated logs do alike is told by core's [`synod_log::tell()`].
+//! Core's [`synod_log::tell()`] describes the steps that all replicated logs share.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -39,7 +39,7 @@ impl<R: Rules> Tells for Raft<R> {
     }
 }
 
-/// Up to here a leader's own disk has its log.
+/// The last index that is durable on a leader's own disk.
 fn stored<R: Rules>(raft: &Raft<R>) -> Index {
     match &raft.role {
         Role::Leader(leader) => leader.stored,
@@ -57,7 +57,7 @@ fn started<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale) {
     }
 }
 
-/// What it answered, and why.
+/// Describes the node's answer to a message, and the reason.
 fn heard<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale, from: NodeId, message: &Message) {
     let Scene { node, before, after, .. } = scene;
     let mut answers = scene.effects.iter().filter_map(|effect| match effect {
@@ -110,7 +110,8 @@ fn heard<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale, from: NodeId, me
     }
 }
 
-/// Why a node does not vote for another in this term; `is_late` if it is in that already.
+/// The reason why `voter` refuses its vote. `is_late` means that the voter's term is already too
+/// high.
 fn refusal<R: Rules>(
     voter: &Raft<R>,
     (candidate, term): (NodeId, Term),
@@ -222,7 +223,7 @@ fn campaigned<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale) {
     tale.news(scene.node, what);
 }
 
-/// What it did for nodes whose logs are behind, or that shall lead.
+/// Describes snapshots, pulls and transfer requests that the node sent.
 fn helped<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale) {
     for effect in scene.effects {
         let Effect::Send { to: To::Node(to), message, .. } = effect else { continue };

@@ -1,4 +1,5 @@
-//! The term rule (§5.1): who hears of a later term enters it, and who speaks from an earlier one is told.
+//! The term rule (§5.1): a node enters any later term that it sees, and sends its own term to a
+//! peer in an earlier one.
 //!
 //! Next: the dispatch table in `node.rs`.
 
@@ -10,8 +11,9 @@ use crate::role::Becomes;
 use crate::{AppendResult, Message, Raft, ReadResult, Rules, Term};
 
 impl<R: Rules> Raft<R> {
-    /// Enters a higher term; returns whether the message is of the node's term (§5.1), or refuses a
-    /// pre-vote: who refuses may not have heard yet that the terms went on.
+    /// Enters the message's term if it is higher. Returns whether to handle the message: it is of
+    /// the current term (§5.1), or it refuses a pre-vote. A refusing node may still be in an
+    /// earlier term.
     pub(crate) fn observe_term(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -31,7 +33,7 @@ impl<R: Rules> Raft<R> {
             || message.is_reply() && !self.state.rules().replies_are_of_this_term()
     }
 
-    /// Enters a later term, in which it has voted for nobody.
+    /// Enters a later term, with no vote cast.
     pub(crate) fn enter(&mut self, context: &mut Context<'_, Self>, term: Term) {
         let hard = HardState { term, vote: None };
         if self.state.rules().vote_is_durable() {
@@ -42,8 +44,7 @@ impl<R: Rules> Raft<R> {
         self.become_(context, Becomes::Follower { leader: None });
     }
 
-    /// Tells the sender of a request of an earlier term the term that has come since; says nothing
-    /// else.
+    /// Answers a request of an earlier term with the current term, and no other information.
     pub(crate) fn answer_from_later_term(
         &self,
         context: &mut Context<'_, Self>,

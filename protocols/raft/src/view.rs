@@ -1,4 +1,4 @@
-//! The picture of a node, for traces, scripts and the lab.
+//! A read-only summary of a node, for traces, scripts and the lab.
 
 use core::fmt;
 
@@ -10,15 +10,15 @@ use crate::{EntryId, Term};
 /// A node at a moment. Displayed as `leader t3 vote n1 log 1..7@3 commit 6 applied 6`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct View {
-    /// Its role.
+    /// The node's role.
     pub role: Role,
-    /// Whom it follows.
+    /// The current leader, if known.
     pub leader: Option<NodeId>,
-    /// Its term.
+    /// The node's term.
     pub term: Term,
-    /// Whom it voted for in that term.
+    /// The node's vote in that term.
     pub vote: Option<NodeId>,
-    /// The entry before the first that it keeps.
+    /// The entry before the first one in the log.
     pub base: EntryId,
     /// The last entry.
     pub last: EntryId,

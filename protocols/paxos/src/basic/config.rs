@@ -43,7 +43,7 @@ pub struct Config<R = Sound> {
     pub max_value_bytes: usize,
     /// Requests are refused while this many wait for the outcome.
     pub max_open_requests: usize,
-    /// The rules it keeps.
+    /// The safety rules in force.
     pub rules: R,
 }
 
@@ -114,10 +114,10 @@ impl<R> Config<R> {
         }
     }
 
-    /// Checks the knobs against each other.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         ConfigError::among([
             (self.proposers.is_empty(), "proposers must name at least one node"),

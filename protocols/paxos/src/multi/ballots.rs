@@ -192,7 +192,7 @@ impl<R: Rules> MultiPaxos<R> {
                 }
                 follower.wait(&self.state, context);
                 self.state.ask_around(context);
-                // It may have been removed; whom it heard last need not lead any more.
+                // This node may have been removed, and its last known leader may be out of date.
                 Becomes::Follower { leader: None }
             }
             Role::Candidate(_) => Becomes::Follower { leader: None },

@@ -16,7 +16,7 @@ use crate::Ballot;
 use crate::multi::role::Role;
 use crate::multi::{Message, MultiPaxos, Record, Rules};
 
-/// What the nodes did so far, as far as the invariants need it.
+/// The invariant checker, with the history that it needs.
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Invariants {
     /// Who led each ballot.
@@ -28,7 +28,7 @@ pub struct Invariants {
     /// Who decides from behind which instance on, in order.
     quorums: Vec<(Index, Quorum)>,
     nodes: BTreeMap<NodeId, Node>,
-    /// The place that a leader gave to each forwarded proposal.
+    /// The index that a leader assigned to each forwarded proposal.
     places: Places,
 }
 

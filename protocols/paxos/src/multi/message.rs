@@ -38,7 +38,7 @@ use synod_log::{Answer, ReadId, ReadResult};
 
 use crate::Ballot;
 
-/// No log comes near it; beyond it, indices could not be counted on.
+/// Upper bound on indices in messages. No real log comes near it, and larger values could overflow.
 const LAST_INDEX: Index = Index(1 << 62);
 
 /// A message. All but `Learned` and `Install` count only in the ballot that they carry.
@@ -141,9 +141,9 @@ pub enum Message {
     Install {
         /// The ballot that was asked in; its sender had promised no higher one.
         ballot: Ballot,
-        /// What to install.
+        /// The snapshot to install.
         snapshot: Snapshot,
-        /// Who belongs to the group, as of the snapshot.
+        /// The membership as of the snapshot.
         members: Arc<Membership>,
     },
     /// Prepare a ballot of your own at once: from a leader to the one it wants in its place.
@@ -159,27 +159,27 @@ pub enum Message {
     ReadIndex {
         /// The ballot.
         ballot: Ballot,
-        /// What to answer to.
+        /// The id of the request, echoed in the reply.
         id: ReadId,
     },
     /// Answer to `ReadIndex`.
     ReadIndexReply {
         /// The ballot that was asked in.
         ballot: Ballot,
-        /// The question.
+        /// The id of the request.
         id: ReadId,
-        /// What came of it.
+        /// The read index, or the reason for refusal.
         result: ReadResult,
     },
     /// Proposals of a follower's user (decision 0007).
     Forward {
         /// The ballot.
         ballot: Ballot,
-        /// The lane that they are numbered in, which the follower named by chance.
+        /// The lane: the follower's randomly chosen sequence id.
         lane: u64,
-        /// The number of the first.
+        /// The number of the first proposal.
         first: u64,
-        /// What is proposed.
+        /// The proposed commands.
         commands: Vec<Bytes>,
     },
     /// Answer to `Forward`, or to a part of one: travels before the values.
@@ -188,9 +188,9 @@ pub enum Message {
         ballot: Ballot,
         /// The lane.
         lane: u64,
-        /// The number of the first.
+        /// The number of the first proposal.
         first: u64,
-        /// What became of each.
+        /// The result of each proposal.
         answers: Vec<Answer>,
     },
 }
@@ -239,8 +239,8 @@ impl Message {
         }
     }
 
-    /// Whether a correct node could have sent it, as far as it shows by itself. A message that was
-    /// decoded may still be nonsense.
+    /// Whether the message is internally consistent, so that a correct node could have sent it.
+    /// Decoding does not check this.
     pub(crate) fn makes_sense(&self) -> bool {
         match self {
             Self::Promise { ballot, from, accepted, next, chosen } => {

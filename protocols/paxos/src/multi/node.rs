@@ -27,7 +27,7 @@ pub struct MultiPaxos<R: Rules = Sound> {
     announced: Option<Leadership>,
 }
 
-/// What the local user was last told.
+/// The role, leader and term last reported to the local user.
 type Leadership = (OutsideRole, Option<NodeId>, Ballot);
 
 /// Elections take milliseconds, so a node cannot have slept through this many rounds; without a bound,
@@ -40,15 +40,15 @@ const LAST_ROUND: u64 = 1 << 46;
 /// The timers of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
-    /// A follower's or candidate's patience; a leader's check that a majority follows.
+    /// The election timeout of a follower or candidate, or a leader's quorum check.
     Election,
     /// A leader's next heartbeat; a candidate's next question.
     Heartbeat,
-    /// A leader's patience with its successor.
+    /// The timeout of a leadership transfer.
     Transfer,
-    /// A follower's patience with questions about reads.
+    /// A follower's retry timer for read-index requests.
     Read,
-    /// A follower's patience with what it forwarded.
+    /// A follower's timer for unanswered forwarded proposals.
     Forward,
 }
 
@@ -157,7 +157,8 @@ impl<R: Rules> ReplicatedLog for MultiPaxos<R> {
         self.state.config.part.initial_voters = None;
     }
 
-    /// From here on it is as after a restart, also where it has voted by now, or follows a founder that was sooner.
+    /// Continues as after a restart, even if the node has already voted or follows a founding
+    /// member that started earlier.
     fn found(&mut self, context: &mut Context<'_, Self>, members: Arc<Membership>) {
         if self.state.members.current().is_empty() {
             self.state.members.rebase(Index::ZERO, members);
@@ -182,7 +183,8 @@ impl<R: Rules> MultiPaxos<R> {
         &self.state.slots
     }
 
-    /// The first input of a life: a new cluster's voters become the first record.
+    /// Handles the first input of a run. In a new cluster, the initial voters become the first
+    /// record.
     fn start(&mut self, context: &mut Context<'_, Self>) {
         let is_new = self.state.has_no_record();
         if let Some(voters) = self.state.config.part.initial_voters.as_ref().filter(|_| is_new) {
@@ -309,7 +311,7 @@ impl<R: Rules> MultiPaxos<R> {
         }
     }
 
-    /// A follower asks which index its reads must reach.
+    /// Handles a follower's read-index request.
     fn read_asked(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -441,7 +443,8 @@ impl<R: Rules> MultiPaxos<R> {
         self.become_(context, next);
     }
 
-    /// A transfer whose leader leads no more ends once it is known who does, or that nobody is.
+    /// Carries a transfer over a role change. The transfer ends once it is known which node leads,
+    /// or that none does.
     fn pass_on(&mut self, context: &mut Context<'_, Self>, transfer: Transfer) {
         match &mut self.role {
             Role::Follower(follower) if follower.leader.is_none() => {

@@ -8,7 +8,7 @@ use synod_log::{Presence, Pursuit, Standing, Window};
 /// How far a follower has come, and what is under way to it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Progress {
-    /// Whether it answers, and is still a member.
+    /// Whether the follower responds, and is still a member.
     pub(crate) presence: Presence,
     /// Up to here it has all values, durably: accepted in the leader's ballot, or known to be chosen.
     pub(crate) prefix: Index,
@@ -26,7 +26,7 @@ pub(crate) struct Progress {
     is_silent: bool,
     /// The last read round that it confirmed.
     pub(crate) round: u64,
-    /// Whether it keeps up with what is written.
+    /// Whether the follower keeps up with new entries.
     pub(crate) pursuit: Pursuit,
 }
 
@@ -48,7 +48,7 @@ impl Progress {
         }
     }
 
-    /// It answered something.
+    /// Records a response from the follower.
     pub(crate) fn hear(&mut self) {
         self.presence.hear();
         self.is_silent = false;
@@ -111,7 +111,7 @@ impl Progress {
         self.next = self.next.min(self.prefix.next().max(self.floor));
     }
 
-    /// How far it is.
+    /// Summarizes the follower's progress.
     pub(crate) fn standing(&self) -> Standing {
         let is_heard = self.presence.is_heard();
         Standing { matched: self.prefix, caught_up: self.pursuit.has_caught_up(), is_heard }

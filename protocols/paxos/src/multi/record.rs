@@ -14,7 +14,7 @@ use synod_engine::Blob;
 use super::message::InBallot;
 use crate::Ballot;
 
-/// A durable fact.
+/// A durable record.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Record {
     /// The acceptor has promised this ballot (*Paxos Made Simple* §2.2, phase 1b). A proposer that promised
@@ -30,8 +30,8 @@ pub enum Record {
     },
     /// Up to here the acceptor knows the values that it has to be chosen.
     Chosen(Index),
-    /// Everything, with the records that it keeps. The first record of every founder is one; who joins
-    /// writes its first when it takes or installs a snapshot.
+    /// The whole state, together with the records that it keeps. A founding member's first record
+    /// is a checkpoint. A joining node writes its first one when it takes or installs a snapshot.
     Checkpoint(Checkpoint),
 }
 
@@ -40,7 +40,7 @@ pub enum Record {
 pub struct Checkpoint {
     /// The highest ballot promised.
     pub promised: Ballot,
-    /// Who belongs to the group, as of the snapshot.
+    /// The membership as of the snapshot.
     pub members: Arc<Membership>,
     /// The state machine up to an instance; `None` while that is 0.
     pub snapshot: Option<Snapshot>,

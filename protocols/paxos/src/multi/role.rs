@@ -15,7 +15,7 @@ pub(crate) use candidate::{Answer as CandidateAnswer, Candidate};
 pub(crate) use follower::Follower;
 pub(crate) use leader::Leader;
 
-/// What a node is at a time.
+/// A node's current role, with that role's state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Role {
     /// Follows a leader, or waits for one.
@@ -35,7 +35,7 @@ impl Role {
         }
     }
 
-    /// Whether a follower that is heard installs a snapshot of this node.
+    /// Whether a responsive follower is installing this node's snapshot.
     pub(crate) fn installs<R: Rules>(&self, state: &State<R>) -> bool {
         match self {
             Self::Leader(leader) => leader.installs(state),
@@ -44,7 +44,7 @@ impl Role {
     }
 }
 
-/// What a handler makes of its node.
+/// The role change that a handler requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub(crate) enum Becomes {

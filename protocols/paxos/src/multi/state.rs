@@ -50,7 +50,7 @@ pub(crate) struct State<R> {
     pub(crate) serving: Serving,
     /// Until then this node promises no other ballot.
     bound_until: Option<Instant>,
-    /// The names of its questions to a leader.
+    /// Generates the ids of this node's read-index requests.
     pub(crate) read_ids: ReadIds,
     unapplied: Unapplied,
     tasks: u64,
@@ -94,7 +94,7 @@ impl<R: Rules> State<R> {
         self.config.rules
     }
 
-    /// Whether no life of this node has written anything.
+    /// Whether this node has never written a record.
     pub(crate) fn has_no_record(&self) -> bool {
         self.written.is_empty()
     }
@@ -122,7 +122,7 @@ impl<R: Rules> State<R> {
         if self.rules().lease_is_kept() { left } else { Duration::ZERO }
     }
 
-    /// Who decides.
+    /// The quorum of the current membership.
     pub(crate) fn quorum(&self) -> &Quorum {
         self.members.quorum()
     }
@@ -336,7 +336,7 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// Tells the driver who belongs to the group, as far as this node knows.
+    /// Reports the current membership to the driver.
     pub(crate) fn tell_members(&self, context: &mut Context<'_, R>) {
         context.emit_now(Event::Members(self.members.current().clone()));
     }
@@ -347,7 +347,7 @@ impl<R: Rules> State<R> {
         self.unapplied.lags(&self.config.bounds, entries)
     }
 
-    /// The state machine has reached `index`.
+    /// Records that the state machine has applied everything up to `index`.
     pub(crate) fn applied(&mut self, index: Index) {
         self.applied = self.applied.max(index.min(self.commit));
         self.unapplied.applied(self.applied);
@@ -358,7 +358,7 @@ impl<R: Rules> State<R> {
         self.slots.evict(to, self.config.bounds.max_cached_log_bytes);
     }
 
-    /// A name for a task that no other has in this life.
+    /// Returns a task id that is unique within this run.
     pub(crate) fn new_task(&mut self) -> TaskId {
         self.tasks += 1;
         TaskId(self.tasks)

@@ -59,7 +59,7 @@ fn started<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, tale: &mut Tale) {
     }
 }
 
-/// What it answered, and why.
+/// Describes the node's answer to a message, and the reason.
 fn heard<R: Rules>(
     scene: &Scene<'_, MultiPaxos<R>>,
     tale: &mut Tale,

@@ -1,4 +1,4 @@
-//! The picture of a node, for traces, scripts and the lab.
+//! A read-only summary of a node, for traces, scripts and the lab.
 
 use core::fmt;
 
@@ -10,9 +10,9 @@ use crate::Ballot;
 /// A node at a moment. Displayed as `leader in 3.n1 of n1, accepted (1)..7, chosen to 6, applied 6`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct View {
-    /// Its role.
+    /// The node's role.
     pub role: Role,
-    /// Whom it follows.
+    /// The current leader, if known.
     pub leader: Option<NodeId>,
     /// The highest ballot that it has promised: the one that it leads, or follows in.
     pub ballot: Ballot,

@@ -29,7 +29,8 @@ struct Stretch {
 }
 
 impl Written {
-    /// No record yet. Those that follow each other are counted together up to this size.
+    /// Creates an empty map. Consecutive records are grouped into stretches of up to
+    /// `max_stretch_bytes`.
     pub(crate) fn new(max_stretch_bytes: usize) -> Self {
         Self { count: 0, stretches: VecDeque::new(), max_stretch_bytes }
     }
@@ -112,7 +113,8 @@ impl Written {
     }
 }
 
-/// Seen from the newest record: how many there were before makes no difference.
+/// Hashes record numbers relative to the newest record, so the number of earlier records does not
+/// matter.
 impl Hash for Written {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         for Stretch { number, first, last, size_bytes } in &self.stretches {

@@ -1,4 +1,4 @@
-//! How messages are spelled in traces and scripts: what it is, its term, and what it says.
+//! Formats messages for traces and scripts: kind, term, and contents.
 
 use core::fmt;
 

@@ -1,5 +1,5 @@
-//! Campaigns for leadership: first for pre-votes, which promise nothing (thesis §9.6), then for votes
-//! in a new term (§5.2). Whom the leader wishes in its place asks for votes at once (thesis §3.10).
+//! The candidate role. It asks for pre-votes, which promise nothing (thesis §9.6), then for votes
+//! in a new term (§5.2). The target of a transfer asks for votes at once (thesis §3.10).
 
 use synod_engine::NodeId;
 use synod_quorum::{Outcome, Tally};
@@ -9,32 +9,34 @@ use crate::role::Becomes;
 use crate::state::{Context, State};
 use crate::{EntryId, Message, Rules, Timer};
 
-/// What a candidate has heard.
+/// The replies that a candidate has received.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Candidate {
     pub(crate) asks: Asks,
-    /// The best log that refused a pre-vote because it is better, by its last entry, and whose it is.
+    /// The last entry and the id of the best voter that refused a pre-vote because its log is more
+    /// up to date.
     pub(crate) better: Option<(EntryId, NodeId)>,
     tally: Tally,
 }
 
-/// What a candidate asks for.
+/// The phase of a campaign.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Asks {
-    /// Would I win the next term? No term or vote changes.
+    /// Pre-votes for the next term. No term or vote changes.
     PreVotes,
     /// Votes in a new term.
     Votes,
 }
 
-/// Why and how a campaign begins.
+/// The reason for a campaign, which decides its first phase.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Campaign {
-    /// No leader was heard: pre-votes first.
+    /// The leader is silent: ask for pre-votes first.
     Cautious,
-    /// The pre-votes were won: votes.
+    /// The pre-vote was won: ask for votes.
     Promising,
-    /// The leader wishes it: votes at once, also of those who hear that leader (thesis §3.10).
+    /// A leadership transfer: ask for votes at once, even from nodes with a live leader (thesis
+    /// §3.10).
     Wished,
 }
 
@@ -83,14 +85,14 @@ impl Candidate {
         Self { asks: Asks::Votes, better: None, tally: Tally::default() }
     }
 
-    /// Who granted what it asks for, with one more.
+    /// The nodes that granted the request, including `last`.
     pub(crate) fn granted(&self, last: Option<NodeId>) -> impl Iterator<Item = NodeId> {
         let mut tally = self.tally.clone();
         last.into_iter().for_each(|node| tally.record(node, true));
         tally.granted()
     }
 
-    /// An answer, or silence so far: the campaign goes on, or ends.
+    /// Records `answer`, if any, and decides whether the campaign is won, lost or still open.
     pub(crate) fn count<R: Rules>(
         &mut self,
         state: &State<R>,

@@ -14,19 +14,20 @@ use synod_log::{Forwards, Questions, Transfer};
 use crate::state::{Context, State};
 use crate::{AppendResult, EntryId, Message, Rules, Timer};
 
-/// What a follower knows of its leader.
+/// The state of a follower.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Follower {
     pub(crate) leader: Option<NodeId>,
-    /// When the leader was last heard.
+    /// Time of the last message from the leader.
     heard: Option<Instant>,
-    /// The leader rests, and so does this node: no timeout is under way.
+    /// Whether this node hibernates with its leader. No election timer runs then.
     pub(crate) asleep: bool,
-    /// Up to here the log is known to be the leader's.
+    /// The last index at which the log is known to match the leader's.
     shared: Index,
-    /// What the next flush acknowledges.
+    /// The index that the next flush acknowledges.
     acknowledge: Option<Index>,
-    /// Led until now, and waits to hear whether its successor does (thesis §3.10).
+    /// A transfer that this node started as leader, pending until the next leader is known (thesis
+    /// §3.10).
     pub(crate) transfer: Option<Transfer>,
     questions: Questions,
     forwards: Forwards,
@@ -58,20 +59,20 @@ impl Follower {
         Self { leader, shared: state.commit, ..Self::idle() }
     }
 
-    /// Whether a leader was heard within the shortest election timeout, so that nobody is needed in
-    /// its place (thesis §9.6).
+    /// Whether a message from the leader arrived within the shortest election timeout (thesis
+    /// §9.6).
     pub(crate) fn hears_leader<R: Rules>(&self, state: &State<R>, now: Instant) -> bool {
         self.content_for(state, now).is_some_and(|left| !left.is_zero())
     }
 
-    /// For how long the leader counts as heard; `None` if it was not heard since it led, or since
-    /// its link broke.
+    /// The remaining time for which the leader counts as live. `None` if no message from it arrived
+    /// since it became leader, or since its link broke.
     pub(crate) fn content_for<R: Rules>(&self, state: &State<R>, now: Instant) -> Option<Duration> {
         let (heard, patience) = (self.heard?, state.config.timing.election_timeout_min());
         Some(if self.asleep { patience } else { patience.saturating_sub(now.since(heard)) })
     }
 
-    /// Starts the election timeout anew. Who may not lead only forgets its leader when it ends.
+    /// Resets the election timer. On expiry, a node that may not lead only forgets its leader.
     pub(crate) fn wait<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
         if state.may_lead() || self.leader.is_some() || self.transfer.is_some() {
             let timeout = state.election_timeout(context.random());
@@ -79,14 +80,14 @@ impl Follower {
         }
     }
 
-    /// The leader was heard.
+    /// Records a message from the leader and resets the election timer.
     pub(crate) fn hear<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
         (self.heard, self.asleep) = (Some(context.now()), false);
         self.wait(state, context);
     }
 
-    /// The leader rests, its log ending with `last`: so does this node, if it has all of it and knows
-    /// that it is committed, and its user waits for nothing that it forwarded.
+    /// Handles `Rest` from a leader whose log ends with `last`. Hibernates if this node has the
+    /// whole log, knows that it is committed, and has no pending forwarded proposals.
     pub(crate) fn rest<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -99,15 +100,15 @@ impl Follower {
         }
     }
 
-    /// Something happens: waits for the leader again, if it rested.
+    /// Ends hibernation and restarts the election timer.
     pub(crate) fn wake<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
         if self.asleep {
             self.hear(state, context);
         }
     }
 
-    /// The link to the leader broke, most likely because it died: do not wait long. The pre-vote
-    /// keeps a leader that others still hear.
+    /// Shortens the election timeout when the link to the leader breaks, since the leader has
+    /// probably died. The pre-vote protects a leader that other nodes can still reach.
     pub(crate) fn link_closed<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -126,7 +127,7 @@ impl Follower {
         }
     }
 
-    /// The local user no longer waits.
+    /// Cancels a request of the local user.
     pub(crate) fn cancel<R: Rules>(&mut self, context: &mut Context<'_, R>, token: Token) {
         if let Some(transfer) = self.transfer.take_if(|transfer| transfer.is_for(token)) {
             context.emit_all_now(transfer.cancel());
@@ -135,9 +136,9 @@ impl Follower {
         }
     }
 
-    /// AppendEntries, receiver's part (figure 2): takes the entries if the logs agree before them.
-    /// What would replace committed entries, or let terms fall, comes from no correct leader and is
-    /// ignored.
+    /// AppendEntries, receiver's part (figure 2): accepts the entries if the logs agree before
+    /// them. Ignores entries that would replace committed ones or make terms decrease, since no
+    /// correct leader sends those.
     pub(crate) fn append<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -178,8 +179,8 @@ impl Follower {
         self.commit(state, context, commit);
     }
 
-    /// Confirms at once that the sender of a heartbeat leads, claiming nothing about the log; and
-    /// promises, where leases are used, to vote for nobody for a while.
+    /// Confirms at once that the sender of a heartbeat is the leader, without acknowledging any
+    /// entries. With leases, also promises not to vote for a while.
     pub(crate) fn confirm<R: Rules>(
         &self,
         state: &mut State<R>,
@@ -191,8 +192,8 @@ impl Follower {
         context.send_now(leader, Message::HeartbeatReply { term, round, promise_ms });
     }
 
-    /// A heartbeat's commit index counts up to where the logs are known to agree, here or by the
-    /// leader.
+    /// Applies a heartbeat's commit index, as far as this node or the leader knows that the logs
+    /// agree.
     pub(crate) fn learn_commit<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -204,8 +205,9 @@ impl Follower {
         self.commit(state, context, commit);
     }
 
-    /// InstallSnapshot, receiver's part (figure 13). Its bytes are durable here already. A snapshot of
-    /// an earlier term than what is committed before it comes from no correct leader.
+    /// InstallSnapshot, receiver's part (figure 13). The snapshot's data is already durable here. A
+    /// snapshot with an earlier term than the last committed entry is ignored, since no correct
+    /// leader sends one.
     pub(crate) fn install<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -225,8 +227,8 @@ impl Follower {
         self.shares(snapshot.index);
     }
 
-    /// Acknowledges what was taken in since the last flush, once it is durable; asks for what is to be
-    /// read.
+    /// Acknowledges the entries accepted since the last flush, once they are durable. Also sends
+    /// read-index requests and forwarded proposals.
     pub(crate) fn flush<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
         self.ask_for_reads(state, context);
         self.send_forwards(state, context);
@@ -241,7 +243,7 @@ impl Follower {
         }
     }
 
-    /// The log is the leader's up to `index`.
+    /// Records that the log matches the leader's up to `index`.
     fn shares(&mut self, index: Index) {
         self.shared = self.shared.max(index);
         self.acknowledge = self.acknowledge.max(Some(index));
@@ -260,7 +262,8 @@ impl Follower {
         context.emit_all_now(self.questions.ready(state.commit));
     }
 
-    /// Follows no more: everything that waits ends, but for a transfer, which may have come to its end.
+    /// Leaves the follower role and ends all pending requests. A pending transfer is returned
+    /// instead, since it may have succeeded.
     pub(crate) fn retire<R: Rules>(
         mut self,
         context: &mut Context<'_, R>,
@@ -278,7 +281,7 @@ impl Follower {
     }
 }
 
-/// Without when the leader was heard: the node's fingerprint takes its age in.
+/// Omits the time of the leader's last message: the node's fingerprint hashes its age instead.
 impl Hash for Follower {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let Self { leader, heard: _, asleep, shared, acknowledge, transfer, questions, forwards } =

@@ -24,35 +24,36 @@ use crate::role::leader::rest::Rest;
 use crate::state::{Context, State};
 use crate::{AppendResult, Message, Rules, Timer};
 
-/// What a leader knows of its followers and of its own disk, and who waits for it.
+/// The state of a leader: the progress of its followers and its own disk, and its pending requests.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Leader {
     followers: BTreeMap<NodeId, Progress>,
-    /// Up to here its own log is durable, so that it may count itself.
+    /// The last index that is durable locally. The leader counts itself only up to here.
     pub(crate) stored: Index,
-    /// The no-op of its term: once that is committed, its commit index is current (§8).
+    /// The index of this term's no-op. Once it is committed, the commit index is current (§8).
     noop: Index,
-    /// The last entry at the last heartbeat: who has it now is no further behind than that.
+    /// The last index at the previous heartbeat. A follower that has it lags by at most one
+    /// heartbeat.
     last_at_heartbeat: Index,
-    /// Whether an acknowledgement came since the commit index was last looked at.
+    /// Whether an acknowledgement arrived since the commit index was last computed.
     acknowledged: bool,
-    /// Appended and not committed, or not durable here, in bytes.
+    /// Bytes of entries that are appended but not committed, or not durable locally.
     open_bytes: usize,
     proposals: Proposals,
     reads: Reads,
     pub(crate) promises: Promises,
-    /// What followers forwarded, and what they are told at the next flush.
+    /// Deduplication of forwarded proposals, and the answers for the next flush.
     lanes: Lanes,
     transfer: Option<Transfer>,
     takeover: Takeover,
     rest: Rest,
-    /// It was removed, and has tried to hand over.
+    /// Whether this leader was removed and has attempted a transfer.
     has_resigned: bool,
 }
 
 impl Leader {
-    /// Takes over: a no-op of the own term first (§8), since entries of earlier terms are not
-    /// committed by counting.
+    /// Becomes leader and appends a no-op of the new term (§8), since entries of earlier terms are
+    /// not committed by counting.
     pub(crate) fn new<R: Rules>(state: &mut State<R>, context: &mut Context<'_, R>) -> Self {
         context.set_timer(Timer::Election, state.config.timing.election_timeout_min());
         context.set_timer(Timer::Heartbeat, state.config.timing.heartbeat());
@@ -79,7 +80,7 @@ impl Leader {
         leader
     }
 
-    /// A command to append, at the next flush.
+    /// Queues a command to append at the next flush.
     pub(crate) fn propose<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -93,14 +94,15 @@ impl Leader {
         }
     }
 
-    /// Whether this command is taken now.
+    /// Checks whether the command can be accepted now.
     fn takes<R: Rules>(&self, state: &State<R>, command: &Bytes) -> Result<(), Refusal> {
         state.config.bounds.admit(command)?;
         let is_busy = state.applying_lags() || self.is_full(state);
         if is_busy { Err(Refusal::Busy) } else { Ok(()) }
     }
 
-    /// The user gave up: what was not sent on never takes effect; the rest ends by itself.
+    /// Cancels a user's request. A proposal that is not appended yet never takes effect. An
+    /// appended one ends normally.
     pub(crate) fn cancel<R: Rules>(&mut self, context: &mut Context<'_, R>, token: Token) {
         if self.cancel_transfer(context, token) {
             return;
@@ -110,8 +112,8 @@ impl Leader {
         }
     }
 
-    /// Appends what was gathered, unless it hands over; commits what was acknowledged, and sends
-    /// everyone what they lack.
+    /// Appends the queued proposals unless a transfer is in progress, advances the commit index,
+    /// and sends followers their missing entries.
     pub(crate) fn flush<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -142,8 +144,8 @@ impl Leader {
         becomes
     }
 
-    /// Leads no more: everything that waits ends, as refused or as unknown, but for a transfer, which
-    /// may have come to its end.
+    /// Leaves the leader role and ends all pending requests as refused or unknown. A pending
+    /// transfer is returned instead, since it may have succeeded.
     pub(crate) fn retire<R: Rules>(
         mut self,
         context: &mut Context<'_, R>,
@@ -157,7 +159,7 @@ impl Leader {
         self.transfer
     }
 
-    /// Whether the bounds on what is not committed, not durable, or not in a snapshot, are reached.
+    /// Whether a limit on uncommitted, non-durable or unsnapshotted bytes is exceeded.
     fn is_full<R: Rules>(&self, state: &State<R>) -> bool {
         self.open_bytes + self.proposals.gathered_bytes()
             > state.config.bounds.max_uncommitted_bytes
@@ -174,7 +176,8 @@ impl Leader {
         }
     }
 
-    /// Appends a batch to the log; its own disk acknowledges it by a message to itself.
+    /// Appends a batch to the log. A held message to this node acknowledges the batch once it is
+    /// durable.
     fn store<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -193,7 +196,7 @@ impl Leader {
         }
     }
 
-    /// Up to here a majority has the log.
+    /// The last index that a majority holds.
     pub(crate) fn reached<R: Rules>(&self, state: &State<R>) -> Option<Index> {
         state.quorum().reached(|node| {
             if node == state.me() {
@@ -213,7 +216,7 @@ impl Leader {
         self.followers.get(&follower).map(|progress| progress.next)
     }
 
-    /// Commits what a majority has, if it is of this term (§5.4.2); with it all before it.
+    /// Commits up to the last entry that a majority holds, if that entry is of this term (§5.4.2).
     fn commit<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
         let Some(reached) = self.reached(state) else { return };
         let is_own = state.log.epoch_at(reached) == Some(state.term());

@@ -18,7 +18,7 @@ use crate::multi::slots::Slots;
 use crate::multi::state::{Context, State};
 use crate::multi::{Message, Rules, Timer};
 
-/// What a candidate has heard.
+/// The replies that a candidate has received.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Candidate {
     pub(crate) ballot: Ballot,

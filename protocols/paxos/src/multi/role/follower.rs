@@ -16,11 +16,11 @@ use synod_log::{Forwards, Questions, Transfer};
 use crate::multi::state::{Context, State};
 use crate::multi::{Message, Rules, Timer};
 
-/// What a follower knows of its leader.
+/// The state of a follower.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Follower {
     pub(crate) leader: Option<NodeId>,
-    /// When the leader was last heard.
+    /// Time of the last message from the leader.
     heard: Option<Instant>,
     /// Up to here it has all values: accepted in the leader's ballot, or known to be chosen.
     prefix: Index,
@@ -88,8 +88,8 @@ impl Follower {
         self.content_for(state, now).is_some_and(|left| !left.is_zero())
     }
 
-    /// For how long the leader counts as heard; `None` if it was not heard since it led, or since
-    /// its link broke.
+    /// The remaining time for which the leader counts as live. `None` if no message from it arrived
+    /// since it became leader, or since its link broke.
     pub(crate) fn content_for<R: Rules>(&self, state: &State<R>, now: Instant) -> Option<Duration> {
         let (heard, patience) = (self.heard?, state.config.timing.election_timeout_min());
         Some(patience.saturating_sub(now.since(heard)))
@@ -106,7 +106,7 @@ impl Follower {
         self.prefix == last && state.slots.last() == last
     }
 
-    /// The leader was heard.
+    /// Records a message from the leader and resets the election timer.
     pub(crate) fn hear<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
         self.heard = Some(context.now());
         self.wait(state, context);
@@ -131,7 +131,7 @@ impl Follower {
         }
     }
 
-    /// The local user no longer waits.
+    /// Cancels a request of the local user.
     pub(crate) fn cancel<R: Rules>(&mut self, context: &mut Context<'_, R>, token: Token) {
         if let Some(transfer) = self.transfer.take_if(|transfer| transfer.is_for(token)) {
             context.emit_all_now(transfer.cancel());
@@ -315,7 +315,8 @@ impl Follower {
         }
     }
 
-    /// Follows no more: everything that waits ends, but for a transfer, which may have come to its end.
+    /// Leaves the follower role and ends all pending requests. A pending transfer is returned
+    /// instead, since it may have succeeded.
     pub(crate) fn retire<R: Rules>(
         mut self,
         context: &mut Context<'_, R>,
@@ -333,7 +334,7 @@ impl Follower {
     }
 }
 
-/// Without when the leader was heard: the node's fingerprint takes its age in.
+/// Omits the time of the leader's last message: the node's fingerprint hashes its age instead.
 impl Hash for Follower {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let Self { leader, heard: _, prefix, gapped_bytes, acknowledges, beyond, learning, .. } =

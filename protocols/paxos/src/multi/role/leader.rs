@@ -22,7 +22,7 @@ use crate::multi::slots::Slots;
 use crate::multi::state::{Context, State};
 use crate::multi::{Message, Rules, Timer};
 
-/// What a leader knows of its followers and of its own disk, and who waits for it.
+/// The state of a leader: the progress of its followers and its own disk, and its pending requests.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Leader {
     followers: BTreeMap<NodeId, Progress>,
@@ -55,11 +55,11 @@ pub(crate) struct Leader {
     proposals: Proposals,
     reads: Reads,
     pub(crate) promises: Promises,
-    /// What followers forwarded, and what they are told at the next flush.
+    /// Deduplication of forwarded proposals, and the answers for the next flush.
     lanes: Lanes,
     transfer: Option<Transfer>,
     takeover: Takeover,
-    /// It was removed, and has tried to hand over.
+    /// Whether this leader was removed and has attempted a transfer.
     has_resigned: bool,
 }
 
@@ -115,14 +115,15 @@ impl Leader {
         }
     }
 
-    /// Whether this command is taken now.
+    /// Checks whether the command can be accepted now.
     fn takes<R: Rules>(&self, state: &State<R>, command: &Bytes) -> Result<(), Refusal> {
         state.config.bounds.admit(command)?;
         let is_busy = state.applying_lags() || self.is_full(state);
         if is_busy { Err(Refusal::Busy) } else { Ok(()) }
     }
 
-    /// The user gave up: what was not sent on never takes effect; the rest ends by itself.
+    /// Cancels a user's request. A proposal that is not appended yet never takes effect. An
+    /// appended one ends normally.
     pub(crate) fn cancel<R: Rules>(&mut self, context: &mut Context<'_, R>, token: Token) {
         if self.cancel_transfer(context, token) {
             return;
@@ -167,8 +168,8 @@ impl Leader {
         becomes
     }
 
-    /// Leads no more: everything that waits ends, as refused or as unknown, but for a transfer, which
-    /// may have come to its end.
+    /// Leaves the leader role and ends all pending requests as refused or unknown. A pending
+    /// transfer is returned instead, since it may have succeeded.
     pub(crate) fn retire<R: Rules>(
         mut self,
         context: &mut Context<'_, R>,

@@ -1,5 +1,5 @@
-//! A leader takes proposals of its followers' users (decision 0007): each once, whatever the network
-//! doubles, and answers with its place before the entry travels.
+//! A leader accepts forwarded proposals (decision 0007). It accepts each once, even if the network
+//! duplicates it, and answers with the index before it sends the entry.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -14,8 +14,9 @@ use crate::state::{Context, State};
 use crate::{Message, Raft, Rules};
 
 impl<R: Rules> Raft<R> {
-    /// A member forwards its user's proposals. Who does not lead refuses them, unless it may have led this
-    /// term and appended them: then the follower finds out by itself, or never.
+    /// Handles forwarded proposals. A non-leader refuses them, unless it may have led this term and
+    /// appended them. In that case it does not answer, and the follower may never learn the
+    /// outcome.
     pub(crate) fn forwarded(
         &mut self,
         context: &mut Context<'_, R>,
@@ -34,7 +35,7 @@ impl<R: Rules> Raft<R> {
 }
 
 impl Leader {
-    /// A member forwards proposals.
+    /// Queues or refuses the proposals that a member forwarded.
     pub(crate) fn forwarded<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -50,7 +51,7 @@ impl Leader {
         }
         for (number, command) in (first..).zip(commands) {
             let forwarded = Forwarded { from, lane, number };
-            // An arbiter would never see it committed: its users are sent here.
+            // An arbiter would never see the commit, so its users are redirected to the leader.
             let taken = match is_arbiter {
                 true => Err(Refusal::NotLeader { leader: Some(state.me()) }),
                 false => self.takes(state, &command),
@@ -62,7 +63,7 @@ impl Leader {
         }
     }
 
-    /// Answers what was forwarded and is appended or refused.
+    /// Answers the forwarded proposals that were appended or refused.
     pub(super) fn answer_forwarded<R: Rules>(
         &mut self,
         state: &State<R>,

@@ -1,5 +1,5 @@
-//! A leader changes the members of its group (§6; thesis chapter 4): one voter at a time, or several by
-//! way of a joint membership that it leaves by itself.
+//! Membership changes at the leader (§6; thesis chapter 4): one voter at a time, or several through
+//! a joint membership, which the leader ends automatically.
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -15,7 +15,8 @@ use crate::role::{Becomes, Leader};
 use crate::state::{Context, State};
 
 impl Leader {
-    /// A change of members: an entry that counts at once (§6; thesis §4.1).
+    /// Handles a membership change. Its entry takes effect as soon as it is appended (§6; thesis
+    /// §4.1).
     pub(crate) fn change<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -33,8 +34,8 @@ impl Leader {
         }
     }
 
-    /// What the wishes lead to, if the time has come, the learners among the new voters have caught up
-    /// (thesis §4.2.1), and so many answer that the change can be committed.
+    /// Computes the membership after the changes in `wishes`. A change must be allowed now, new
+    /// voters must have caught up (thesis §4.2.1), and enough voters must respond to commit it.
     pub(super) fn next_members<R: Rules>(
         &self,
         state: &State<R>,
@@ -50,7 +51,7 @@ impl Leader {
         members.changed(wishes, (state.me(), state.log.last().index), |node| self.standing(node))
     }
 
-    /// Appends a membership, and sends the log to whom it names.
+    /// Appends a membership entry and starts replicating to its members.
     pub(super) fn store_members<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -64,8 +65,8 @@ impl Leader {
         self.promises.members_changed();
     }
 
-    /// Sends the log to every member, from scratch to one that lost its data; to one that leaves, until it
-    /// knows.
+    /// Updates the set of followers from the membership. A member that lost its data starts from
+    /// scratch. A removed member is kept until it learns of its removal.
     pub(super) fn follow_members<R: Rules>(&mut self, state: &State<R>) {
         let (members, next) = (state.members.current(), state.log.last().index.next());
         for member in members.iter().filter(|member| member.node != state.me()) {
@@ -82,8 +83,9 @@ impl Leader {
         strangers.for_each(|(_, progress)| progress.presence.leave(state.members.since()));
     }
 
-    /// Once a joint change is committed, leaves it (§6); once this node's own removal is, hands over to
-    /// the best voter, or steps down if none takes it (thesis §4.2.2, §3.10).
+    /// Leaves a joint membership once it is committed (§6). Once this node's own removal is
+    /// committed, transfers leadership to the best voter, or steps down if none takes over (thesis
+    /// §4.2.2, §3.10).
     pub(super) fn settle_members<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -108,7 +110,7 @@ impl Leader {
         Becomes::Same
     }
 
-    /// What it knows of the other members.
+    /// The status of the other members.
     pub(crate) fn peers(&self) -> Vec<Peer> {
         let peers = self.followers.iter().filter(|(_, progress)| !progress.presence.is_leaving());
         let peer = |(node, progress): (&NodeId, &Progress)| Peer {

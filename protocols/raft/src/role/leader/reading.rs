@@ -1,5 +1,5 @@
-//! A leader confirms that it leads before it answers reads, its own user's and its followers' (§8;
-//! thesis §6.4).
+//! A leader confirms its leadership before it answers reads from its local user or from followers
+//! (§8; thesis §6.4).
 
 use core::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::state::{Context, State};
 use crate::{Message, Rules};
 
 impl Leader {
-    /// A linearizable read to confirm, in the round that the next flush opens.
+    /// Queues a linearizable read for the round that the next flush opens.
     pub(crate) fn read<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -24,8 +24,8 @@ impl Leader {
         }
     }
 
-    /// A follower asks for the reads of its user; they join the same round. What a stranger asks is not
-    /// answered; an arbiter, which never has what it would read, is told to ask elsewhere.
+    /// Queues a follower's read-index request for the next round. An unknown sender gets no answer.
+    /// An arbiter is refused, because it has no data to read.
     pub(crate) fn read_asked<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -43,7 +43,7 @@ impl Leader {
         }
     }
 
-    /// A follower confirms a read round.
+    /// Handles a follower's confirmation of a read round.
     pub(crate) fn round_confirmed<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -60,7 +60,7 @@ impl Leader {
         }
     }
 
-    /// A follower promises, in answer to a round, to vote for nobody for this long.
+    /// Records a follower's promise, in answer to a round, not to vote for `promise_ms`.
     pub(crate) fn promised<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -79,7 +79,8 @@ impl Leader {
         }
     }
 
-    /// Answers all reads that wait, if it holds a lease and its commit index is current (thesis §6.4.1).
+    /// Answers all waiting reads, if the leader holds a lease and its commit index is current
+    /// (thesis §6.4.1).
     pub(super) fn read_by_lease<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -118,7 +119,7 @@ impl Leader {
         round
     }
 
-    /// Whether everything that was committed before its term is known to be (§8).
+    /// Whether the commit index covers everything committed in earlier terms (§8).
     fn is_current<R: Rules>(&self, state: &State<R>) -> bool {
         state.commit >= self.noop || !state.rules().read_after_own_commit()
     }
@@ -142,7 +143,7 @@ impl Leader {
     }
 }
 
-/// Tells who waited.
+/// Delivers read results to the local user and to followers.
 fn answer<R: Rules>(
     state: &State<R>,
     context: &mut Context<'_, R>,

@@ -1,4 +1,4 @@
-//! A leader keeps its followers' logs like its own (§5.3, §7; thesis §10.2.1), and makes sure that a
+//! A leader replicates its log to its followers (§5.3, §7; thesis §10.2.1), and checks that a
 //! majority still follows (thesis §6.2).
 
 use synod_consensus::{Batch, Index};
@@ -15,7 +15,7 @@ use crate::{AppendResult, EntryId, Message, Rules, Timer};
 const INSTALL_PATIENCE_HEARTBEATS: u32 = 20;
 
 impl Leader {
-    /// A follower, or the own disk, answers how far the logs agree.
+    /// Handles an `AppendReply` from a follower, or from this node for its own disk.
     pub(crate) fn append_answered<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -52,19 +52,20 @@ impl Leader {
         }
     }
 
-    /// A session of the link to a follower ended: what was under way may be lost.
+    /// Handles a closed link to a follower. Messages in flight may be lost.
     pub(crate) fn link_closed(&mut self, peer: NodeId) {
         if let Some(progress) = self.followers.get_mut(&peer) {
             progress.lost();
         }
     }
 
-    /// A new session of the link to a follower began: nothing of the last one arrives any more.
+    /// Handles a new session of the link to a follower. No message of the previous session will
+    /// arrive.
     pub(crate) fn link_opened(&mut self, peer: NodeId) {
         self.link_closed(peer);
     }
 
-    /// Time for a heartbeat: sends it to all, and again what seems to be lost.
+    /// Sends a heartbeat to all followers, and retries messages that seem lost.
     pub(crate) fn heartbeat<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
         context.set_timer(Timer::Heartbeat, state.config.timing.heartbeat());
         let (term, commit) = (state.term(), state.commit);
@@ -94,14 +95,14 @@ impl Leader {
         self.rest_if_idle(state, context, last_before);
     }
 
-    /// Whether a follower that was heard lately installs a snapshot.
+    /// Whether a responsive follower is installing a snapshot.
     pub(crate) fn installs(&self) -> bool {
         self.followers.values().any(|progress| {
             progress.presence.is_heard() && matches!(progress.mode, Mode::Install { .. })
         })
     }
 
-    /// Steps down unless a majority was heard since the last check.
+    /// Steps down unless a majority responded since the last check.
     pub(crate) fn check_quorum<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -133,8 +134,8 @@ fn agreement_after<R: Rules>(
     next.min(bound).max(Index(1))
 }
 
-/// Sends a follower the entries that it lacks, as far as its window allows, or the snapshot in their
-/// place. Those that are on disk only are read first.
+/// Sends a follower its missing entries, as far as its window allows, or the snapshot instead.
+/// Evicted entries are read from disk first.
 pub(super) fn send_entries<R: Rules>(
     state: &mut State<R>,
     context: &mut Context<'_, R>,
@@ -163,7 +164,7 @@ pub(super) fn has_room<R: Rules>(state: &State<R>, progress: &Progress) -> bool 
     progress.has_room(config.bounds.max_in_flight_appends, config.bounds.max_in_flight_bytes)
 }
 
-/// Sends entries from the follower's next on, as many as one append may carry.
+/// Sends entries from `progress.next` on, as many as fit into one append.
 pub(super) fn send_append<R: Rules>(
     state: &State<R>,
     context: &mut Context<'_, R>,
@@ -194,9 +195,9 @@ pub(super) fn send_snapshot<R: Rules>(
     progress.installing(snapshot.index);
 }
 
-/// Asks a follower that did not get on since the last heartbeat how far it is: if something was lost
-/// the answer is a conflict, and if an answer was lost it comes again. If what was sent is compacted
-/// by now, the question would be too, and the window may be full: it starts over.
+/// Probes a follower that made no progress since the last heartbeat. A lost append yields a
+/// conflict, and a lost reply is repeated. If the sent entries are compacted by now, no probe is
+/// possible and the window may be full, so replication starts over.
 fn ask_again<R: Rules>(
     state: &State<R>,
     context: &mut Context<'_, R>,

@@ -1,18 +1,19 @@
-//! An idle leader falls quiet, and its group with it: no heartbeats and no timers, so that a node can keep
-//! thousands of idle groups. Off by default.
+//! Hibernation: an idle group runs no heartbeats and no timers, so that a node can host thousands
+//! of idle groups. Off by default.
 //!
-//! A leader whom nobody asked for anything for `hibernate_after_heartbeats`, and whose members all
-//! answered, have all there is and know that it is committed, tells them to rest and rests itself. A
-//! follower that rests counts as hearing its leader. Whoever rests wakes by any request of its user, any
-//! question of a peer, and the end of the link between leader and follower. A leader that wakes sends
-//! heartbeats, which wake the rest.
+//! A leader hibernates after `hibernate_after_heartbeats` without requests, if all members respond,
+//! have the whole log and know that it is committed. It sends `Rest` to its followers. A
+//! hibernating follower considers its leader live. A node wakes on a request from its user or a
+//! peer, and when the link between leader and follower closes. A leader that wakes sends
+//! heartbeats, which wake the followers.
 //!
-//! A group with an arbiter does not rest: it has nothing by which it could tell that it may.
+//! A group with an arbiter never hibernates, because the arbiter has no log by which to check that
+//! it may.
 //!
-//! No safety hangs on it: who rests only waits longer than it would. That somebody wakes when the leader
-//! dies hangs on its links: a driver that lets groups rest must notice dead peers and close their links,
-//! also where the peer stands still and the connection does not end. A call to rest that is lost leaves a
-//! follower that campaigns in vain and so wakes the leader.
+//! Safety does not depend on hibernation, which only lengthens timeouts. Detecting a dead leader
+//! depends on the links: the driver must detect dead peers and close their links, even if the peer
+//! is paused and the connection stays open. If a `Rest` is lost, that follower starts a failing
+//! campaign, which wakes the leader.
 //!
 //! Next: `Follower::rest`.
 
@@ -22,10 +23,10 @@ use crate::role::Leader;
 use crate::state::{Context, State};
 use crate::{Message, Rules, Timer};
 
-/// Whether a leader rests, or for how long nothing happened.
+/// A leader's hibernation state and idle time.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Rest {
-    /// Heartbeats since something was asked for.
+    /// Consecutive idle heartbeats.
     idle: u32,
     /// The newest read round at the last heartbeat.
     round: u64,
@@ -33,8 +34,8 @@ pub(crate) struct Rest {
 }
 
 impl Leader {
-    /// At a heartbeat, which has just told everyone the commit index: rests if nothing has happened for
-    /// long enough.
+    /// Hibernates if the group has been idle for long enough. Called after a heartbeat, which has
+    /// sent the commit index to all followers.
     pub(super) fn rest_if_idle<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -58,7 +59,7 @@ impl Leader {
         }
     }
 
-    /// Something happens: goes on, if it rested.
+    /// Ends hibernation and resumes heartbeats.
     pub(crate) fn wake<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
         if core::mem::take(&mut self.rest.asleep) {
             self.rest.idle = 0;

@@ -1,15 +1,16 @@
-//! A leader hands over (thesis §3.10): it brings its successor up to date, appends nothing more
-//! meanwhile, and tells it to campaign at once.
+//! Leadership transfer (thesis §3.10). The leader stops appending, brings its successor up to date,
+//! and asks it to campaign at once.
 //!
-//! It leads on until someone in a later term speaks. What is proposed meanwhile waits, within the same
-//! bounds as ever: it is appended if the leader gives up, after an election timeout, and refused with the
-//! successor's name if it does not.
+//! The leader keeps its role until it receives a message of a later term. New proposals wait,
+//! within the usual limits. They are appended if the leader abandons the transfer after an election
+//! timeout. Otherwise they are refused, naming the successor.
 //!
-//! A request for a transfer ends exactly once: when it is known who leads next, or that nobody took over.
-//! A successor that was told to campaign may still do so after the leader gave up. That costs one
-//! election, unless an entry came in between, and endangers nothing.
+//! A transfer request ends exactly once: when the next leader is known, or when no node took over.
+//! The successor may still campaign after the leader abandoned the transfer. That is safe. It costs
+//! one election, unless the successor received another entry in between.
 //!
-//! Next: `elections.rs` for what the successor does, [`Takeover`](synod_log::Takeover) for who is one unasked.
+//! Next: `elections.rs` for the successor's side, [`Takeover`](synod_log::Takeover) for transfers
+//! by priority.
 
 use synod_consensus::Event;
 use synod_engine::{NodeId, Token};
@@ -21,8 +22,9 @@ use crate::state::{Context, State};
 use crate::{Message, Rules, Timer};
 
 impl Leader {
-    /// Hands over to `successor`, or to the best there is. A request waits for no other: while one is
-    /// under way the next is refused, but what the leader wanted by itself yields.
+    /// Transfers leadership to `successor`, or to the best eligible member. Requests are not
+    /// queued: while one is in progress the next is refused. A transfer that the leader started
+    /// itself is overridden.
     pub(crate) fn transfer<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -40,7 +42,7 @@ impl Leader {
         }
     }
 
-    /// From here on nothing is appended.
+    /// Starts a transfer. No proposals are appended until it ends.
     pub(super) fn begin_transfer<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -52,8 +54,8 @@ impl Leader {
         self.transfer = Some(Transfer::to(successor, token));
     }
 
-    /// Tells the successor to campaign, once its log is this one and durable there; again at each
-    /// heartbeat, since the message may be lost.
+    /// Asks the successor to campaign once it has the whole log durably. Repeats at each heartbeat,
+    /// since the message may be lost.
     pub(super) fn call_successor<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -70,19 +72,19 @@ impl Leader {
         }
     }
 
-    /// A heartbeat went out.
+    /// Allows the request to the successor to be resent after a heartbeat.
     pub(super) fn call_again(&mut self) {
         if let Some(transfer) = &mut self.transfer {
             transfer.call_again();
         }
     }
 
-    /// The successor did not take over in time: goes on leading.
+    /// Abandons a transfer that timed out. This node remains leader.
     pub(crate) fn give_up_transfer<R: Rules>(&mut self, context: &mut Context<'_, R>) {
         context.emit_all_now(self.transfer.take().and_then(Transfer::give_up));
     }
 
-    /// Whether this request was for a transfer that is under way, which ends so.
+    /// Cancels the transfer that `token` requested. Returns whether there was one.
     pub(super) fn cancel_transfer<R: Rules>(
         &mut self,
         context: &mut Context<'_, R>,
@@ -97,7 +99,8 @@ impl Leader {
         false
     }
 
-    /// At a heartbeat: hands over if a voter of higher priority is there for long enough.
+    /// Starts a transfer if a voter of higher priority has been eligible for long enough. Called at
+    /// each heartbeat.
     pub(super) fn yield_to_priority<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -116,7 +119,7 @@ impl Leader {
         Heir::among(self.successors(state), state.members.priority(state.me()))
     }
 
-    /// Those that may lead in its place.
+    /// The members that are eligible to succeed this leader.
     pub(super) fn successors<R: Rules>(
         &self,
         state: &State<R>,
@@ -124,7 +127,7 @@ impl Leader {
         state.members.successors(state.me(), |node| self.standing(node))
     }
 
-    /// How far a follower is.
+    /// A follower's replication progress.
     pub(super) fn standing(&self, node: NodeId) -> Option<Standing> {
         self.followers.get(&node).map(Progress::standing)
     }

@@ -13,7 +13,7 @@ use crate::multi::state::{Context, State};
 use crate::multi::{Message, Rules, Timer};
 
 impl Follower {
-    /// A linearizable read, for which the next flush asks the leader.
+    /// Queues a linearizable read. The next flush requests its index from the leader.
     pub(crate) fn read<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -43,7 +43,7 @@ impl Follower {
         }
     }
 
-    /// The leader answers a question.
+    /// Handles the leader's answer to a read-index request.
     pub(crate) fn reads_answered<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -59,7 +59,8 @@ impl Follower {
         }
     }
 
-    /// A heartbeat's time is over: what was not answered in it is asked again, at the flush.
+    /// Marks unanswered read-index requests for resending at the next flush. Runs once per
+    /// heartbeat interval.
     pub(crate) fn read_timeout<R: Rules>(
         &mut self,
         state: &State<R>,

@@ -1,5 +1,5 @@
-//! A leader takes proposals of its followers' users (decision 0007): each once, whatever the network
-//! doubles, and answers with its place before the entry travels.
+//! A leader accepts forwarded proposals (decision 0007). It accepts each once, even if the network
+//! duplicates it, and answers with the index before it sends the entry.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -39,7 +39,7 @@ impl<R: Rules> MultiPaxos<R> {
 }
 
 impl Leader {
-    /// A member forwards proposals.
+    /// Queues or refuses the proposals that a member forwarded.
     pub(crate) fn forwarded<R: Rules>(
         &mut self,
         state: &State<R>,

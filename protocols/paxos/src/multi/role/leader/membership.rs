@@ -195,7 +195,7 @@ impl Leader {
         state.quorum().is_quorum(knows)
     }
 
-    /// What it knows of the other members.
+    /// The status of the other members.
     pub(crate) fn peers<R: Rules>(&self, state: &State<R>) -> Vec<Peer> {
         let peers = self.followers.iter().filter(|(_, progress)| !progress.presence.is_leaving());
         let peer = |(node, progress): (&NodeId, &Progress)| Peer {

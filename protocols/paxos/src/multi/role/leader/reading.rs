@@ -11,7 +11,7 @@ use crate::multi::state::{Context, State};
 use crate::multi::{Message, Rules};
 
 impl Leader {
-    /// A linearizable read to confirm, in the round that the next flush opens.
+    /// Queues a linearizable read for the round that the next flush opens.
     pub(crate) fn read<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -39,7 +39,7 @@ impl Leader {
         }
     }
 
-    /// A follower confirms a read round.
+    /// Handles a follower's confirmation of a read round.
     pub(crate) fn round_confirmed<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -140,7 +140,7 @@ impl Leader {
     }
 }
 
-/// Tells who waited.
+/// Delivers read results to the local user and to followers.
 fn answer<R: Rules>(
     state: &State<R>,
     context: &mut Context<'_, R>,

@@ -59,14 +59,15 @@ impl Leader {
         state.serve(context, node, ballot, from);
     }
 
-    /// A session of the link to a follower ended: what was under way may be lost.
+    /// Handles a closed link to a follower. Messages in flight may be lost.
     pub(crate) fn link_closed(&mut self, peer: NodeId) {
         if let Some(progress) = self.followers.get_mut(&peer) {
             progress.lost();
         }
     }
 
-    /// A new session of the link to a follower began: nothing of the last one arrives any more.
+    /// Handles a new session of the link to a follower. No message of the previous session will
+    /// arrive.
     pub(crate) fn link_opened(&mut self, peer: NodeId) {
         self.link_closed(peer);
     }
@@ -103,13 +104,13 @@ impl Leader {
         self.yield_to_priority(state, context);
     }
 
-    /// Whether a follower that was heard lately installs a snapshot.
+    /// Whether a responsive follower is installing a snapshot.
     pub(crate) fn installs<R: Rules>(&self, state: &State<R>) -> bool {
         let mut heard = self.followers.iter().filter(|(_, progress)| progress.presence.is_heard());
         heard.any(|(node, _)| state.serving.installs(*node))
     }
 
-    /// Steps down unless a majority was heard since the last check.
+    /// Steps down unless a majority responded since the last check.
     pub(crate) fn check_quorum<R: Rules>(
         &mut self,
         state: &State<R>,

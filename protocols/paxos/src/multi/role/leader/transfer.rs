@@ -21,8 +21,9 @@ use crate::multi::state::{Context, State};
 use crate::multi::{Message, Rules, Timer};
 
 impl Leader {
-    /// Hands over to `successor`, or to the best there is. A request waits for no other: while one is
-    /// under way the next is refused, but what the leader wanted by itself yields.
+    /// Transfers leadership to `successor`, or to the best eligible member. Requests are not
+    /// queued: while one is in progress the next is refused. A transfer that the leader started
+    /// itself is overridden.
     pub(crate) fn transfer<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -70,19 +71,19 @@ impl Leader {
         }
     }
 
-    /// A heartbeat went out.
+    /// Allows the request to the successor to be resent after a heartbeat.
     pub(super) fn call_again(&mut self) {
         if let Some(transfer) = &mut self.transfer {
             transfer.call_again();
         }
     }
 
-    /// The successor did not take over in time: goes on leading.
+    /// Abandons a transfer that timed out. This node remains leader.
     pub(crate) fn give_up_transfer<R: Rules>(&mut self, context: &mut Context<'_, R>) {
         context.emit_all_now(self.transfer.take().and_then(Transfer::give_up));
     }
 
-    /// Whether this request was for a transfer that is under way, which ends so.
+    /// Cancels the transfer that `token` requested. Returns whether there was one.
     pub(super) fn cancel_transfer<R: Rules>(
         &mut self,
         context: &mut Context<'_, R>,
@@ -97,7 +98,8 @@ impl Leader {
         false
     }
 
-    /// At a heartbeat: hands over if a voter of higher priority is there for long enough.
+    /// Starts a transfer if a voter of higher priority has been eligible for long enough. Called at
+    /// each heartbeat.
     pub(super) fn yield_to_priority<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -111,7 +113,7 @@ impl Leader {
         }
     }
 
-    /// Those that may lead in its place.
+    /// The members that are eligible to succeed this leader.
     pub(super) fn successors<R: Rules>(
         &self,
         state: &State<R>,
@@ -119,7 +121,7 @@ impl Leader {
         state.members.successors(state.me(), |node| self.standing(node))
     }
 
-    /// How far a follower is.
+    /// A follower's replication progress.
     pub(super) fn standing(&self, node: NodeId) -> Option<Standing> {
         self.followers.get(&node).map(Progress::standing)
     }
