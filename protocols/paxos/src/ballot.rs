@@ -1,7 +1,7 @@
-//! Ballots: what Paxos turns around.
+//! Ballots, the proposal numbers of Paxos.
 //!
-//! A ballot is ordered by round first and made unique by the proposer's id, so that no two proposers
-//! ever use the same (*Paxos Made Simple* §2.5).
+//! Ballots are ordered by round first. The proposer's id makes each unique, so that no two
+//! proposers ever use the same one (*Paxos Made Simple* §2.5).
 
 use core::fmt;
 
@@ -9,32 +9,32 @@ use serde::{Deserialize, Serialize};
 use synod_consensus::Epoch;
 use synod_engine::NodeId;
 
-/// The part of an epoch that names the proposer.
+/// Number of low bits of an epoch that hold the proposer's id.
 const PROPOSER_BITS: u32 = 16;
 
 /// The number of a proposal, unique to one attempt of one proposer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Ballot {
-    /// Rises with every attempt, and above every round that the proposer has heard of.
+    /// Increases with every attempt, and exceeds every round that the proposer has seen.
     pub round: u64,
-    /// Whose ballot it is.
+    /// The node that owns the ballot.
     pub proposer: NodeId,
 }
 
 impl Ballot {
-    /// Below every ballot that a proposer uses.
+    /// A ballot below every ballot that a proposer uses.
     pub const LOWEST: Self = Self { round: 0, proposer: NodeId(0) };
 
     /// The highest id of a proposer whose ballots can be epochs.
     pub const LAST_PROPOSER: NodeId = NodeId((1 << PROPOSER_BITS) - 1);
 
-    /// The ballot as the reign of a replicated log: the order is the same.
+    /// Encodes the ballot as the epoch of a replicated log, preserving the order.
     #[must_use]
     pub const fn epoch(self) -> Epoch {
         Epoch(self.round << PROPOSER_BITS | self.proposer.0)
     }
 
-    /// The ballot that is this epoch.
+    /// Decodes a ballot from an epoch.
     #[must_use]
     pub const fn of(Epoch(epoch): Epoch) -> Self {
         let proposer = NodeId(epoch & Self::LAST_PROPOSER.0);

@@ -1,66 +1,66 @@
-//! Basic Paxos: nodes that agree on one value, once and for ever.
+//! Basic Paxos: nodes agree on a single value, permanently.
 //!
-//! Many nodes may propose values; one of them is *chosen*; whoever learns the outcome learns the same
-//! value, however messages are lost and nodes crash, and as long as a majority of the acceptors can
-//! talk somebody does learn it. It is the protocol from which replicated logs are made, one instance
-//! per entry.
+//! Many nodes may propose values, and one value is *chosen*. All nodes that learn the outcome learn
+//! the same value, despite lost messages and crashes. Some node does learn it as long as a majority
+//! of the acceptors can communicate. Replicated logs are built from this protocol, with one
+//! instance per entry.
 //!
 //! # Roles
 //!
-//! | role | what it does | where |
+//! | role | job | where |
 //! |---|---|---|
-//! | client | hands its value to a proposer and waits for the outcome, whichever value that is | every node |
+//! | client | sends its value to a proposer and waits for the outcome, whichever value that is | every node |
 //! | proposer | gets a ballot promised, then asks for a value to be accepted in it | [`Config::proposers`] |
-//! | acceptor | the memory of the group: promises and accepts | [`Config::acceptors`] |
+//! | acceptor | holds the group's durable state: promises and accepts | [`Config::acceptors`] |
 //! | learner | finds out what a majority of the acceptors has accepted | [`Config::learners`], [`Learning`] |
 //!
-//! A node may have any of them; each owns its data, and a node talks to its own roles by messages to
-//! itself, which arrive once what it said before is durable.
+//! A node may have any of these roles, and each role owns its data. The roles of one node
+//! communicate by messages to that node, which arrive once its earlier records are durable.
 //!
 //! # Messages
 //!
 //! | message | from | to | meaning |
 //! |---|---|---|---|
 //! | `Request` | client, learner | proposer | get this value, or another, chosen |
-//! | `Prepare` | proposer | acceptors | phase 1a: promise me this ballot |
-//! | `Promise` | acceptor | proposer | phase 1b: promised; this is the highest proposal I have accepted |
+//! | `Prepare` | proposer | acceptors | phase 1a: requests a promise for a ballot |
+//! | `Promise` | acceptor | proposer | phase 1b: the promise, with the highest accepted proposal |
 //! | `Accept` | proposer | acceptors | phase 2a: accept this value in this ballot |
 //! | `Accepted` | acceptor | learners | phase 2b: accepted |
 //! | `Refused` | acceptor | proposer | a higher ballot is promised |
-//! | `Ask` | learner | acceptors, learners | what did I miss? |
-//! | `Chosen` | who knows | who asks; learners that acceptors do not tell | this is the chosen value |
+//! | `Ask` | learner | acceptors, learners | requests missed acceptances or the outcome |
+//! | `Chosen` | a node that knows the outcome | a node that asks; learners that acceptors do not notify | this is the chosen value |
 //!
-//! Whoever knows the chosen value answers `Request`, `Prepare`, `Accept` and `Ask` with it: nothing
-//! is left to do.
+//! A node that knows the chosen value answers `Request`, `Prepare`, `Accept` and `Ask` with that
+//! value.
 //!
 //! # Records
 //!
-//! Five facts survive a crash, and each is durable before it counts: a ballot is used (`Propose`), a
-//! ballot is promised (`Promise`), a proposal is accepted (`Accept`), a majority has acknowledged it
-//! (`Acknowledge`), the outcome is known by another's word (`Commit`). See [`Record`].
+//! Five facts survive a crash, and each is durable before it takes effect: a ballot is used
+//! (`Propose`), a ballot is promised (`Promise`), a proposal is accepted (`Accept`), a majority has
+//! acknowledged it (`Acknowledge`), another node reported the outcome (`Commit`). See [`Record`].
 //!
 //! # Invariants
 //!
 //! The first three are the paper's safety requirements (§2).
 //!
 //! 1. **Agreement**: no two nodes learn different values.
-//! 2. **Validity**: a learned value was asked for by a client.
-//! 3. **Only what is chosen is learned**: when a node learns a value, a majority of the acceptors has
-//!    accepted it in one ballot.
+//! 2. **Validity**: a learned value was requested by a client.
+//! 3. **Only what is chosen is learned**: when a node learns a value, a majority of the acceptors
+//!    has accepted it in one ballot.
 //! 4. **One value per ballot**: all `Accept`s of a ballot carry the same value.
-//! 5. **Chosen once**: when a majority of the acceptors has accepted a value in a ballot, every `Accept`
-//!    of a higher ballot carries that value (P2b, §2.2).
-//! 6. **Promises are kept**: an acceptor that has promised a ballot, and told so, accepts nothing
-//!    below it, and still knows the promise after a crash.
-//! 7. **Acceptance does not fall**: the ballot that an acceptor has accepted in, and told of, never
-//!    falls, in crashes either.
-//! 8. **The outcome is stable**: a node that told the chosen value, to its user or to another node, knows
-//!    it in all later lives.
+//! 5. **Chosen once**: when a majority of the acceptors has accepted a value in a ballot, every
+//!    `Accept` of a higher ballot carries that value (P2b, §2.2).
+//! 6. **Promises are kept**: an acceptor that has sent a promise for a ballot accepts nothing below
+//!    it, and still knows the promise after a crash.
+//! 7. **Acceptance does not fall**: the ballot of the last acceptance that an acceptor reported
+//!    never decreases, even across crashes.
+//! 8. **The outcome is stable**: a node that reported the chosen value, to its user or to another
+//!    node, still knows it after every restart.
 //!
 //! # Example
 //!
-//! Three nodes in the simulator, two of which want different things while messages are lost and
-//! nodes crash.
+//! Three nodes run in the simulator. Two of them propose different values while messages are lost
+//! and nodes crash.
 //!
 //! ```
 //! use std::time::Duration;
@@ -86,14 +86,15 @@
 //!
 //! # What is left out
 //!
-//! A distinguished proposer (§2.4): whoever is asked proposes. Progress needs that one proposer is left
-//! alone for a few round trips; the randomised delay makes that likely, nothing makes it certain (no
-//! deterministic protocol can). The roles are given by the configuration, for ever.
+//! A distinguished proposer (§2.4): any proposer that receives a request proposes. Progress
+//! requires that one proposer runs undisturbed for a few round trips. The randomised backoff makes
+//! that likely but not certain (no deterministic protocol can). The roles are fixed by the
+//! configuration.
 //!
 //! # Papers
 //!
-//! Leslie Lamport, *The Part-Time Parliament* (1998) and *Paxos Made Simple* (2001). Sections named
-//! here are of the latter.
+//! Leslie Lamport, *The Part-Time Parliament* (1998) and *Paxos Made Simple* (2001). Section
+//! numbers refer to the latter.
 //!
 //! Read on: [`Config`], [`Message`], [`Ballot`], `state.rs`, `node.rs`, `role/proposer.rs`,
 //! `role/acceptor.rs`, `role/learner.rs`, `role/client.rs`, [`Rules`], [`Safety`], [`View`].

@@ -2,11 +2,11 @@
 //!
 //! | module | what its nodes agree on |
 //! |---|---|
-//! | [`basic`] | one value, once and for ever (*Paxos Made Simple*, §2) |
+//! | [`basic`] | a single value, permanently (*Paxos Made Simple*, §2) |
 //! | [`multi`] | a growing log of values, an instance for each (*Paxos Made Simple*, §3) |
 //!
-//! What its members share is the [`Ballot`]: the number that a proposer acts under, ordered, and never
-//! used by anybody else.
+//! Both modules use the [`Ballot`]: an ordered proposal number that belongs to exactly one
+//! proposer.
 //!
 //! Papers: Leslie Lamport, *The Part-Time Parliament*, 1998; *Paxos Made Simple*, 2001.
 

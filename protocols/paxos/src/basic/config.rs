@@ -1,4 +1,4 @@
-//! Every knob of a Paxos node.
+//! The settings of a Paxos node.
 
 use alloc::collections::BTreeSet;
 use core::time::Duration;
@@ -6,64 +6,66 @@ use core::time::Duration;
 use synod_engine::{ConfigError, NodeId, Sound};
 use synod_quorum::Voters;
 
-/// Who plays which role, and how patient they are. The roles must be the same on all nodes.
+/// The assignment of roles, the timeouts and the limits. The roles must be the same on all nodes.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
     /// This node.
     pub node: NodeId,
-    /// Who gets values chosen. One is enough for progress; more survive its crash, and duel.
+    /// The proposers. One is enough for progress. Several tolerate a crash, but may compete.
     pub proposers: BTreeSet<NodeId>,
-    /// Who remembers; a majority of them chooses.
+    /// The acceptors. A majority of them chooses the value.
     pub acceptors: Voters,
-    /// Who is to know the outcome.
+    /// The nodes that must learn the outcome.
     pub learners: BTreeSet<NodeId>,
-    /// Whom of the learners the acceptors tell.
+    /// The learners that acceptors notify directly.
     pub learning: Learning,
-    /// The first ballot is given up after one to two times this without an outcome, the second after
-    /// twice that, and so on: however slow disks and links are, some ballot has the time it needs.
-    /// Several round trips and syncs.
+    /// Base timeout of a ballot: several round trips and syncs. The first ballot is abandoned after
+    /// one to two times this. The timeout doubles with each attempt, so that some ballot gets
+    /// enough time on slow disks and links.
     pub attempt_ms: u64,
-    /// The most that becomes of `attempt_ms` by doubling.
+    /// Upper limit for the doubling of `attempt_ms`.
     pub attempt_max_ms: u64,
-    /// A proposer whose first ballot is refused waits up to this before it tries a higher one, after
-    /// the second up to twice this, and so on. About the time that the other one needs to finish.
+    /// Maximum backoff after the first refused ballot, before a higher one is tried. Doubles with
+    /// each attempt. About the time that a competing proposer needs to finish.
     pub backoff_ms: u64,
-    /// The most that becomes of `backoff_ms` by doubling.
+    /// Upper limit for the doubling of `backoff_ms`.
     pub backoff_max_ms: u64,
     /// A client without an outcome turns to the next proposer after one to two times this. Longer
     /// than an attempt.
     pub resend_ms: u64,
-    /// A learner that does not know the outcome asks all acceptors and learners this often. The price of
-    /// a missed message against that of one question in vain.
+    /// Base interval at which a learner without the outcome asks all acceptors and learners. Trades
+    /// the delay after a lost message against needless requests.
     pub ask_ms: u64,
-    /// A learner that knows of an acceptance and has asked so often in vain has a proposer settle it. As
-    /// long as a ballot may be under way that needs no help.
+    /// Number of fruitless `Ask` rounds after which a learner that knows of an acceptance requests
+    /// a new ballot. Long enough for a ballot in progress to finish by itself.
     pub vain_asks: u32,
-    /// A larger value is refused. What fits in a packet, for all messages are datagrams.
+    /// Maximum size of a value, in bytes. The default fits in a packet, because all messages are
+    /// datagrams.
     pub max_value_bytes: usize,
-    /// Requests are refused while this many wait for the outcome.
+    /// Maximum number of requests that wait for the outcome. Further requests are refused.
     pub max_open_requests: usize,
     /// The safety rules in force.
     pub rules: R,
 }
 
-/// How learners find out what the acceptors have accepted (§2.3).
+/// The way in which learners find out what the acceptors have accepted (§2.3).
 ///
-/// However they do, a learner that misses the outcome asks all acceptors and learners for it. So the loss
-/// of distinguished learners costs time, never the outcome.
+/// In every mode, a learner that misses the outcome asks all acceptors and learners for it. Losing
+/// distinguished learners therefore costs time, never the outcome.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Learning {
-    /// Every acceptor tells every learner: one delay, and as many messages as there are pairs.
+    /// Every acceptor notifies every learner: one message delay, and one message per pair.
     Everyone,
-    /// Every acceptor tells this learner, which tells the others: one delay more, and about as many
-    /// messages as there are nodes. While it is down, all others have to ask.
+    /// Every acceptor notifies this learner, which notifies the others: one more delay, and about
+    /// one message per node. While it is down, all others have to ask.
     One(NodeId),
-    /// Every acceptor tells these learners, each of which tells the others: between the two in both.
+    /// Every acceptor notifies these learners, each of which notifies the others. Delay and message
+    /// count lie between the other two modes.
     Few(BTreeSet<NodeId>),
 }
 
 impl Learning {
-    /// Whether acceptors tell `learner`.
+    /// Whether acceptors notify `learner` directly.
     #[must_use]
     pub fn is_told(&self, learner: NodeId) -> bool {
         match self {
@@ -73,7 +75,7 @@ impl Learning {
         }
     }
 
-    /// The learners that must be there for it.
+    /// The distinguished learners.
     fn distinguished(&self) -> impl Iterator<Item = &NodeId> {
         let (one, few) = match self {
             Self::Everyone => (None, None),
@@ -92,7 +94,7 @@ impl Config<Sound> {
 }
 
 impl<R> Config<R> {
-    /// The defaults for `node`, where all `nodes` play all roles, keeping `rules`.
+    /// The defaults for `node`, where all `nodes` play all roles, with the safety rules `rules`.
     pub fn with_rules(node: NodeId, nodes: impl IntoIterator<Item = NodeId>, rules: R) -> Self {
         let nodes: BTreeSet<_> = nodes.into_iter().collect();
         Self {
@@ -142,27 +144,27 @@ impl<R> Config<R> {
         ])
     }
 
-    /// The learners that acceptors tell.
+    /// The learners that acceptors notify directly.
     pub(crate) fn told(&self) -> impl Iterator<Item = NodeId> {
         self.learners.iter().copied().filter(|node| self.learning.is_told(*node))
     }
 
-    /// The learners that hear the outcome from those that acceptors tell.
+    /// The learners that receive the outcome from distinguished learners.
     pub(crate) fn untold(&self) -> impl Iterator<Item = NodeId> {
         self.learners.iter().copied().filter(|node| !self.learning.is_told(*node))
     }
 
-    /// Whether acceptors tell `node` what they accept.
+    /// Whether acceptors notify `node` of their acceptances.
     pub(crate) fn is_told(&self, node: NodeId) -> bool {
         self.learners.contains(&node) && self.learning.is_told(node)
     }
 
-    /// The shortest time for an attempt that follows this many vain ones.
+    /// The minimum timeout of an attempt after `vain` failed ones.
     pub(crate) fn attempt(&self, vain: u32) -> Duration {
         doubled(self.attempt_ms, vain, self.attempt_max_ms)
     }
 
-    /// The longest delay after a refusal that follows this many vain attempts.
+    /// The maximum backoff after a refusal that follows `vain` failed attempts.
     pub(crate) fn backoff(&self, vain: u32) -> Duration {
         doubled(self.backoff_ms, vain, self.backoff_max_ms)
     }
@@ -176,7 +178,7 @@ impl<R> Config<R> {
     }
 }
 
-/// So many milliseconds, doubled so often, up to a bound.
+/// Doubles `ms` the given number of times, up to `max_ms`.
 fn doubled(ms: u64, times: u32, max_ms: u64) -> Duration {
     let factor = 1_u64.checked_shl(times).unwrap_or(u64::MAX);
     Duration::from_millis(ms.saturating_mul(factor).min(max_ms))

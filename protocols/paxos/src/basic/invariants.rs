@@ -1,8 +1,8 @@
-//! What must always hold, numbered as in the guide.
+//! The invariant checker, numbered as in the guide.
 //!
-//! The fold keeps, of the past: the values that clients asked for, what was proposed in each ballot,
-//! what each acceptor has told the world, and what each node has told its user. Effects that a crash
-//! overtook bind nobody, so promises count when they were performed, not when they were asked for.
+//! The checker records the values that clients requested, the proposal of each ballot, the messages
+//! of each acceptor, and the outcome that each node reported. Effects lost in a crash bind no node,
+//! so a promise counts when it is actually sent, not when the engine emits it.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -22,14 +22,14 @@ pub struct Safety {
     requested: BTreeSet<Value>,
     learned: Option<(NodeId, Value)>,
     proposed: BTreeMap<Ballot, Value>,
-    /// The acceptors that have told of an acceptance, with its ballot.
+    /// The acceptors that have reported an acceptance, with its ballot.
     accepted: BTreeSet<(Ballot, NodeId)>,
     /// The lowest ballot in which a majority has accepted.
     chosen: Option<Proposal>,
     told: BTreeMap<NodeId, Told>,
 }
 
-/// What a node has told anybody, and must therefore never forget.
+/// The state that a node has revealed, and must therefore never forget.
 #[derive(Clone, Hash, Debug, Default)]
 struct Told {
     promised: Option<Ballot>,
@@ -38,7 +38,7 @@ struct Told {
 }
 
 impl Safety {
-    /// Of a group with these acceptors.
+    /// Creates the checker for a group with these acceptors.
     #[must_use]
     pub fn new(acceptors: Voters) -> Self {
         Self {
@@ -113,7 +113,7 @@ impl Safety {
         }
     }
 
-    /// What a node still knows must cover what it has told.
+    /// Checks that a node still knows everything that it has revealed.
     fn remembers<R>(&self, node: NodeId, engine: &Paxos<R>) -> Result<(), Violation> {
         let Some(told) = self.told.get(&node) else { return Ok(()) };
         let acceptor = engine.acceptor.as_ref();

@@ -1,15 +1,15 @@
-//! What Paxos nodes say to each other.
+//! The messages between Paxos nodes.
 //!
-//! Every message is a datagram: losing, doubling or reordering them costs time, never safety.
+//! Every message is a datagram. Loss, duplication and reordering cost time, never safety.
 //!
-//! # What is sent now, and why it may be
+//! # Messages that are sent immediately, and why that is safe
 //!
-//! Everything is held until the sender's records are durable, but for these:
+//! Every message is held until the sender's records are durable, except these:
 //!
-//! * **Accept** reveals a ballot, but one that its proposer has long made durable: the ballot's
-//!   `Prepare` was held behind it, and the promises that allow the `Accept` are answers to that. It may
-//!   overtake what the same node, as an acceptor, is about to promise. If the proposer crashes, it
-//!   never uses this ballot again, so nobody can hear of a second value in it.
+//! * **Accept** reveals a ballot that is already durable: the ballot's `Prepare` was held until it
+//!   was, and the `Accept` follows the promises that answer that `Prepare`. It may overtake a
+//!   promise that the same node is about to make as an acceptor. A proposer that crashes never uses
+//!   this ballot again, so the ballot cannot get a second value.
 //! * **Request** and **Ask** reveal nothing.
 
 use core::fmt;
@@ -22,15 +22,15 @@ use crate::basic::{Ballot, Proposal, Value};
 /// A message.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
-    /// From a client to a proposer: get a value chosen, this one if you may. Sent again, to the next
-    /// proposer, until the outcome is known. Also from a learner that asks in vain.
+    /// Asks a proposer to get a value chosen, this one if possible. A client resends it to the next
+    /// proposer until the outcome is known. A learner sends it when its `Ask`s yield no outcome.
     Request {
-        /// What the client would like; of a learner, what it knows to be accepted.
+        /// The client's value, or a value that the learner knows to be accepted.
         value: Value,
     },
     /// Phase 1a (§2.2): from a proposer to the acceptors. Answered by `Promise` or `Refused`.
     Prepare {
-        /// The ballot that it wants promised.
+        /// The ballot to promise.
         ballot: Ballot,
     },
     /// Phase 1b (§2.2): the acceptor will accept nothing below this ballot.
@@ -43,12 +43,12 @@ pub enum Message {
     /// Phase 2a (§2.2): from a proposer to the acceptors, once a majority has promised the ballot.
     /// Answered by `Refused`, or by `Accepted` to the learners.
     Accept {
-        /// What to accept.
+        /// The proposal to accept.
         proposal: Proposal,
     },
-    /// Phase 2b (§2.3): from an acceptor to the learners that it tells.
+    /// Phase 2b (§2.3): from an acceptor to the learners that it notifies.
     Accepted {
-        /// What it has accepted.
+        /// The accepted proposal.
         proposal: Proposal,
     },
     /// From an acceptor to a proposer: a `Prepare` or `Accept` came too late (§2.4).
@@ -58,11 +58,12 @@ pub enum Message {
         /// The ballot that was promised to another.
         promised: Ballot,
     },
-    /// From a learner to the acceptors and the other learners (§2.3): tell me again what you have
-    /// accepted, or what is chosen. From a proposer, if acceptors do not tell it, to the learners.
+    /// Asks the receiver to repeat its last acceptance, or the outcome (§2.3). A learner sends it
+    /// to the acceptors and other learners. A proposer that acceptors do not notify sends it to the
+    /// learners.
     Ask,
-    /// From a node that knows the outcome to one that does not: to whoever asks, and from a distinguished
-    /// learner to all others (§2.3).
+    /// The outcome. Sent to any node that asks, and by a distinguished learner to all other
+    /// learners (§2.3).
     Chosen {
         /// The chosen value.
         value: Value,
@@ -74,8 +75,8 @@ impl synod_engine::Message for Message {
         Class::Datagram
     }
 
-    /// What rests on the sender's memory: of the ballots it used, promised, accepted in. The word of a node
-    /// that lost its disk is not taken for that.
+    /// True for messages that rely on the sender's record of used, promised and accepted ballots.
+    /// They are not trusted from a node that lost its disk.
     fn counts(&self) -> bool {
         match self {
             Self::Prepare { .. }

@@ -1,7 +1,7 @@
-//! The node: hands each input to the role that it concerns.
+//! The node, which dispatches each input to the responsible role.
 //!
-//! Two things are decided here because they concern all roles: what happens when the outcome becomes
-//! known ([`Paxos::conclude`]), and that a node which knows it answers everything with it.
+//! Two things concern all roles and are handled here: learning the outcome ([`Paxos::conclude`]),
+//! and answering every later request with it.
 
 use alloc::format;
 use alloc::sync::Arc;
@@ -139,7 +139,7 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// The dispatch table. What concerns a role that this node does not have is ignored.
+    /// The dispatch table. Messages for a role that this node does not have are ignored.
     fn receive(&mut self, context: &mut Context<'_, Self>, from: NodeId, message: Message) {
         if let Some(value) = &self.outcome {
             return Self::answer(&self.config, context, from, &message, value);
@@ -189,7 +189,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// This node has counted a majority: whoever rests on its word is told.
+    /// Handles a majority of acceptances counted by this node, and notifies the nodes that depend
+    /// on it.
     fn acknowledged(&mut self, context: &mut Context<'_, Self>, proposal: Proposal) {
         if self.config.rules.acknowledgement_is_durable() {
             context.persist(Record::Acknowledge(proposal.clone()));
@@ -205,7 +206,7 @@ impl<R: Rules> Paxos<R> {
         Self::tell_proposer(config, context, ballot.proposer, &value);
     }
 
-    /// This node has the word of another that the value is chosen.
+    /// Handles another node's report that `value` is chosen.
     fn told(&mut self, context: &mut Context<'_, Self>, value: Value) {
         if self.config.rules.commit_is_durable() {
             context.persist(Record::Commit(value.clone()));
@@ -213,7 +214,7 @@ impl<R: Rules> Paxos<R> {
         self.conclude(context, value);
     }
 
-    /// The outcome is known: everybody who waits here is told once it is durable.
+    /// Records the outcome. All waiting clients are notified once it is durable.
     fn conclude(&mut self, context: &mut Context<'_, Self>, value: Value) {
         context.cancel_timer(Timer::Resend);
         context.cancel_timer(Timer::Ask);
@@ -227,7 +228,7 @@ impl<R: Rules> Paxos<R> {
         self.outcome = Some(value);
     }
 
-    /// What a node that knows the outcome says to everything.
+    /// Answers a message once the outcome is known.
     fn answer(
         config: &Config<R>,
         context: &mut Context<'_, Self>,
@@ -251,7 +252,7 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Tells the outcome to a proposer that does not hear of acceptances.
+    /// Sends the outcome to a proposer that acceptors do not notify.
     fn tell_proposer(
         config: &Config<R>,
         context: &mut Context<'_, Self>,

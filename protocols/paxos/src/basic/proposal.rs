@@ -1,4 +1,4 @@
-//! Values, and what becomes of one that is proposed in a ballot.
+//! Values and proposals.
 //!
 //! A ballot is used by one proposer for one value (§2.2, "proposal number").
 
@@ -18,9 +18,9 @@ pub struct Value(pub Bytes);
 /// A value proposed in a ballot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Proposal {
-    /// In which ballot.
+    /// The ballot of the proposal.
     pub ballot: Ballot,
-    /// Which value.
+    /// The proposed value.
     pub value: Value,
 }
 
@@ -31,7 +31,7 @@ impl From<&'static str> for Value {
 }
 
 impl fmt::Display for Value {
-    /// The value in quotes; of a long one, the beginning.
+    /// Writes the value in quotes, truncated if it is long.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const SHOWN_BYTES: usize = 24;
         let shown = String::from_utf8_lossy(&self.0[..self.0.len().min(SHOWN_BYTES)]);

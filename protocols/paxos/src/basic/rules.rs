@@ -1,21 +1,20 @@
-//! The rules that the safety of Paxos rests on, by name.
+//! The named safety rules of Paxos.
 
 synod_engine::rules! {
-    /// What Paxos would break without. Each is cited where it is applied.
+    /// The rules that the safety of Paxos depends on. The code checks each one where it applies.
     pub trait Rules {
-        /// A ballot is durably used before anybody hears of it, so a restarted proposer takes a
-        /// higher one (§2.5).
+        /// A ballot is durable before it is sent, so a restarted proposer takes a higher one
+        /// (§2.5).
         fn ballot_is_durable;
         /// No two proposers use the same ballot (§2.5).
         fn one_ballot_per_proposer;
-        /// A promise is durable before it is told (§2.5).
+        /// A promise is durable before it is sent (§2.5).
         fn promise_is_durable;
-        /// An acceptance is durable before it is told (§2.5).
+        /// An acceptance is durable before it is sent (§2.5).
         fn accept_is_durable;
-        /// That a majority acknowledged a proposal is durable before the learner that counted tells
-        /// anybody (§2.3).
+        /// A learner that counts a majority makes the outcome durable before it reports it (§2.3).
         fn acknowledgement_is_durable;
-        /// An outcome that was heard is durable before it is told on.
+        /// A received outcome is durable before it is passed on.
         fn commit_is_durable;
         /// An acceptor accepts nothing below the ballot that it has promised (§2.2, P1a).
         fn promises_are_kept;
@@ -23,13 +22,13 @@ synod_engine::rules! {
         fn majority_of_promises;
         /// Only promises of the proposer's present ballot count for it (§2.2).
         fn promises_match_ballot;
-        /// A proposer that hears of accepted proposals proposes one of their values (§2.2, P2c).
+        /// A proposer that receives accepted proposals proposes one of their values (§2.2, P2c).
         fn adopt_accepted;
-        /// ... the one accepted in the highest ballot (§2.2, P2c).
+        /// The adopted value is the one accepted in the highest ballot (§2.2, P2c).
         fn adopt_highest_accepted;
         /// A value is chosen when a majority of the acceptors has accepted it (§2.2).
         fn majority_of_acceptances;
-        /// ... all in the same ballot (§2.2).
+        /// The acceptances that choose a value are all in the same ballot (§2.2).
         fn acceptances_match_ballot;
     }
 }

@@ -1,21 +1,22 @@
-//! What survives a crash. Each role keeps its own part of it in memory.
+//! The durable records, which survive a crash. Each role keeps its own part in memory.
 //!
-//! Each of the five records is durable before it counts for anybody, the node itself included:
+//! Each of the five records is durable before it takes effect on any node, including its own:
 //!
-//! | record | of | counts when |
+//! | record | written by | takes effect when |
 //! |---|---|---|
 //! | `Propose` | proposer | a `Prepare` of the ballot is sent |
 //! | `Promise` | acceptor | the `Promise` is sent |
 //! | `Accept` | acceptor | the `Accepted` is sent |
-//! | `Acknowledge` | learner that counted | the outcome is told, to its user or to anybody |
-//! | `Commit` | node that was told | the outcome is told on |
+//! | `Acknowledge` | learner that counted a majority | the outcome is reported, to its user or to a peer |
+//! | `Commit` | node that received the outcome | the outcome is passed on |
 //!
-//! Why an acknowledgement is a record. What is chosen stays chosen, whatever a learner forgets; what a
-//! learner has *said* does not. One that counts a majority is, with distinguished learners, the only node
-//! that knows, and all others act on its word. If it forgot after a crash, it would call open what it has
-//! called chosen, and could be unable to count again: by then the acceptors may have accepted the value in
-//! different ballots. So it writes down what was acknowledged, with the ballot, before it speaks. Who only
-//! hears of the outcome has no ballot to write down, and commits to the value.
+//! `Acknowledge` is a record because a learner's report must stay stable, even though a chosen
+//! value stays chosen without it. With distinguished learners, the one that counts a majority is
+//! the only node that knows the outcome, and all others rely on it. If it forgot after a crash, it
+//! would report as open a value that it had reported as chosen. It might also be unable to count a
+//! majority again, since the acceptors may have accepted the value in different ballots by then. It
+//! therefore persists the proposal, with its ballot, before it reports. A node that only receives
+//! the outcome has no ballot, and persists just the value.
 
 use core::fmt;
 
@@ -32,10 +33,10 @@ pub enum Record {
     Promise(Ballot),
     /// The acceptor has accepted this proposal, which implies the promise.
     Accept(Proposal),
-    /// The learner has heard that a majority of the acceptors has accepted this proposal, which chooses
-    /// its value: by its own count.
+    /// The learner has itself counted a majority of acceptances of this proposal, so its value is
+    /// chosen.
     Acknowledge(Proposal),
-    /// The node has heard that this value is chosen: by the word of one that knows.
+    /// Another node has reported that this value is chosen.
     Commit(Value),
 }
 

@@ -1,4 +1,4 @@
-//! What the local user may ask of a node, what it is told, and the node's timers.
+//! The requests of the local user, the events reported to it, and the node's timers.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -7,7 +7,7 @@ use synod_engine::Token;
 
 use crate::basic::Value;
 
-/// What the local user may ask.
+/// A request of the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Request {
     /// Get this value chosen, or learn which other one is. Ends in [`Event::Chosen`] or
@@ -15,35 +15,34 @@ pub enum Request {
     Propose(Value),
 }
 
-/// What the local user is told.
+/// An event for the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
-    /// This value is chosen, for ever. Told once in each life of the node, and again to every later
-    /// request.
+    /// This value is chosen, permanently. Reported once in each run of the node, and again for
+    /// every later request.
     Chosen {
-        /// The value, whoever proposed it.
+        /// The chosen value, which any node may have proposed.
         value: Value,
         /// The requests that this answers.
         own: Vec<Token>,
     },
-    /// The request was not taken up; the value may be chosen all the same if somebody else asked for
-    /// it.
+    /// The request was refused. Its value may still be chosen if another client requested it.
     Refused {
-        /// Which request.
+        /// The refused request.
         token: Token,
-        /// Why.
+        /// The reason.
         refusal: Refusal,
     },
 }
 
-/// Why a request was not taken up. Nothing was changed.
+/// The reason why a request was refused. Nothing was changed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Refusal {
     /// Too many requests wait for the outcome; ask again later.
     Busy,
-    /// The value exceeds this many bytes; it will never be taken.
+    /// The value is too large; a retry will fail too.
     TooLarge {
-        /// The bound.
+        /// The maximum size of a value, in bytes.
         max_bytes: usize,
     },
 }
@@ -51,12 +50,11 @@ pub enum Refusal {
 /// The timers of a node, each of one role.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
-    /// The proposer's: give up the ballot, or end the delay after a refusal; in both cases try a
-    /// higher one.
+    /// The proposer's timer: try a higher ballot after a timeout or a backoff.
     Retry,
-    /// The client's: turn to the next proposer.
+    /// The client's timer: resend to the next proposer.
     Resend,
-    /// The learner's: ask for what was missed.
+    /// The learner's timer: ask for missed messages.
     Ask,
 }
 

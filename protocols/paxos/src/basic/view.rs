@@ -6,29 +6,29 @@ use crate::basic::node::Paxos;
 use crate::basic::role::proposer::Phase;
 use crate::basic::{Ballot, Proposal, Rules, Value};
 
-/// What a node knows and is doing.
+/// A summary of a node's state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct View {
     /// The chosen value, once known.
     pub chosen: Option<Value>,
-    /// What the proposer is doing; `None` while nobody asks, or without that role.
+    /// The proposer's phase. `None` without a request, or if the node is not a proposer.
     pub attempt: Option<Attempt>,
     /// The ballot below which the acceptor accepts nothing.
     pub promised: Option<Ballot>,
-    /// What the acceptor accepted last.
+    /// The acceptor's last accepted proposal.
     pub accepted: Option<Proposal>,
-    /// How many local requests wait for the outcome.
+    /// The number of local requests that wait for the outcome.
     pub waiting: usize,
 }
 
-/// How far a proposer has come.
+/// The phase of a proposer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Attempt {
     /// Waiting for promises of this ballot.
     Preparing(Ballot),
     /// Waiting for this to be accepted.
     Accepting(Proposal),
-    /// Giving way to another proposer.
+    /// Backing off in favour of another proposer.
     Delayed,
 }
 

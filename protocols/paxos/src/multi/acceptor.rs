@@ -1,7 +1,8 @@
-//! The acceptor, which every node is whatever its role: promises ballots, tells what it accepted, and
-//! accepts (*Paxos Made Simple* §2.2).
+//! The acceptor, which runs on every node in any role. It promises ballots, reports accepted
+//! values, and accepts new ones (*Paxos Made Simple* §2.2).
 //!
-//! Next: `ballots.rs` for who is promised what, `role/follower.rs` for what a leader has accepted.
+//! Next: `ballots.rs` for when a ballot is promised, `role/follower.rs` for accepting a leader's
+//! values.
 
 use alloc::vec::Vec;
 
@@ -25,8 +26,8 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// Tells a proposer what was accepted from instance `from` on and is not known to be chosen, as much
-    /// as one message carries.
+    /// Sends a proposer the accepted values from instance `from` on that are not known to be
+    /// chosen, as many as fit into one message.
     pub(crate) fn report(&self, context: &mut Context<'_, R>, proposer: NodeId, from: Index) {
         let (mut accepted, mut next, mut size_bytes) = (Vec::new(), None, 0);
         for run in self.slots.range(from.max(self.commit.next()), self.slots.last()) {
@@ -53,8 +54,8 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// Accepts, in the ballot that is promised, what of `batch` was not accepted in it yet. What is known to
-    /// be chosen stays as it is.
+    /// Accepts the values of `batch` that are not yet accepted in the promised ballot. Values known
+    /// to be chosen are left unchanged.
     pub(crate) fn accept(&mut self, context: &mut Context<'_, R>, batch: &Batch) {
         let mut from = batch.first().max(self.commit.next());
         while let Some(part) = self.slots.lacking(batch, from) {
@@ -65,8 +66,9 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// Takes in chosen values that follow each other, as if accepted in the ballot that is promised: no
-    /// proposer of that ballot or a higher one can propose others. Returns up to where it knows now.
+    /// Stores consecutive chosen values as if accepted in the promised ballot. This is safe because
+    /// no proposer of that or a higher ballot can propose other values. Returns the last instance
+    /// now known to be chosen.
     pub(crate) fn learn(&mut self, context: &mut Context<'_, R>, values: Vec<Batch>) -> Index {
         let mut known = self.commit;
         for batch in values {

@@ -1,10 +1,10 @@
-//! Who is promised what, who campaigns, and whom a node hears.
+//! Rules for promising ballots, campaigning, and following a leader.
 //!
-//! A ballot goes by what its proposer does: who asks for it is promised it if it is the highest so far, and
-//! who leads in it is followed. But a leader that is heard is not deposed, neither by a node that lost its
-//! link to it nor by one that was paused, unless it wished so itself: any node that a majority can hear may
-//! lead, and once it does, it stays. A leader whose follower has promised a higher ballot to somebody who
-//! could not win with it gets that follower back by a higher one of its own.
+//! A requested ballot is promised if it is the highest so far, and a node that leads in it is
+//! followed. But a live leader is not deposed by a node that lost its link or was paused, unless
+//! the leader started a transfer. Any node that a majority can reach may lead, and then stays
+//! leader. If a follower has promised a higher ballot to a failed candidate, the leader regains
+//! that follower by taking a still higher ballot.
 //!
 //! Next: the private `role::candidate`, and `role::leader::transfer`.
 
@@ -17,8 +17,8 @@ use crate::multi::state::State;
 use crate::multi::{Message, MultiPaxos, Rules, Timer};
 
 impl<R: Rules> MultiPaxos<R> {
-    /// Whether a leader other than `node` was heard within the shortest election timeout. A leader hears
-    /// itself: it steps down when no majority answers.
+    /// Whether a message from a leader other than `node` arrived within the shortest election
+    /// timeout. Always true on a leader, which steps down when no majority responds.
     fn hears_other_than(&self, node: NodeId, now: Instant) -> bool {
         match &self.role {
             Role::Follower(follower) => {
@@ -29,7 +29,7 @@ impl<R: Rules> MultiPaxos<R> {
         }
     }
 
-    /// Whether this node may promise `node` a ballot that its leader, if there is one, does not wish for.
+    /// Whether this node may promise `node` a ballot that is not part of a leadership transfer.
     fn is_free_for(&self, node: NodeId, now: Instant) -> bool {
         let is_leader =
             matches!(&self.role, Role::Follower(follower) if follower.leader == Some(node));
@@ -37,8 +37,9 @@ impl<R: Rules> MultiPaxos<R> {
         is_unbound && !(self.state.config.sticky_leader && self.hears_other_than(node, now))
     }
 
-    /// Phase 1a (§2.2): promises the ballot if it is the highest, and tells what was accepted. That does not
-    /// make it more patient: of many who ask in vain each would keep the one from asking who could win.
+    /// Phase 1a (§2.2): promises the ballot if it is the highest, and reports the accepted values.
+    /// This does not reset a follower's election timer. Otherwise failing candidates could keep a
+    /// node that could win from campaigning.
     pub(crate) fn prepare_asked(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -65,13 +66,13 @@ impl<R: Rules> MultiPaxos<R> {
         self.state.report(context, node, from);
     }
 
-    /// Promises a ballot to its proposer, who does not lead yet as far as this node knows.
+    /// Promises a ballot whose proposer is not yet known to lead.
     pub(crate) fn enter(&mut self, context: &mut Context<'_, Self>, ballot: Ballot) {
         self.state.promise(context, ballot);
         self.become_(context, Becomes::Follower { leader: None });
     }
 
-    /// A leader speaks: whoever has promised no higher ballot follows it.
+    /// Handles a message from a leader: follows it, unless a higher ballot is promised.
     pub(crate) fn follow(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -100,7 +101,7 @@ impl<R: Rules> MultiPaxos<R> {
         Some((follower, &mut self.state))
     }
 
-    /// Phase 1b (§2.2): an acceptor promises.
+    /// Handles an acceptor's promise: phase 1b (§2.2).
     pub(crate) fn promised(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -119,9 +120,10 @@ impl<R: Rules> MultiPaxos<R> {
         self.become_(context, becomes);
     }
 
-    /// Somebody has promised a higher ballot, or hears a leader. A leader that is refused by a member asks
-    /// for a higher one at once: whoever was promised that one does not lead with it, or the leader would
-    /// have heard. Who may not lead and asked around promises as much as who knows more, and is told then.
+    /// Handles a refusal from a node that promised a higher ballot or has a live leader. A leader
+    /// that a member refuses campaigns for a higher ballot at once: the competing ballot has no
+    /// leader, or this leader would have received its messages. A node that may not lead and sent a
+    /// `Learn` promises the peer's higher ballot, so that its next request is answered.
     pub(crate) fn refused(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -150,14 +152,14 @@ impl<R: Rules> MultiPaxos<R> {
         self.become_(context, becomes);
     }
 
-    /// Whether it has no leader, may not lead, and may promise any ballot.
+    /// Whether this node has no leader, may not lead, and is free to promise any ballot.
     fn asks_around(&self, now: Instant) -> bool {
         let is_alone = matches!(&self.role, Role::Follower(follower) if follower.leader.is_none());
         is_alone && !self.state.may_lead() && self.state.bound_for(now).is_zero()
     }
 
-    /// The leader wants this node in its place. It prepares at once, if it still has exactly what the leader
-    /// had proposed: who was overtaken since would only stop the group.
+    /// Handles `TakeOver`. Starts phase 1 at once if this node has exactly the values that the
+    /// leader had proposed. A node that has fallen behind since would only stall the group.
     pub(crate) fn told_to_take_over(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -171,7 +173,8 @@ impl<R: Rules> MultiPaxos<R> {
         }
     }
 
-    /// Nobody was heard for an election timeout, or phase 1 came to nothing for as long.
+    /// Handles the election timeout: the leader was silent, phase 1 failed, or a leader must check
+    /// its quorum.
     pub(crate) fn election_timeout(&mut self, context: &mut Context<'_, Self>) {
         self.state.timed_out();
         let bound = self.state.bound_for(context.now());

@@ -1,4 +1,4 @@
-//! What becomes of the log behind a snapshot that was built here or came from a peer.
+//! Log compaction, after a snapshot was built locally or received from a peer.
 
 use alloc::sync::Arc;
 
@@ -76,7 +76,7 @@ impl<R: Rules> State<R> {
         self.write_checkpoint_with(context, keep_log_bytes);
     }
 
-    /// Takes over the state of a peer's snapshot. What was accepted behind it stays.
+    /// Installs a peer's snapshot. Values accepted after it are kept.
     pub(crate) fn install(
         &mut self,
         context: &mut Context<'_, R>,

@@ -1,4 +1,4 @@
-//! Every knob of a Multi-Paxos node.
+//! The settings of a Multi-Paxos node.
 
 use synod_engine::{ConfigError, NodeId, Sound};
 use synod_log::{Bounds, MAX_TIMEOUT_MS, Part, Timing};
@@ -17,9 +17,9 @@ pub struct Config<R = Sound> {
     /// The default is long enough that a restarted or flapping node moves leadership only once.
     /// `None` disables takeovers.
     pub priority_takeover_ms: Option<u64>,
-    /// Whether an acceptor that hears a live leader promises nothing to anybody else, unless that leader
-    /// hands over: then a node that lost its link, or was paused, disturbs nobody. Off, as in the papers:
-    /// whoever is impatient takes over.
+    /// Whether an acceptor with a live leader refuses other candidates, except during a transfer. A
+    /// node that lost its link or was paused then cannot disrupt the group. If off, as in the
+    /// papers, any node whose election timeout fires can take over.
     pub sticky_leader: bool,
     /// Whether a follower forwards its user's proposals to the leader. Off by default, because a
     /// client that contacts the leader directly saves a hop.
@@ -38,7 +38,7 @@ impl Config<Sound> {
 }
 
 impl<R> Config<R> {
-    /// The most that `max_uncommitted_bytes` may be.
+    /// The upper limit for `max_uncommitted_bytes`.
     pub const MAX_UNCOMMITTED_BYTES: usize = 1 << 30;
 
     /// The default settings, with the safety rules `rules`.

@@ -1,5 +1,5 @@
-//! The invariants of the [module](crate::multi) page as folds over the steps of all nodes. Each step costs
-//! what it changed.
+//! Checks the invariants of the [module](crate::multi) page incrementally, over the steps of all
+//! nodes. The cost of a check is proportional to what the step changed.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -19,23 +19,23 @@ use crate::multi::{Message, MultiPaxos, Record, Rules};
 /// The invariant checker, with the history that it needs.
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Invariants {
-    /// Who led each ballot.
+    /// The leader of each ballot.
     leaders: BTreeMap<Ballot, NodeId>,
-    /// The highest ballot that somebody led who might propose, and who.
+    /// The highest ballot whose leader was allowed to propose, and that leader.
     proposer: Option<(Ballot, NodeId)>,
-    /// For each instance from 1 on.
+    /// The history of each instance, from 1 on.
     instances: Vec<Instance>,
-    /// Who decides from behind which instance on, in order.
+    /// The quorums in order, each with the instance after which it applies.
     quorums: Vec<(Index, Quorum)>,
     nodes: BTreeMap<NodeId, Node>,
     /// The index that a leader assigned to each forwarded proposal.
     places: Places,
 }
 
-/// What happened in one instance.
+/// The history of one instance.
 #[derive(Clone, Hash, Debug, Default)]
 struct Instance {
-    /// What was accepted in each ballot, and by whom durably.
+    /// The value accepted in each ballot, and the nodes that accepted it durably.
     accepted: Vec<Accepted>,
     /// The first ballot in which a majority accepted, and the value.
     chosen: Option<(Ballot, u64)>,
@@ -48,14 +48,14 @@ struct Accepted {
     by: Vec<NodeId>,
 }
 
-/// What one node told.
+/// The state that one node has revealed.
 #[derive(Clone, Hash, Debug, Default)]
 struct Node {
-    /// The highest ballot that it told to have promised.
+    /// The highest ballot for which the node sent a promise.
     promised: Option<Ballot>,
-    /// Up to where it told to have all values.
+    /// The highest prefix that the node acknowledged.
     prefix: Index,
-    /// Up to where its user was told what is chosen.
+    /// The last instance reported to the node's user as chosen.
     told: Index,
     leads: Option<Ballot>,
 }
@@ -128,7 +128,7 @@ impl<R: Rules> synod_engine::Invariants<MultiPaxos<R>> for Invariants {
         }
     }
 
-    /// 4. Promises are kept, 5. Acceptance stays: in crashes too.
+    /// Checks a node after a crash: 4. Promises are kept, 5. Acceptance stays.
     fn recovered(&mut self, id: NodeId, engine: &MultiPaxos<R>) -> Result<(), Violation> {
         let state = &engine.state;
         let node = self.nodes.entry(id).or_default();
@@ -148,7 +148,7 @@ impl<R: Rules> synod_engine::Invariants<MultiPaxos<R>> for Invariants {
         Ok(())
     }
 
-    /// What a node promised and accepted in an earlier incarnation binds nobody.
+    /// Forgets the promises and acceptances of the node's earlier incarnation.
     fn wiped(&mut self, node: NodeId) {
         self.nodes.remove(&node);
     }
@@ -176,7 +176,7 @@ impl<R: Rules> synod_engine::Invariants<MultiPaxos<R>> for Invariants {
 }
 
 impl Invariants {
-    /// A node accepts: 2. One value per ballot, 3. Chosen once, 4. Promises are kept.
+    /// Checks an acceptance: 2. One value per ballot, 3. Chosen once, 4. Promises are kept.
     fn accepts(&mut self, id: NodeId, batch: &Batch) -> Result<(), Violation> {
         let ballot = Ballot::of(batch.epoch());
         let promised = self.nodes.entry(id).or_default().promised;
@@ -203,7 +203,7 @@ impl Invariants {
         Ok(())
     }
 
-    /// An acceptance is durable: perhaps the value is chosen by that.
+    /// Records a durable acceptance, which may complete a majority.
     fn accepted(&mut self, id: NodeId, batch: &Batch) -> Result<(), Violation> {
         let ballot = Ballot::of(batch.epoch());
         for index in (batch.first().0..=batch.last().0).map(Index) {
@@ -232,7 +232,7 @@ impl Invariants {
         Ok(())
     }
 
-    /// A user is told what is chosen: 1. Agreement, 6. Only what is chosen is told.
+    /// Checks values reported to a user: 1. Agreement, 6. Only what is chosen is told.
     fn told(
         &mut self,
         id: NodeId,
@@ -273,7 +273,7 @@ impl Invariants {
         Ok(())
     }
 
-    /// A snapshot holds what is chosen and no more.
+    /// Checks that a snapshot contains only chosen values.
     fn installed(&mut self, id: NodeId, index: Index) -> Result<(), Violation> {
         match index.previous().and_then(|place| self.instances.get(place.0 as usize)) {
             Some(Instance { chosen: Some(_), .. }) => Ok(()),
@@ -286,8 +286,8 @@ impl Invariants {
 
     /// 9. Lease Safety.
     ///
-    /// Whom old members elected, since they had not heard of a change, gets that known and asks the new ones
-    /// before anything else: it does not count.
+    /// A leader that old members elected, unaware of a membership change, does not count. It first
+    /// makes the change known and asks the new members.
     fn leads_alone<R: Rules>(
         &mut self,
         step: &Stepped<'_, MultiPaxos<R>>,
@@ -310,7 +310,7 @@ impl Invariants {
         }
     }
 
-    /// Somebody leads: 7. Ballots are unique.
+    /// Checks a change of leadership: 7. Ballots are unique.
     fn leads<R: Rules>(
         &mut self,
         id: NodeId,
@@ -364,7 +364,7 @@ fn violation(invariant: &'static str, detail: String) -> Violation {
     Violation { invariant, detail }
 }
 
-/// What tells one value from another.
+/// A hash that identifies a value.
 fn value(payload: &Payload) -> u64 {
     match payload {
         Payload::Noop => 0,

@@ -1,5 +1,5 @@
-//! What is chosen, and a node missed (*Paxos Made Simple* §2.3): who asks, who answers, and what comes of it
-//! in each role.
+//! Catch-up on missed chosen values (*Paxos Made Simple* §2.3): the requests, and the handling of
+//! their answers in each role.
 //!
 //! Next: `serving.rs` for where the values come from.
 
@@ -15,8 +15,9 @@ use crate::multi::state::State;
 use crate::multi::{Message, MultiPaxos, Rules};
 
 impl<R: Rules> MultiPaxos<R> {
-    /// Somebody lacks chosen values: a follower of this leader, a candidate, or who waits for a leader. What
-    /// this node knows was chosen in ballots up to its promise, so who promised that, or more, may accept it.
+    /// Handles `Learn` from a follower, a candidate, or a node without a leader. The values known
+    /// here were chosen in ballots up to this node's promise, so a node that promised at least that
+    /// ballot may accept them.
     pub(crate) fn learn_asked(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -36,7 +37,7 @@ impl<R: Rules> MultiPaxos<R> {
         }
     }
 
-    /// Chosen values that this node lacked.
+    /// Handles chosen values that this node lacked.
     pub(crate) fn learned(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -58,7 +59,7 @@ impl<R: Rules> MultiPaxos<R> {
         self.become_(context, becomes);
     }
 
-    /// A snapshot in place of values that this node lacked. Its bytes are durable here already.
+    /// Handles a snapshot in place of missing values. Its data is already durable here.
     pub(crate) fn install(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -81,9 +82,10 @@ impl<R: Rules> MultiPaxos<R> {
 }
 
 impl<R: Rules> State<R> {
-    /// Nobody leads, and this node may not, as far as it knows: asks one of the others what it missed. It may
-    /// be the one whom a change of members, which only those know to be chosen who left by it, entitles to
-    /// lead. Who is no member, and has accepted nothing that is not known to be chosen, has no part in it.
+    /// Asks a random peer for missed values, when there is no leader and this node believes that it
+    /// may not lead. A missed membership change may allow it to lead, and only the removed members
+    /// may know that the change is chosen. A non-member with no accepted values beyond the chosen
+    /// ones does not ask.
     pub(crate) fn ask_around(&self, context: &mut Context<'_, MultiPaxos<R>>) {
         let (me, members) = (self.me(), self.members.current());
         if !members.contains(me) && self.slots.last() <= self.commit {

@@ -1,27 +1,27 @@
-//! What Multi-Paxos nodes say to each other.
+//! The messages between Multi-Paxos nodes.
 //!
-//! # What is sent now, and why it may be
+//! # Messages that are sent immediately, and why that is safe
 //!
-//! Everything is held until the sender's records are durable, but for these:
+//! Every message is held until the sender's records are durable, except these:
 //!
-//! * **Prepare** reveals a ballot in which nothing was proposed, and nothing will be before its proposer
-//!   has durably promised it itself. If it crashes before, another life of it may ask for the same ballot;
-//!   it is told the same, for an acceptor that promised accepts nothing lower in between.
-//! * **Accept** and **Heartbeat** reveal a ballot, but one that their leader has durably promised; and
-//!   values that it may not have on disk yet, which it does not count itself for until it has (its own
-//!   acceptance is a held message to itself). If the leader crashes, no later life of it uses the ballot,
-//!   so nobody can hear of a second value in it.
-//! * **HeartbeatReply** says that its sender had promised no higher ballot *when it answered*. A read
-//!   rests on a majority of such answers: a later leader needs a promise of one of them, made afterwards.
-//!   That stays true if the sender then forgets what it promised, so nothing needs to be durable. Its
-//!   promise to hear nobody else, where leases are used, is kept by a restart without any record.
+//! * **Prepare** reveals a ballot in which nothing is proposed until its proposer has durably
+//!   promised it. If the proposer crashes first, it may request the same ballot after the restart.
+//!   It gets the same answers, because an acceptor that promised accepts nothing lower in between.
+//! * **Accept** and **Heartbeat** reveal a ballot that the leader has durably promised, and values
+//!   that it may not have on disk yet. The leader does not count itself until it has them (its own
+//!   acceptance is a held message to itself). It never uses the ballot after a crash, so the ballot
+//!   cannot get a second value.
+//! * **HeartbeatReply** states that its sender had promised no higher ballot *when it answered*. A
+//!   read relies on a majority of such replies: a later leader needs a later promise from one of
+//!   their senders. That stays true if the sender then forgets its promise, so nothing needs to be
+//!   durable. A lease promise survives a restart without any record.
 //! * **TakeOver** promises nothing, and reveals no more than an accept does.
-//! * **Learn**, **ReadIndex** and **Forward** promise nothing. What is learned counts only if its asker still
-//!   has promised the ballot that it asked in.
-//! * **Learned** says what was chosen, which is so for ever: a majority has it on disk.
-//! * **ReadIndexReply** says that an index was chosen and current, which a majority's answers and disks
-//!   vouch for. **Forwarded** says where a leader put a value: no more than the accept that follows it.
-//!   (Where the sender does not lead, both are held.)
+//! * **Learn**, **ReadIndex** and **Forward** promise nothing. Learned values count only if the
+//!   requester's promise still covers the ballot of its request.
+//! * **Learned** carries chosen values, which are permanent: a majority has them on disk.
+//! * **ReadIndexReply** states that an index was chosen and current, which a majority's replies and
+//!   disks guarantee. **Forwarded** gives the assigned indices, which reveals no more than the
+//!   accept that follows. (From a non-leader, both are held.)
 
 mod display;
 
@@ -41,72 +41,78 @@ use crate::Ballot;
 /// Upper bound on indices in messages. No real log comes near it, and larger values could overflow.
 const LAST_INDEX: Index = Index(1 << 62);
 
-/// A message. All but `Learned` and `Install` count only in the ballot that they carry.
+/// A message between nodes. Each is valid only in the ballot that it carries.
 ///
-/// What was chosen is so for ever; those two count in later ballots too.
+/// `Learned` and `Install` are exceptions: chosen values are permanent, so they are valid in later
+/// ballots too.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
     /// Phase 1a, of all instances from one on at once (§2.2, §3): from a node without a leader to the
     /// voters. Answered by `Promise` or `Refused`.
     Prepare {
-        /// The ballot that it wants promised.
+        /// The ballot to promise.
         ballot: Ballot,
-        /// The first instance that it asks about; of a question asked again, the first that is missing.
+        /// The first instance of interest. In a repeated request, the first that is not reported
+        /// yet.
         from: Index,
-        /// The ballot of the leader that wished it, if one did: whoever has promised no higher one may promise
-        /// this, though it hears that leader.
+        /// The old leader's ballot, if this is a leadership transfer. An acceptor that has promised
+        /// nothing higher may then promise despite its live leader.
         handover: Option<Ballot>,
     },
-    /// Phase 1b (§2.2): the acceptor will accept nothing below this ballot; and a piece of what it has
-    /// accepted and does not know to be chosen. The proposer asks for the next piece.
+    /// Phase 1b (§2.2): the acceptor will accept nothing below this ballot. Carries one piece of
+    /// its accepted values that are not known to be chosen. The proposer requests the next piece.
     Promise {
         /// The ballot that was asked about.
         ballot: Ballot,
         /// The first instance that was asked about.
         from: Index,
-        /// What it has accepted from there on, each in the ballot that is its epoch.
+        /// The accepted values from `from` on. The epoch of each batch is its ballot.
         accepted: Vec<Batch>,
-        /// Where the next piece begins; `None` if that was all.
+        /// The first instance of the next piece, or `None` if this is the last piece.
         next: Option<Index>,
-        /// Up to here it knows what is chosen.
+        /// The last instance that the sender knows to be chosen.
         chosen: Index,
     },
-    /// The acceptor has promised a higher ballot, or hears a leader: to a proposer (§2.5).
+    /// Rejects a proposer, because the acceptor has promised a higher ballot or has a live leader
+    /// (§2.5).
     Refused {
         /// The ballot that is refused.
         ballot: Ballot,
-        /// The highest ballot that it has promised.
+        /// The highest ballot that the sender has promised.
         promised: Ballot,
     },
     /// Phase 2a (§2.2): from the leader to a follower. Its ballot is the epoch of the batch.
     Accept {
-        /// The values, and of which instances.
+        /// The values, with their instances.
         batch: Batch,
-        /// Up to here the leader knows the values to be chosen.
+        /// The last instance that the leader knows to be chosen.
         chosen: Index,
     },
     /// Phase 2b (§2.2): from a follower, and from the leader's own disk, to the leader.
     Accepted {
         /// The ballot.
         ballot: Ballot,
-        /// It has all values up to here: accepted in this ballot, or known to be chosen.
+        /// The sender has all values up to this instance, either accepted in this ballot or known
+        /// to be chosen.
         prefix: Index,
-        /// And it accepted these in this ballot, from the first to the last.
+        /// The first and last instance of a further run accepted in this ballot, after a gap.
         beyond: Option<(Index, Index)>,
-        /// Up to here it knows the values to be chosen; if members changed there, durably.
+        /// The last instance that the sender knows to be chosen. That knowledge is durable for
+        /// membership changes.
         chosen: Index,
     },
-    /// The leader is there, and something was chosen.
+    /// Shows that the leader is alive, and carries its chosen index.
     Heartbeat {
         /// The ballot.
         ballot: Ballot,
-        /// Up to here the leader knows the values to be chosen.
+        /// The last instance that the leader knows to be chosen.
         chosen: Index,
-        /// What the leader knows of the follower's prefix; who has more tells it again.
+        /// The follower's prefix as known to the leader. A follower that has more acknowledges
+        /// again.
         prefix: Index,
         /// At a regular heartbeat, the last instance that a value was proposed for.
         last: Option<Index>,
-        /// The round of confirmations to answer; `None` where none is wanted.
+        /// The confirmation round to answer, or `None` if no reply is needed.
         round: Option<u64>,
     },
     /// Answer to a `Heartbeat` that asks for one.
@@ -115,12 +121,14 @@ pub enum Message {
         ballot: Ballot,
         /// The round answered.
         round: u64,
-        /// For this long by its own clock the follower promises no other ballot; 0 where leases are off.
+        /// Time for which the follower promises no other ballot, by its own clock. 0 if leases are
+        /// off.
         promise_ms: u64,
     },
-    /// Send me what you have from this instance on (§2.3): from who lacks it to its leader; from a
-    /// candidate to an acceptor that knows more to be chosen; or from who has no leader and may not lead to
-    /// any other. Answered by `Learned` or `Install`, or `Refused` by who has promised a higher ballot.
+    /// Requests the values from an instance on (§2.3). A follower sends it to its leader, and a
+    /// candidate to an acceptor that knows more chosen values. A node that has no leader and may
+    /// not lead sends it to any peer. Answered by `Learned` or `Install`, or by `Refused` if the
+    /// receiver has promised a higher ballot.
     Learn {
         /// The ballot that its sender has promised.
         ballot: Ballot,
@@ -129,33 +137,32 @@ pub enum Message {
     },
     /// Answer to `Learn`: chosen values, without a gap.
     Learned {
-        /// The ballot that was asked in; its sender had promised no higher one.
+        /// The ballot of the request. The sender had promised no higher one.
         ballot: Ballot,
         /// The values.
         values: Vec<Batch>,
-        /// Up to here its sender knows the values to be chosen.
+        /// The last instance that the sender knows to be chosen.
         chosen: Index,
     },
-    /// Answer to `Learn` where the values are given up: the snapshot in their place. Its bytes travel along
-    /// as an attachment.
+    /// Answer to `Learn` if the values are compacted. The snapshot's data is sent as an attachment.
     Install {
-        /// The ballot that was asked in; its sender had promised no higher one.
+        /// The ballot of the request. The sender had promised no higher one.
         ballot: Ballot,
         /// The snapshot to install.
         snapshot: Snapshot,
         /// The membership as of the snapshot.
         members: Arc<Membership>,
     },
-    /// Prepare a ballot of your own at once: from a leader to the one it wants in its place.
+    /// Asks the target of a leadership transfer to prepare its own ballot at once.
     TakeOver {
         /// The leader's ballot.
         ballot: Ballot,
-        /// The last instance that it proposed a value for. It counts only for a follower that has exactly
-        /// these: a message that comes late, to one that was sent more since, is void.
+        /// The last instance that the leader proposed. The message applies only if the receiver has
+        /// exactly these values, so a late copy is ignored once it has received more.
         last: Index,
     },
-    /// Which index must a read reach that is asked for now? From a follower or learner to its leader, for
-    /// all its reads that wait.
+    /// Requests the index that reads must wait for. A follower or learner sends one to its leader
+    /// for all its waiting reads.
     ReadIndex {
         /// The ballot.
         ballot: Ballot,
@@ -164,7 +171,7 @@ pub enum Message {
     },
     /// Answer to `ReadIndex`.
     ReadIndexReply {
-        /// The ballot that was asked in.
+        /// The ballot of the request.
         ballot: Ballot,
         /// The id of the request.
         id: ReadId,
@@ -182,7 +189,7 @@ pub enum Message {
         /// The proposed commands.
         commands: Vec<Bytes>,
     },
-    /// Answer to `Forward`, or to a part of one: travels before the values.
+    /// Answer to all or part of a `Forward`. Sent before the values.
     Forwarded {
         /// The ballot.
         ballot: Ballot,
@@ -196,7 +203,7 @@ pub enum Message {
 }
 
 impl Message {
-    /// The ballot that it carries.
+    /// The ballot in the message.
     #[must_use]
     pub fn ballot(&self) -> Ballot {
         match self {
@@ -218,7 +225,7 @@ impl Message {
         }
     }
 
-    /// Whether only the ballot's own proposer says such a thing.
+    /// Whether only the ballot's own proposer sends this kind of message.
     pub(crate) fn is_of_proposer(&self) -> bool {
         match self {
             Self::Prepare { .. }
@@ -307,7 +314,7 @@ impl synod_engine::Message for Message {
         if let Self::Install { snapshot, .. } = self { Some(snapshot.blob) } else { None }
     }
 
-    /// What an acceptor says. What is chosen is so whoever says it.
+    /// Only an acceptor's replies count in quorums. Chosen values are valid from any sender.
     fn counts(&self) -> bool {
         match self {
             Self::Promise { .. } | Self::Accepted { .. } | Self::HeartbeatReply { .. } => true,
@@ -326,8 +333,8 @@ impl synod_engine::Message for Message {
         }
     }
 
-    /// Not what fills gaps: a new leader could get nothing chosen without it. Nor a change of members: it
-    /// may be what brings a disk with room.
+    /// Exempts the no-ops that fill gaps, without which a new leader could get nothing chosen. Also
+    /// exempts a membership change, which may add a node with free disk space.
     fn fills_disk(&self) -> bool {
         match self {
             Self::Accept { batch, .. } => {
@@ -349,7 +356,7 @@ impl synod_engine::Message for Message {
     }
 }
 
-/// Whether these runs begin at `from` or later, in order, and none lies over another.
+/// Whether `runs` start at `from` or later, are in order, and do not overlap.
 fn is_in_order(from: Index, runs: &[Batch]) -> bool {
     let mut next = from;
     runs.iter().all(|run| {
@@ -454,7 +461,8 @@ mod tests {
         }
     }
 
-    /// What an acceptor says counts in a majority, and so only if it is a voter of this life.
+    /// An acceptor's replies count in a majority, so they must come from the voter's current
+    /// incarnation.
     #[test]
     fn what_acceptors_say_counts() {
         let reply = Message::HeartbeatReply { ballot: BALLOT, round: 1, promise_ms: 0 };

@@ -27,11 +27,11 @@ pub struct MultiPaxos<R: Rules = Sound> {
     announced: Option<Leadership>,
 }
 
-/// The role, leader and term last reported to the local user.
+/// The role, leader and ballot last reported to the local user.
 type Leadership = (OutsideRole, Option<NodeId>, Ballot);
 
-/// Elections take milliseconds, so a node cannot have slept through this many rounds; without a bound,
-/// one damaged message would use them all up.
+/// Largest accepted increase of the round. Elections take milliseconds, so no node can miss this
+/// many rounds. Without a bound, one corrupt message could exhaust all rounds.
 const MAX_ROUND_LEAP: u64 = 1 << 40;
 
 /// The last round that fits into an epoch with room for leaps.
@@ -42,7 +42,7 @@ const LAST_ROUND: u64 = 1 << 46;
 pub enum Timer {
     /// The election timeout of a follower or candidate, or a leader's quorum check.
     Election,
-    /// A leader's next heartbeat; a candidate's next question.
+    /// A leader's next heartbeat, or a candidate's next retry.
     Heartbeat,
     /// The timeout of a leadership transfer.
     Transfer,
@@ -157,8 +157,8 @@ impl<R: Rules> ReplicatedLog for MultiPaxos<R> {
         self.state.config.part.initial_voters = None;
     }
 
-    /// Continues as after a restart, even if the node has already voted or follows a founding
-    /// member that started earlier.
+    /// Continues as after a restart, even if the node has already promised a ballot or follows a
+    /// founding member that started earlier.
     fn found(&mut self, context: &mut Context<'_, Self>, members: Arc<Membership>) {
         if self.state.members.current().is_empty() {
             self.state.members.rebase(Index::ZERO, members);
@@ -177,7 +177,7 @@ impl<R: Rules> ReplicatedLog for MultiPaxos<R> {
 }
 
 impl<R: Rules> MultiPaxos<R> {
-    /// What it has accepted, as far as that is in memory.
+    /// The accepted values that are in memory.
     #[must_use]
     pub fn slots(&self) -> &Slots {
         &self.state.slots
@@ -208,7 +208,7 @@ impl<R: Rules> MultiPaxos<R> {
         }
     }
 
-    /// The dispatch table of messages: who handles which.
+    /// Dispatches a message to its handler.
     fn receive(&mut self, context: &mut Context<'_, Self>, node: NodeId, message: Message) {
         if !self.is_credible(node, &message) {
             return;
@@ -282,9 +282,10 @@ impl<R: Rules> MultiPaxos<R> {
         }
     }
 
-    /// Whether a correct node could have said this. Whatever else a peer sends changes nothing. A
-    /// stranger may be a member of whom this node has not read yet, so it is heard; what it answers counts
-    /// in no quorum. To itself a node says only that its records are durable.
+    /// Whether a correct node could have sent this message. Other messages are ignored. An unknown
+    /// sender may be a member that this node's log does not list yet, so its messages are accepted,
+    /// but its replies count in no quorum. A node sends itself only confirmations that its records
+    /// are durable.
     fn is_credible(&self, from: NodeId, message: &Message) -> bool {
         let ballot = message.ballot();
         let may_speak = from != self.state.me()
@@ -302,7 +303,7 @@ impl<R: Rules> MultiPaxos<R> {
             && message.makes_sense()
     }
 
-    /// This node, if it leads in this ballot. Answers in others count for nothing (§2.2).
+    /// The leader state, if this node leads `ballot`. Replies in other ballots are ignored (§2.2).
     fn leading(&mut self, ballot: Ballot) -> Option<(&mut Leader, &mut State<R>)> {
         let is_own = ballot == self.state.promised || !self.state.rules().own_ballot_only();
         match &mut self.role {
@@ -405,8 +406,8 @@ impl<R: Rules> MultiPaxos<R> {
         }
     }
 
-    /// The one place where the role changes. Who followed already goes on waiting: only a leader that is
-    /// heard, or a promise, starts the timeout anew.
+    /// Changes the role; no other code does. A node that was already a follower keeps its running
+    /// election timer.
     pub(crate) fn become_(&mut self, context: &mut Context<'_, Self>, becomes: Becomes) {
         let state = &mut self.state;
         let (role, next) = match becomes {
@@ -456,7 +457,7 @@ impl<R: Rules> MultiPaxos<R> {
         }
     }
 
-    /// Tells the local user of a change of role, leader or ballot.
+    /// Reports a change of role, leader or ballot to the local user.
     fn announce(&mut self, context: &mut Context<'_, Self>) {
         let now = self.leadership();
         if self.announced != Some(now) {

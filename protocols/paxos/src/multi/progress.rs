@@ -5,33 +5,36 @@ use alloc::vec::Vec;
 use synod_consensus::Index;
 use synod_log::{Presence, Pursuit, Standing, Window};
 
-/// How far a follower has come, and what is under way to it.
+/// A follower's progress, and the messages in flight to it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Progress {
     /// Whether the follower responds, and is still a member.
     pub(crate) presence: Presence,
-    /// Up to here it has all values, durably: accepted in the leader's ballot, or known to be chosen.
+    /// The follower durably has all values up to here: accepted in the leader's ballot, or known to
+    /// be chosen.
     pub(crate) prefix: Index,
-    /// What it accepted behind that, from the first to the last.
+    /// The runs accepted after `prefix`, as first and last instance.
     beyond: Vec<(Index, Index)>,
-    /// Up to here it knows what is chosen, and durably who the members are.
+    /// The last instance that the follower knows to be chosen. It durably knows the membership as
+    /// of there.
     pub(crate) chosen: Index,
-    /// The next instance to send. What lies before the first that it was ever sent it asks for itself.
+    /// The next instance to send. The follower itself requests instances before the first one ever
+    /// sent to it.
     pub(crate) next: Index,
     floor: Index,
-    /// What it was told to be chosen.
+    /// The chosen index last sent to the follower.
     pub(crate) told_chosen: Index,
     window: Window,
-    /// The link broke: nothing is sent until it is heard again.
+    /// Whether the link broke. No values are sent until the follower responds again.
     is_silent: bool,
-    /// The last read round that it confirmed.
+    /// The last read round that the follower confirmed.
     pub(crate) round: u64,
     /// Whether the follower keeps up with new entries.
     pub(crate) pursuit: Pursuit,
 }
 
 impl Progress {
-    /// A follower of whom nothing is known, which is sent what is proposed from `next` on.
+    /// Creates the state of a follower whose log is unknown. It is sent proposals from `next` on.
     pub(crate) fn new(next: Index, presence: Presence) -> Self {
         Self {
             presence,
@@ -59,13 +62,14 @@ impl Progress {
         !self.is_silent && self.window.has_room(max_messages, max_bytes)
     }
 
-    /// Values up to `last` were sent.
+    /// Records that values up to `last` were sent.
     pub(crate) fn sent(&mut self, last: Index, size_bytes: usize) {
         self.next = last.next();
         self.window.sent(last, size_bytes);
     }
 
-    /// It has everything up to `prefix`, and what is `beyond`; returns whether that is news.
+    /// Records that the follower has everything up to `prefix`, and the run `beyond`. Returns
+    /// whether that is new.
     pub(crate) fn accepted(&mut self, prefix: Index, beyond: Option<(Index, Index)>) -> bool {
         let mut is_news = prefix > self.prefix;
         self.prefix = self.prefix.max(prefix);
@@ -85,18 +89,18 @@ impl Progress {
         is_news
     }
 
-    /// Whether it accepted everything from `first` to `last`.
+    /// Whether the follower accepted everything from `first` to `last`.
     pub(crate) fn has(&self, first: Index, last: Index) -> bool {
         let covers = |(from, to): &(Index, Index)| *from <= first && last <= *to;
         last <= self.prefix || self.beyond.iter().any(covers)
     }
 
-    /// Whether it accepted something behind a gap.
+    /// Whether the follower accepted values after a gap.
     pub(crate) fn has_gap(&self) -> bool {
         !self.beyond.is_empty()
     }
 
-    /// It lacks what begins at `from`.
+    /// Records that the follower lacks the values from `from` on.
     pub(crate) fn lacks(&mut self, from: Index) {
         if from < self.next {
             self.next = from.max(self.floor);
@@ -104,7 +108,7 @@ impl Progress {
         }
     }
 
-    /// The link broke, or is a new one: what was under way may be lost.
+    /// Handles a closed or reopened link. Messages in flight may be lost.
     pub(crate) fn lost(&mut self) {
         self.is_silent = true;
         self.window.clear();
@@ -117,8 +121,8 @@ impl Progress {
         Standing { matched: self.prefix, caught_up: self.pursuit.has_caught_up(), is_heard }
     }
 
-    /// At a heartbeat: whether it needs nothing more, since it knows that it was removed, or had time
-    /// enough to hear of it.
+    /// Counts a heartbeat. Returns whether a removed follower can be dropped: it knows of its
+    /// removal, or the grace period is over.
     pub(crate) fn has_left(&mut self) -> bool {
         self.presence.has_left(self.chosen)
     }

@@ -1,8 +1,9 @@
-//! What survives a crash.
+//! The durable records, which survive a crash.
 //!
-//! How far values are chosen needs no record of its own: whoever forgets it finds it out again. But that
-//! means to propose everything again, so each acceptance notes what was known then, at no cost; and it is
-//! made durable where members change, for from there on others decide (`role/leader/membership.rs`).
+//! The chosen index needs no record of its own, because a node can find it out again. That would
+//! mean proposing everything again, so each acceptance also stores the current chosen index, at no
+//! cost. The index gets its own record at a membership change, because a different quorum decides
+//! from there on (`role/leader/membership.rs`).
 
 use alloc::sync::Arc;
 use core::fmt;
@@ -17,25 +18,25 @@ use crate::Ballot;
 /// A durable record.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Record {
-    /// The acceptor has promised this ballot (*Paxos Made Simple* §2.2, phase 1b). A proposer that promised
-    /// its own leads in it, and no later life of it does (§2.5).
+    /// The acceptor has promised this ballot (*Paxos Made Simple* §2.2, phase 1b). A proposer that
+    /// promised its own ballot may lead in it, but never after a restart (§2.5).
     Promise(Ballot),
     /// The acceptor has accepted these values, in the ballot that is their epoch (§2.2, phase 2b). That
     /// implies the promise.
     Accept {
-        /// The values, and of which instances.
+        /// The values, with their instances.
         batch: Batch,
-        /// Up to here it knew the values that it has to be chosen.
+        /// The last instance whose stored value was known to be chosen.
         chosen: Index,
     },
-    /// Up to here the acceptor knows the values that it has to be chosen.
+    /// The acceptor knows that its values up to this instance are chosen.
     Chosen(Index),
     /// The whole state, together with the records that it keeps. A founding member's first record
     /// is a checkpoint. A joining node writes its first one when it takes or installs a snapshot.
     Checkpoint(Checkpoint),
 }
 
-/// The whole durable state but for values in the records that are kept.
+/// The whole durable state, except for the values in the kept records.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Checkpoint {
     /// The highest ballot promised.
@@ -44,10 +45,10 @@ pub struct Checkpoint {
     pub members: Arc<Membership>,
     /// The state machine up to an instance; `None` while that is 0.
     pub snapshot: Option<Snapshot>,
-    /// From behind here up to the snapshot the records that are kept hold what was chosen.
+    /// The kept records hold the chosen values after this instance, up to the snapshot.
     pub base: Index,
-    /// How many of the records right before it are kept, since they hold values: those behind the
-    /// snapshot, and some before it, for nodes that lack them.
+    /// The number of records directly before this one that are kept. They hold the values after the
+    /// snapshot, and some before it for lagging nodes.
     pub keeps: u64,
 }
 

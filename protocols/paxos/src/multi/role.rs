@@ -1,4 +1,4 @@
-//! What a node is besides an acceptor, which every node is: each role owns its data.
+//! The roles that a node has in addition to acceptor. Each role owns its data.
 
 pub(crate) mod candidate;
 mod follower;
@@ -27,7 +27,7 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// Up to here values may be evicted from memory.
+    /// The last instance that may be evicted from memory.
     pub(crate) fn evictable<R: Rules>(&self, state: &State<R>) -> Index {
         match self {
             Self::Leader(leader) => leader.evictable(state),
@@ -50,14 +50,14 @@ impl Role {
 pub(crate) enum Becomes {
     /// The role stays.
     Same,
-    /// A follower, of the leader whose ballot is promised if it is known.
+    /// A follower in the promised ballot.
     Follower {
-        /// Who that is.
+        /// The leader of that ballot, if known.
         leader: Option<NodeId>,
     },
     /// A candidate with a new ballot.
     Candidate {
-        /// The ballot of the leader that wishes it, if one does.
+        /// The old leader's ballot, if this is a leadership transfer.
         handover: Option<Ballot>,
     },
     /// The leader of its ballot.

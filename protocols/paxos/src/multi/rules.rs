@@ -1,66 +1,68 @@
-//! The rules that Multi-Paxos's safety rests on, by name.
+//! The named safety rules of Multi-Paxos.
 
 synod_engine::rules! {
-    /// What Multi-Paxos would break without. Each is cited where it is applied. Sections are of *Paxos
-    /// Made Simple*.
+    /// The rules that the safety of Multi-Paxos depends on. The code checks each one where it
+    /// applies. Section numbers refer to *Paxos Made Simple*.
     pub trait Rules {
         /// A proposer has durably promised its own ballot before it proposes in it, so a restarted one takes
         /// a higher one (§2.5).
         fn ballot_is_unique_across_restarts;
-        /// A promise is durable before it is told (§2.5).
+        /// A promise is durable before it is sent (§2.5).
         fn promise_is_durable;
-        /// An acceptance is durable before it is told, and before the leader counts its own (§2.5).
+        /// An acceptance is durable before it is sent, and before the leader counts its own (§2.5).
         fn accept_is_durable;
         /// An acceptor promises and accepts nothing below the ballot that it has promised (§2.2, P1a).
         fn promises_are_kept;
-        /// A node leads once a majority has promised its ballot and told what it accepted (§2.2, P2c).
+        /// A node leads once a majority has promised its ballot and reported its accepted values
+        /// (§2.2, P2c).
         fn majority_promises;
-        /// Only promises and acceptances of the own ballot count (§2.2).
+        /// Only promises and acceptances of the proposer's own ballot count (§2.2).
         fn own_ballot_only;
         /// Of the values that were accepted for an instance a new leader proposes the one of the highest
         /// ballot (§2.2, P2c).
         fn highest_accepted_is_adopted;
-        /// An instance for which nobody accepted anything, before one for which somebody did, gets a no-op
-        /// (§3): its place in the log is not given to another value.
+        /// An instance without any accepted value, before one that has a value, gets a no-op (§3).
+        /// Later values keep their indices.
         fn gaps_are_noops;
         /// A value is chosen when a majority has accepted it (§2.2).
         fn majority_accepts;
-        /// A follower takes what its leader says is chosen to be so only where it accepted the value in that
-        /// leader's own ballot (§2.3).
+        /// A follower applies the leader's chosen index only to values that it accepted in that
+        /// leader's ballot (§2.3).
         fn chosen_in_own_ballot_only;
-        /// A change of members is proposed only behind what is chosen, so it follows upon the members that it
-        /// was made from (§3).
+        /// A membership change is proposed only after all earlier values are chosen, so it replaces
+        /// the membership that it was derived from (§3).
         fn change_follows_chosen;
-        /// Behind an entry that changes the members nothing is proposed until that is chosen (§3).
+        /// No value is proposed after a membership change until that change is chosen (§3).
         fn window_closes_for_change;
-        /// ... and until a majority of the new members follows the leader and knows durably that it, and
-        /// everything before it, is chosen.
+        /// Proposals after a membership change also wait until a majority of the new members
+        /// follows the leader and durably knows that the change, and everything before it, is
+        /// chosen.
         fn new_majority_holds_prefix;
-        /// A leader that was told of values behind a change which it did not know to be chosen asks the new
-        /// members for them, in a higher ballot, before it proposes there.
+        /// A leader that finds values after a change not known to be chosen asks the new members
+        /// for them, in a higher ballot, before it proposes there.
         fn values_behind_change_are_asked_for_again;
         /// Members change one step at a time: the last change is over before the next.
         fn one_change_at_a_time;
-        /// While a joint change is under way both majorities decide.
+        /// During a joint membership change, decisions need both majorities.
         fn both_majorities;
-        /// A read waits for a majority that confirms the leader's ballot after it was asked.
+        /// A read waits for a majority to confirm the leader's ballot after the read arrived.
         fn read_is_confirmed;
         /// A new leader serves no read before all that it adopted is chosen.
         fn read_after_adopted_is_chosen;
-        /// A leader's answer counts only for reads that were asked before the question.
+        /// A read index applies only to reads that arrived before it was requested.
         fn read_answer_is_fresh;
-        /// Whoever promised to promise no other ballot for a while does not, whatever happens to its link
-        /// or leader.
+        /// A node keeps its lease promise to promise no other ballot, even if its link breaks or
+        /// its leader changes.
         fn lease_is_kept;
-        /// A node that starts again keeps the leases that it cannot remember.
+        /// A restarted node keeps any lease promise that it may have made before.
         fn lease_outlives_restart;
         /// A lease counts from when the round was sent, not from when it was answered.
         fn lease_counts_from_send;
-        /// A lease ends before the promises do, whatever clocks do within their bound.
+        /// A lease ends before its promises do, for any clock drift within the bound.
         fn lease_allows_for_drift;
-        /// A leader that wishes for a successor holds no lease any more.
+        /// A leader gives up its lease when it asks a successor to take over.
         fn handover_ends_lease;
-        /// A leader proposes what a follower forwards once, however often it arrives.
+        /// A leader proposes a forwarded command once, however often it arrives.
         fn forwarded_once;
     }
 }

@@ -53,7 +53,7 @@ impl<R: Rules> Scripted for MultiPaxos<R> {
         slots.range(slots.base().next(), slots.last()).collect()
     }
 
-    /// The ballot that it is.
+    /// Formats the epoch as a ballot.
     fn spell(epoch: Epoch) -> String {
         Ballot::of(epoch).to_string()
     }

@@ -1,6 +1,6 @@
-//! Who lacks chosen values asks for them, piece by piece: a follower its leader, a candidate an acceptor
-//! that knows more (*Paxos Made Simple* §2.3). They come from memory, from disk, or, where they are given
-//! up, as a snapshot.
+//! Serves chosen values, piece by piece, to nodes that lack them. A follower asks its leader, and a
+//! candidate asks an acceptor that knows more (*Paxos Made Simple* §2.3). The values come from
+//! memory, from disk, or as a snapshot if they are compacted.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -12,14 +12,14 @@ use crate::Ballot;
 use crate::multi::state::{Context, State};
 use crate::multi::{Message, Rules};
 
-/// Questions after which a snapshot that was sent is sent again; a driver that is still streaming it
-/// ignores the second one.
+/// Number of repeated requests after which a snapshot is sent again. A driver that is still
+/// streaming it ignores the second copy.
 const INSTALL_PATIENCE_QUESTIONS: u32 = 20;
 
-/// What is under way to nodes that asked.
+/// The disk reads and snapshots in progress for requesting nodes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Serving {
-    /// What is being read from disk, for whom, who asked in which ballot, from where on.
+    /// The disk read for each node: the task, the ballot of the request, and the first instance.
     reading: BTreeMap<NodeId, (TaskId, Ballot, Index)>,
     installs: BTreeMap<NodeId, Installing>,
 }
@@ -28,24 +28,24 @@ pub(crate) struct Serving {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Installing {
     index: Index,
-    /// Questions since.
+    /// Requests received since the snapshot was sent.
     asked: u32,
 }
 
 impl Serving {
-    /// Whether this node gets a snapshot.
+    /// Whether a snapshot is being sent to `node`.
     pub(crate) fn installs(&self, node: NodeId) -> bool {
         self.installs.contains_key(&node)
     }
 
-    /// This node has everything up to `index`.
+    /// Records that `node` has everything up to `index`.
     pub(crate) fn has(&mut self, node: NodeId, index: Index) {
         if self.installs.get(&node).is_some_and(|install| install.index <= index) {
             self.installs.remove(&node);
         }
     }
 
-    /// This node is gone, or starts anew.
+    /// Forgets a node that was removed or starts from scratch.
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.installs.remove(&node);
     }
@@ -77,7 +77,8 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// Reads about as much as one message carries; one such read for a node at a time.
+    /// Starts reading about one message's worth of values from disk. At most one read runs per
+    /// node.
     fn read_for(
         &mut self,
         context: &mut Context<'_, R>,
@@ -98,8 +99,8 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// What was read for somebody. It may have been replaced since it was written: a value is the one that
-    /// is meant if it was accepted in the ballot that is known here.
+    /// Sends the values that were read from disk for a node. Values on disk may have been replaced
+    /// since, so only those whose ballot matches the slots are sent.
     pub(crate) fn log_read(&mut self, context: &mut Context<'_, R>, task: TaskId, read: &[Batch]) {
         let mut asked = self.serving.reading.iter();
         let Some((node, (_, ballot, from))) = asked.find(|(_, (id, ..))| *id == task) else {
@@ -128,8 +129,8 @@ impl<R: Rules> State<R> {
         context.send_now(node, Message::Learned { ballot, values, chosen: self.commit });
     }
 
-    /// Sends the newest snapshot, unless it is on its way. (If it does not reach as far as what is asked
-    /// for, a later one will.)
+    /// Sends the newest snapshot, unless one is in flight. If it does not cover the requested
+    /// instance, a later one will.
     fn send_snapshot(&mut self, context: &mut Context<'_, R>, node: NodeId, ballot: Ballot) {
         let Some(snapshot) = self.snapshot else { return };
         let index = snapshot.index;
@@ -145,7 +146,7 @@ impl<R: Rules> State<R> {
     }
 }
 
-/// The first of these, about `max_bytes` of them.
+/// Takes about `max_bytes` from the start of `values`.
 fn piece(values: impl Iterator<Item = Batch>, max_bytes: usize) -> Vec<Batch> {
     let (mut taken, mut size_bytes) = (Vec::new(), 0);
     for batch in values {

@@ -1,9 +1,10 @@
-//! The acceptor's memory: for each instance the value that it accepted in the highest ballot, with that
-//! ballot. Instances are accepted in whatever order, so there may be gaps.
+//! The acceptor's values: for each instance, the value accepted in the highest ballot, with that
+//! ballot. Instances are accepted in any order, so there may be gaps.
 //!
-//! Values lie in batches, shared with the disk, the peers and the state machine: each is a run of
-//! instances accepted in one ballot. What is chosen and applied may be evicted: then only its ballots are
-//! known here, and who needs the values reads them from disk (`serving.rs`).
+//! Values are stored in batches, shared with the disk, the peers and the state machine. Each batch
+//! is a run of instances accepted in one ballot. Chosen and applied values may be evicted from
+//! memory. Only their ballots are kept, and the values are read from disk when needed
+//! (`serving.rs`).
 
 use alloc::collections::VecDeque;
 use core::fmt;
@@ -11,25 +12,25 @@ use core::fmt;
 use synod_consensus::{Batch, Epoch, Index};
 use synod_log::Runs;
 
-/// What an acceptor accepted after `base`. Up to what it knows to be chosen there is no gap.
+/// An acceptor's values after `base`. There is no gap up to the last instance known to be chosen.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Slots {
     base: Index,
     /// The last instance that is not in memory; the base if all are.
     evicted: Index,
-    /// Where runs of one ballot begin among the evicted instances.
+    /// The first instance of each ballot's run among the evicted instances.
     ballots: VecDeque<(Index, Epoch)>,
     runs: Runs,
 }
 
 impl Slots {
-    /// Everything up to here was given up.
+    /// The last compacted instance.
     #[must_use]
     pub fn base(&self) -> Index {
         self.base
     }
 
-    /// The last instance of which only the ballot is known here; the base if there is none.
+    /// The last evicted instance, or the base if all values are in memory.
     #[must_use]
     pub fn evicted(&self) -> Index {
         self.evicted
@@ -73,17 +74,17 @@ impl Slots {
         batch.slice(first..=last)
     }
 
-    /// Accepts a batch, in place of what is there.
+    /// Accepts a batch, replacing any values at the same instances.
     ///
     /// # Panics
-    /// If it reaches back to what is not in memory.
+    /// If the batch includes an evicted or compacted instance.
     pub fn put(&mut self, batch: Batch) {
         assert!(batch.first() > self.evicted, "what is evicted is chosen, and does not change");
         self.runs.put(batch);
     }
 
-    /// How far the values go on after `from` without a gap, only those that were accepted `within` this
-    /// epoch, if one is named.
+    /// The last instance of the gapless run after `from`. If `within` is given, only values
+    /// accepted in that epoch count.
     #[must_use]
     pub fn contiguous(&self, from: Index, within: Option<Epoch>) -> Index {
         let mut last = from.max(self.evicted);
@@ -107,13 +108,13 @@ impl Slots {
         self.runs.range(first, last)
     }
 
-    /// Sum of the sizes of the values behind `index`, in bytes.
+    /// Total size of the values after `index`, in bytes.
     #[must_use]
     pub fn size_behind(&self, index: Index) -> usize {
         self.runs.size_behind(index)
     }
 
-    /// Forgets what there is up to `to`.
+    /// Discards the values up to `to`.
     pub fn compact(&mut self, to: Index) {
         if to <= self.base {
             return;
@@ -175,7 +176,7 @@ mod tests {
         slots
     }
 
-    /// Whatever is put in whatever order: each instance has what was put there last.
+    /// For any order of writes, each instance holds the value written last.
     #[test]
     fn what_is_put_last_is_there_and_nothing_else_changes() {
         let runs: Vec<_> = (1..=5).flat_map(|a| (a..=6).map(move |b| (a, b))).collect();
@@ -243,7 +244,7 @@ mod tests {
         assert_eq!((slots.base(), slots.evicted(), slots.size_bytes()), (Index(8), Index(8), 8));
     }
 
-    /// Half of a run is given up: its ballot is known from there on, not before.
+    /// After half of a run is compacted, its ballot is known only for the remaining half.
     #[test]
     fn what_is_given_up_in_the_middle_of_a_run_has_no_ballot() {
         let mut slots = slots(&[(1, 4, 1)]);

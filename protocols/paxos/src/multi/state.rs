@@ -1,4 +1,4 @@
-//! What every role shares: the durable state in memory, and what is chosen and applied.
+//! State shared by all roles: the durable state in memory, and the chosen and applied indices.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -24,9 +24,9 @@ pub(crate) struct State<R> {
     pub(crate) config: Config<R>,
     /// The highest ballot that the acceptor has promised.
     pub(crate) promised: Ballot,
-    /// The highest ballot that this life has heard of.
+    /// The highest ballot seen in this run.
     heard: Ballot,
-    /// How many times it campaigned since a leader was heard.
+    /// The number of campaigns since this node last had a leader.
     campaigns: u32,
     backoff: Backoff,
     /// As far as they are chosen.
@@ -34,21 +34,21 @@ pub(crate) struct State<R> {
     pub(crate) slots: Slots,
     /// The newest snapshot that a checkpoint record names.
     pub(crate) snapshot: Option<Snapshot>,
-    /// Up to here the values in the slots are known to be chosen, and were told to the user.
+    /// The last instance that is known to be chosen and was reported to the user.
     pub(crate) commit: Index,
     pub(crate) applied: Index,
-    /// Up to here records say that what they hold is chosen.
+    /// The chosen index according to the replayed records.
     known: Index,
-    /// Up to here a record of its own says so.
+    /// The chosen index that has a record of its own.
     marked: Index,
-    /// Whether a record told where the log begins.
+    /// Whether a replayed checkpoint has established where the log begins.
     is_based: bool,
     /// Bytes of values written since the newest snapshot.
     pub(crate) fresh_bytes: usize,
     pub(crate) written: Written,
     pub(crate) snapshots: Snapshotting,
     pub(crate) serving: Serving,
-    /// Until then this node promises no other ballot.
+    /// The end of this node's lease promise to promise no other ballot.
     bound_until: Option<Instant>,
     /// Generates the ids of this node's read-index requests.
     pub(crate) read_ids: ReadIds,
@@ -99,15 +99,15 @@ impl<R: Rules> State<R> {
         self.written.is_empty()
     }
 
-    /// A life begins. What an earlier one promised a leader is not known, so all of it is promised again.
+    /// Renews the lease promise at the start of a run, because earlier promises are unknown.
     pub(crate) fn begin(&mut self, now: Instant) {
         if self.rules().lease_outlives_restart() {
             self.bind(now);
         }
     }
 
-    /// Binds itself to promise no other ballot from now on, if leases are used; returns for how long, in
-    /// ms.
+    /// Commits to promising no other ballot from now on, if leases are used. Returns the duration
+    /// in ms.
     pub(crate) fn bind(&mut self, now: Instant) -> u64 {
         if self.config.timing.lease.is_none() {
             return 0;
@@ -116,7 +116,7 @@ impl<R: Rules> State<R> {
         self.config.timing.election_timeout_min_ms
     }
 
-    /// For how long it promises no other ballot.
+    /// The remaining duration of this node's lease promise.
     pub(crate) fn bound_for(&self, now: Instant) -> Duration {
         let left = self.bound_until.map_or(Duration::ZERO, |until| until.since(now));
         if self.rules().lease_is_kept() { left } else { Duration::ZERO }
@@ -148,8 +148,8 @@ impl<R: Rules> State<R> {
         snapshot_index(self.snapshot)
     }
 
-    /// Takes in a record that an earlier life persisted. The first may be one that a checkpoint kept:
-    /// what there was before it is not known until that checkpoint comes.
+    /// Applies a record persisted before a restart. The first record may be one that a checkpoint
+    /// kept. The log before it is then unknown until that checkpoint is replayed.
     pub(crate) fn replay(&mut self, record: Record) -> Result<(), Corrupt> {
         match record {
             Record::Promise(ballot) => {
@@ -169,7 +169,7 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// A promise is not taken back.
+    /// Replays a promise. The promised ballot never decreases.
     fn replay_promise(&mut self, ballot: Ballot) -> Result<(), Corrupt> {
         if ballot < self.promised && self.rules().promises_are_kept() {
             return Err(Corrupt(format!("{ballot} after {} was promised", self.promised)));
@@ -178,7 +178,8 @@ impl<R: Rules> State<R> {
         Ok(())
     }
 
-    /// A value is accepted once in a ballot, and never after one of a higher ballot.
+    /// Replays an acceptance. A value is accepted once per ballot, and never after one of a higher
+    /// ballot.
     fn replay_accept(&mut self, batch: &Batch) -> Result<(), Corrupt> {
         self.replay_promise(Ballot::of(batch.epoch()))?;
         if self.slots.lacking(batch, batch.first()).as_ref() != Some(batch)
@@ -192,7 +193,7 @@ impl<R: Rules> State<R> {
         Ok(())
     }
 
-    /// Up to what is chosen there is no gap.
+    /// Replays a chosen index. There must be no gap up to it.
     fn replay_chosen(&mut self, index: Index) -> Result<(), Corrupt> {
         if index > self.known && self.is_based {
             let last = self.slots.contiguous(self.known, None);
@@ -209,7 +210,8 @@ impl<R: Rules> State<R> {
         if members.is_empty() {
             return Err(Corrupt("a checkpoint without members".into()));
         }
-        // An earlier one among what a later one keeps may lack its own: that one tells where they begin.
+        // An older checkpoint that a newer one keeps may lack its own kept records. The newer one
+        // then gives the base.
         let is_whole = self.written.count() >= keeps;
         let base = if is_whole { base } else { snapshot_index(snapshot) };
         if keeps > 0 && self.written.is_empty() {
@@ -234,12 +236,12 @@ impl<R: Rules> State<R> {
         Ok(())
     }
 
-    /// An earlier life knew that everything up to `chosen` is.
+    /// Records that values up to `chosen` were known to be chosen before the restart.
     pub(crate) fn recall(&mut self, chosen: Index) {
         self.known = self.known.max(chosen);
     }
 
-    /// All was replayed: up to here what the slots hold is known to be chosen.
+    /// The last instance in the slots that is known to be chosen after the replay.
     pub(crate) fn replayed(&self) -> Index {
         self.known.min(self.slots.contiguous(self.commit, None))
     }
@@ -253,12 +255,12 @@ impl<R: Rules> State<R> {
         context.persist(record);
     }
 
-    /// Somebody uses this ballot, or promised it.
+    /// Records that some node used or promised this ballot.
     pub(crate) fn hear(&mut self, ballot: Ballot) {
         self.heard = self.heard.max(ballot);
     }
 
-    /// A ballot above all that this node has heard of: it never led in it.
+    /// Returns a ballot above all that this node has seen, so it never led in it.
     pub(crate) fn next_ballot(&mut self) -> Ballot {
         let ballot = self.promised.max(self.heard).after(self.me());
         self.hear(ballot);
@@ -266,7 +268,7 @@ impl<R: Rules> State<R> {
         ballot
     }
 
-    /// Somebody leads.
+    /// Resets the campaign count, because a leader exists.
     pub(crate) fn led(&mut self) {
         self.campaigns = 0;
         self.backoff.reset(self.heard.epoch());
@@ -291,7 +293,8 @@ impl<R: Rules> State<R> {
         random.duration(timing.election_timeout_min(), timing.election_timeout_max() * patience)
     }
 
-    /// Puts what is not accepted in its ballot, or a higher one, into memory.
+    /// Stores in memory the values of `batch` that are not yet accepted in its ballot or a higher
+    /// one.
     fn put(&mut self, batch: &Batch) {
         let mut from = batch.first();
         while let Some(part) = self.slots.lacking(batch, from) {
@@ -300,8 +303,9 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// Moves what is known to be chosen to `to`, which the slots reach without a gap, and tells the state
-    /// machine; `own` yields the token of an index that was proposed here, up to the index it is given.
+    /// Advances the chosen index to `to`, which the slots reach without a gap, and reports the
+    /// values to the state machine. `own` returns the tokens of local proposals up to a given
+    /// index.
     pub(crate) fn commit_to(
         &mut self,
         context: &mut Context<'_, R>,
@@ -353,7 +357,7 @@ impl<R: Rules> State<R> {
         self.unapplied.applied(self.applied);
     }
 
-    /// Lets go of values up to `to`, which are applied, as far as too many are in memory.
+    /// Evicts applied values up to `to` while the cache exceeds its limit.
     pub(crate) fn evict(&mut self, to: Index) {
         self.slots.evict(to, self.config.bounds.max_cached_log_bytes);
     }

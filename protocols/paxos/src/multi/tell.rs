@@ -1,7 +1,7 @@
-//! What a step of Multi-Paxos came to, in sentences: who asks for a promise and who gives it, what a new leader
-//! must propose again, who accepted what is chosen.
+//! Describes the steps of Multi-Paxos in sentences: requested and granted promises, the values that
+//! a new leader proposes again, and the acceptors of chosen values.
 //!
-//! What all replicated logs do alike is told by core's [`synod_log::tell()`].
+//! Core's [`synod_log::tell()`] describes the steps that all replicated logs share.
 
 use alloc::format;
 use alloc::string::String;
@@ -141,7 +141,7 @@ fn role_changed<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, tale: &mut Tale) {
     }
 }
 
-/// It asks for promises: phase 1 begins.
+/// Describes the start of phase 1.
 fn prepared<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, tale: &mut Tale) {
     let ballot_of = |paxos: &MultiPaxos<R>| -> Option<Ballot> {
         if let Role::Candidate(candidate) = &paxos.role { Some(candidate.ballot) } else { None }
@@ -161,7 +161,7 @@ fn prepared<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, tale: &mut Tale) {
     tale.news(scene.node, format!("{why} {} to promise ballot {ballot}", all(asked)));
 }
 
-/// What it did about values that it or others missed, and who shall lead.
+/// Describes requests for missed values, snapshots and transfer requests that the node sent.
 fn helped<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, tale: &mut Tale) {
     for effect in scene.effects {
         match effect {

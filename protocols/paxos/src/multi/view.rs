@@ -14,9 +14,9 @@ pub struct View {
     pub role: Role,
     /// The current leader, if known.
     pub leader: Option<NodeId>,
-    /// The highest ballot that it has promised: the one that it leads, or follows in.
+    /// The highest promised ballot, in which the node leads or follows.
     pub ballot: Ballot,
-    /// Up to here everything was given up.
+    /// The last compacted instance.
     pub base: Index,
     /// The last instance with a value.
     pub last: Index,

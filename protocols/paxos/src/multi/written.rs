@@ -1,8 +1,9 @@
-//! Which of a node's records hold the values of which instances, so that a checkpoint knows what to keep
+//! Maps instances to the records that hold their values, so that a checkpoint knows what to keep
 //! and old values can be read back.
 //!
-//! Records come in whatever order of instances, and a later one replaces what it lies over, no more. So
-//! this is a list in the order of the records, and of those that hold an instance the last one counts.
+//! Records hold instances in any order, and a later record replaces only the instances that it
+//! overlaps. The map is therefore a list in record order, in which the last record that holds an
+//! instance wins.
 
 use alloc::collections::VecDeque;
 use core::hash::{Hash, Hasher};
@@ -40,17 +41,17 @@ impl Written {
         self.count == 0
     }
 
-    /// How many records there are.
+    /// The number of records.
     pub(crate) fn count(&self) -> u64 {
         self.count
     }
 
-    /// A record without values was written.
+    /// Counts a record without values.
     pub(crate) fn other(&mut self) {
         self.count += 1;
     }
 
-    /// A record with these values was written.
+    /// Counts a record with these values.
     pub(crate) fn values(&mut self, batch: &Batch) {
         self.count += 1;
         let (first, last, size_bytes) = (batch.first(), batch.last(), batch.size_bytes());
@@ -67,9 +68,9 @@ impl Written {
         }
     }
 
-    /// A snapshot covers everything up to `index`: gives up the oldest records, so that about
-    /// `keep_bytes` of values before it are kept. How many of the newest records a checkpoint must keep,
-    /// and the last instance that may have been given up, if any is.
+    /// Drops the oldest records after a snapshot up to `index`, keeping about `keep_bytes` of the
+    /// values that it covers. Returns how many of the newest records a checkpoint must keep, and
+    /// the last instance that may have been dropped, if any.
     pub(crate) fn keep(&mut self, index: Index, keep_bytes: usize) -> (u64, Option<Index>) {
         let is_covered = |stretch: &Stretch| stretch.last <= index;
         let covered = self.stretches.iter().take_while(|stretch| is_covered(stretch));
@@ -131,7 +132,7 @@ mod tests {
 
     use super::*;
 
-    /// 8 bytes an instance.
+    /// Creates a batch with 8 bytes per instance.
     fn batch(first: u64, last: u64) -> Batch {
         let count = (last - first + 1) as usize;
         Batch::new(Index(first), Epoch(1), vec![Payload::Noop; count])

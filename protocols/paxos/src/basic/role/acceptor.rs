@@ -1,7 +1,7 @@
-//! The acceptor: the memory of the group (§2.2).
+//! The acceptor, which holds the group's durable state (§2.2).
 //!
-//! It promises ballots and accepts proposals, and forgets neither. All it says is held until its
-//! records are durable.
+//! An acceptor promises ballots and accepts proposals, and forgets neither. All its messages are
+//! held until its records are durable.
 
 use synod_engine::{Context, NodeId};
 
@@ -10,9 +10,9 @@ use crate::basic::{Ballot, Config, Message, Proposal, Record, Rules};
 
 #[derive(Clone, Default, Hash)]
 pub(crate) struct Acceptor {
-    /// It accepts nothing below this ballot.
+    /// The ballot below which nothing is accepted.
     pub(crate) promised: Option<Ballot>,
-    /// What it accepted last.
+    /// The last accepted proposal.
     pub(crate) accepted: Option<Proposal>,
 }
 
@@ -37,7 +37,7 @@ impl Acceptor {
         context.send(from, Message::Promise { ballot, accepted: self.accepted.clone() });
     }
 
-    /// Phase 2b. What was accepted before is told again: the news may have been lost.
+    /// Phase 2b. A repeated proposal is reported again, since the first report may have been lost.
     pub(crate) fn accept<R: Rules>(
         &mut self,
         config: &Config<R>,
@@ -61,7 +61,7 @@ impl Acceptor {
         }
     }
 
-    /// Tells a learner again what was accepted last (§2.3).
+    /// Resends the last acceptance to a learner (§2.3).
     pub(crate) fn ask<R: Rules>(&self, context: &mut Context<'_, Paxos<R>>, from: NodeId) {
         if let Some(proposal) = self.accepted.clone() {
             context.send(from, Message::Accepted { proposal });

@@ -11,14 +11,15 @@ use crate::basic::{Config, Event, Message, Refusal, Rules, Timer, Value};
 
 #[derive(Clone, Default, Hash)]
 pub(crate) struct Client {
-    /// The requests that wait for the outcome. One value can be chosen, so the first speaks for all.
+    /// The requests that wait for the outcome. Only one value can be chosen, so only the first is
+    /// sent.
     open: BTreeMap<Token, Value>,
     /// The proposer that was asked last.
     asked: Option<NodeId>,
 }
 
 impl Client {
-    /// Takes up a request, unless a bound forbids it.
+    /// Accepts a request, unless it exceeds a limit.
     pub(crate) fn request<R: Rules>(
         &mut self,
         config: &Config<R>,
@@ -65,12 +66,12 @@ impl Client {
         context.set_timer(Timer::Resend, after);
     }
 
-    /// Forgets a request. A proposer that has heard of its value may still get it chosen.
+    /// Cancels a request. A proposer that has received its value may still get it chosen.
     pub(crate) fn cancel(&mut self, token: Token) {
         self.open.remove(&token);
     }
 
-    /// The outcome is known: the requests that it answers.
+    /// Removes and returns all waiting requests, once the outcome is known.
     pub(crate) fn answer(&mut self) -> Vec<Token> {
         core::mem::take(&mut self.open).into_keys().collect()
     }
@@ -80,7 +81,7 @@ impl Client {
         self.open.values().any(|open| open == value)
     }
 
-    /// How many requests wait.
+    /// The number of waiting requests.
     pub(crate) fn waiting(&self) -> usize {
         self.open.len()
     }

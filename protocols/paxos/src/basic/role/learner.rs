@@ -1,13 +1,13 @@
 //! The learner: finds out what a majority of the acceptors has accepted (§2.3).
 //!
-//! The acceptors tell it, or one of the learners that they tell does. A learner that does not know the
-//! outcome asks now and then: messages are lost, distinguished learners die, and a restarted learner has
-//! forgotten what it heard.
+//! A learner is notified by the acceptors or by a distinguished learner. Without the outcome it
+//! also asks periodically, because messages are lost, distinguished learners fail, and a restart
+//! erases the acceptances that it had received.
 //!
-//! Asking may be in vain for ever: an acceptor tells what it accepted last, and where crashes and lost
-//! messages made each accept in another ballot, no majority shows. Then only a further ballot can tell
-//! whether a value is chosen (§2.3, last paragraph), and a learner that has asked in vain often enough has
-//! a proposer issue one.
+//! Asking may never succeed. An acceptor reports only its last acceptance, and after crashes and
+//! lost messages each may be in a different ballot, so no majority is visible. Only a new ballot
+//! can then show whether a value is chosen (§2.3, last paragraph). After enough fruitless rounds,
+//! the learner asks a proposer to start one.
 
 use alloc::collections::BTreeMap;
 
@@ -20,12 +20,13 @@ use crate::basic::{Config, Message, Proposal, Rules, Timer};
 pub(crate) struct Learner {
     /// The highest proposal that each acceptor is known to have accepted.
     accepted: BTreeMap<NodeId, Proposal>,
-    /// How often it has asked since it knows of an acceptance.
+    /// The number of `Ask` rounds since the first known acceptance.
     vain: u32,
 }
 
 impl Learner {
-    /// The proposal, if this acceptance completes a majority: its value is chosen.
+    /// Records an acceptance. Returns the proposal if it now has a majority, which means that its
+    /// value is chosen.
     pub(crate) fn accepted<R: Rules>(
         &mut self,
         config: &Config<R>,
@@ -48,7 +49,7 @@ impl Learner {
         (majority || !config.rules.majority_of_acceptances()).then_some(proposal)
     }
 
-    /// Asks everybody who may know, and again later.
+    /// Asks all acceptors and learners for the outcome, and schedules the next round.
     pub(crate) fn ask<R: Rules>(
         &mut self,
         config: &Config<R>,
@@ -63,8 +64,8 @@ impl Learner {
         Self::ask_later(config, context);
     }
 
-    /// Has a proposer issue a ballot, like a client that wants what was accepted: whatever is chosen, or
-    /// may yet be, is what comes of it.
+    /// Asks a proposer for a new ballot with the highest accepted value, as a client would. That
+    /// ballot yields any value that is or may yet be chosen.
     fn settle<R: Rules>(&mut self, config: &Config<R>, context: &mut Context<'_, Paxos<R>>) {
         let last = self.accepted.values().max_by_key(|proposal| proposal.ballot);
         let Some(Proposal { value, .. }) = last else { return };
@@ -78,7 +79,7 @@ impl Learner {
         }
     }
 
-    /// Sets the timer after which it asks.
+    /// Sets the timer for the next `Ask` round.
     pub(crate) fn ask_later<R: Rules>(config: &Config<R>, context: &mut Context<'_, Paxos<R>>) {
         let after = context.random().duration(config.ask(), 2 * config.ask());
         context.set_timer(Timer::Ask, after);

@@ -18,19 +18,19 @@ use crate::basic::{Ballot, Config, Message, Proposal, Record, Rules, Timer, Valu
 
 #[derive(Clone, Default, Hash)]
 pub(crate) struct Proposer {
-    /// The highest round that it has used or heard of.
+    /// The highest round that this proposer has used or seen.
     pub(crate) round: u64,
-    /// What it is asked to do; `None` while nobody asks.
+    /// The work in progress, or `None` without a request.
     pub(crate) work: Option<Work>,
 }
 
 #[derive(Clone, Hash)]
 pub(crate) struct Work {
-    /// The value that it would like to have chosen.
+    /// The value to propose, unless an accepted one must be adopted.
     pub(crate) value: Value,
-    /// Who waits for the outcome. No more than there are nodes.
+    /// The nodes that wait for the outcome. Bounded by the number of nodes.
     clients: BTreeSet<NodeId>,
-    /// How many ballots it has given up.
+    /// The number of abandoned ballots.
     vain: u32,
     /// The present attempt.
     pub(crate) phase: Phase,
@@ -47,12 +47,13 @@ pub(crate) enum Phase {
     },
     /// Phase 2: waiting for the outcome.
     Accepting { proposal: Proposal, refusals: Tally },
-    /// Refused: giving way to another proposer for a while.
+    /// Refused: backing off in favour of another proposer.
     Delayed,
 }
 
 impl Proposer {
-    /// A client asks. The first value is the one to propose; later ones wait for the same outcome.
+    /// Handles a client's request. The first value is the one to propose; later requests wait for
+    /// the same outcome.
     pub(crate) fn request<R: Rules>(
         &mut self,
         config: &Config<R>,
@@ -90,8 +91,8 @@ impl Proposer {
         context.set_timer(Timer::Retry, after);
     }
 
-    /// The delay is over, or the attempt took too long: a higher ballot. The value may have been chosen
-    /// all the same: a proposer whom acceptors tell nothing asks those who may know.
+    /// Starts a higher ballot after the backoff or a timeout. The value may have been chosen
+    /// anyway, so a proposer that acceptors do not notify also asks the learners.
     pub(crate) fn retry<R: Rules>(
         &mut self,
         config: &Config<R>,
@@ -107,7 +108,7 @@ impl Proposer {
         self.prepare(config, context);
     }
 
-    /// What makes its ballots its own: the node's id.
+    /// The proposer id in this node's ballots, which makes them unique.
     fn signature<R: Rules>(config: &Config<R>) -> NodeId {
         match config.proposers.first() {
             Some(first) if !config.rules.one_ballot_per_proposer() => *first,
@@ -115,7 +116,7 @@ impl Proposer {
         }
     }
 
-    /// Phase 1b has an answer: with a majority of them, phase 2a.
+    /// Handles a promise (phase 1b). Starts phase 2a once a majority has promised.
     pub(crate) fn promise<R: Rules>(
         &mut self,
         config: &Config<R>,
@@ -150,7 +151,7 @@ impl Proposer {
         work.phase = Phase::Accepting { proposal, refusals: Tally::default() };
     }
 
-    /// Gives way once no majority can agree to the present ballot any more (§2.4).
+    /// Handles a refusal. Backs off once the current ballot cannot reach a majority (§2.4).
     pub(crate) fn refused<R: Rules>(
         &mut self,
         config: &Config<R>,
@@ -177,7 +178,7 @@ impl Proposer {
         }
     }
 
-    /// The outcome is known: stops, and says who waits for it.
+    /// Stops once the outcome is known, and returns the waiting clients.
     pub(crate) fn stop(&mut self) -> BTreeSet<NodeId> {
         self.work.take().map(|work| work.clients).unwrap_or_default()
     }

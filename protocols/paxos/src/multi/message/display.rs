@@ -1,4 +1,4 @@
-//! How messages are spelled in traces and scripts: what it is, its ballot, and what it says.
+//! Formats messages for traces and scripts: kind, ballot, and contents.
 
 use core::fmt;
 
@@ -7,7 +7,7 @@ use synod_consensus::Batch;
 use super::Message;
 use crate::Ballot;
 
-/// Values as `3..5@2.n1`: of which instances, and the ballot in which they were accepted.
+/// Formats values as `3..5@2.n1`: their instances, and the ballot in which they were accepted.
 pub(crate) struct InBallot<'a>(pub(crate) &'a Batch);
 
 impl fmt::Display for InBallot<'_> {

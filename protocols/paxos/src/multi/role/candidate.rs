@@ -1,9 +1,10 @@
-//! Phase 1, for all instances from the first that is not known to be chosen (*Paxos Made Simple* §2.2,
-//! §3): gets a ballot promised, and finds out what may have been chosen.
+//! Phase 1, for all instances from the first that is not known to be chosen (*Paxos Made Simple*
+//! §2.2, §3): gets a ballot promised, and finds out what may have been chosen.
 //!
-//! It promises its own ballot last, once that makes a majority: until then it still follows a leader that
-//! it did not hear for a while. What an acceptor accepted comes in pieces that are asked for one by one;
-//! what an acceptor knows to be chosen is learned from it first (`serving.rs`).
+//! The candidate promises its own ballot last, once that completes a majority. Until then it can
+//! still return to a leader that was only briefly silent. Accepted values arrive in pieces,
+//! requested one by one. Values that an acceptor knows to be chosen are learned from it first
+//! (`serving.rs`).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -22,30 +23,30 @@ use crate::multi::{Message, Rules, Timer};
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Candidate {
     pub(crate) ballot: Ballot,
-    /// The ballot of the leader that wishes it, if one does.
+    /// The old leader's ballot, if this is a leadership transfer.
     handover: Option<Ballot>,
-    /// The first instance that it asked about.
+    /// The first instance in the `Prepare`.
     from: Index,
     reports: BTreeMap<NodeId, Report>,
-    /// What others accepted, of each instance the value of the highest ballot.
+    /// The values that other acceptors reported: for each instance, the one of the highest ballot.
     pub(crate) gathered: Slots,
     refusals: Tally,
-    /// Whether it promised its own ballot.
+    /// Whether this node has promised its own ballot.
     has_promised: bool,
-    /// From where on it asked for what is known to be chosen.
+    /// The first instance of the pending `Learn` request.
     learning: Option<Index>,
 }
 
-/// What an acceptor has told.
+/// The progress of one acceptor's report.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Report {
-    /// The next instance to ask about; `None` once all was told.
+    /// The next instance to request, or `None` once the report is complete.
     next: Option<Index>,
-    /// Up to here it knows what is chosen.
+    /// The last instance that the acceptor knows to be chosen.
     chosen: Index,
 }
 
-/// A piece of what an acceptor has accepted, as `Promise` says.
+/// One piece of an acceptor's report: the contents of a `Promise`.
 pub(crate) struct Answer {
     pub(crate) from: Index,
     pub(crate) accepted: Vec<Batch>,
@@ -78,14 +79,14 @@ impl Candidate {
         candidate
     }
 
-    /// Who promised its ballot, with one more.
+    /// The nodes that promised this ballot, including `last`.
     pub(crate) fn promised_by(&self, last: Option<NodeId>) -> Vec<NodeId> {
         let known = self.reports.keys().copied();
         let promised: BTreeSet<NodeId> = known.chain(last).collect();
         promised.into_iter().collect()
     }
 
-    /// Asks every voter for what it has not told yet.
+    /// Sends `Prepare` to every voter whose report is incomplete.
     fn ask<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
         let (ballot, handover) = (self.ballot, self.handover);
         for peer in state.other_voters() {
@@ -96,7 +97,7 @@ impl Candidate {
         }
     }
 
-    /// A heartbeat's time is over: what was not answered is asked again.
+    /// Resends unanswered requests. Runs once per heartbeat interval.
     pub(crate) fn ask_again<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -108,7 +109,7 @@ impl Candidate {
         self.learn(state, context);
     }
 
-    /// An acceptor refuses: it hears a leader, or promised another.
+    /// Handles a refusal from an acceptor that has a live leader or promised another ballot.
     pub(crate) fn refused<R: Rules>(&mut self, state: &State<R>, from: NodeId) -> Becomes {
         self.refusals.record(from, false);
         match state.quorum().outcome(&self.refusals) {
@@ -117,7 +118,7 @@ impl Candidate {
         }
     }
 
-    /// An acceptor promises (§2.2, phase 1b), and tells a piece of what it has accepted.
+    /// Handles a promise (§2.2, phase 1b), with one piece of the acceptor's values.
     pub(crate) fn promised<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -147,7 +148,8 @@ impl Candidate {
         self.go_on(state, context)
     }
 
-    /// Does what is next: promises itself, learns what is chosen, or leads.
+    /// Takes the next step of phase 1: promises its own ballot, learns chosen values, or becomes
+    /// leader.
     pub(crate) fn go_on<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -172,7 +174,8 @@ impl Candidate {
         Becomes::Same
     }
 
-    /// Its own promise counts once it is durable, which it learns by a message to itself.
+    /// Promises the candidate's own ballot. A held message to itself makes the promise count once
+    /// it is durable.
     fn promise_itself<R: Rules>(&self, state: &mut State<R>, context: &mut Context<'_, R>) {
         state.promise(context, self.ballot);
         let (accepted, next, chosen) = (Vec::new(), None, state.commit);
@@ -180,14 +183,14 @@ impl Candidate {
         context.send(state.me(), Message::Promise { ballot, from, accepted, next, chosen });
     }
 
-    /// Who knows most of what is chosen, if that is more than this node does.
+    /// The acceptor with the highest chosen index, if that exceeds this node's.
     fn known<R: Rules>(&self, state: &State<R>) -> Option<NodeId> {
         let more = self.reports.iter().filter(|(_, report)| report.chosen > state.commit);
         more.max_by_key(|(_, report)| report.chosen).map(|(node, _)| *node)
     }
 
-    /// Asks for what is known to be chosen, once it has promised its own ballot: what it learns it accepts
-    /// in that.
+    /// Requests missing chosen values. Waits until this node has promised its own ballot, because
+    /// learned values are accepted in that ballot.
     fn learn<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
         let from = state.commit.next();
         if state.promised == self.ballot
@@ -200,7 +203,8 @@ impl Candidate {
         }
     }
 
-    /// More is known to be chosen, and perhaps other members: asks those that were not asked.
+    /// Continues after learning chosen values. If they changed the membership, also asks the new
+    /// members.
     pub(crate) fn learned<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -213,8 +217,8 @@ impl Candidate {
     }
 }
 
-/// Takes in what was accepted for each instance, if it was in a higher ballot than what is there; or if
-/// nothing is, where that does not matter.
+/// Merges `batch` into `gathered`, keeping the value of the highest ballot for each instance. If
+/// the rule `highest` is off, keeps the first value instead.
 pub(crate) fn gather(gathered: &mut Slots, batch: &Batch, highest: bool) {
     let mut from = batch.first();
     while let Some(part) = gathered.lacking(batch, from) {

@@ -1,5 +1,5 @@
-//! Follows a leader, or waits for one: accepts what it proposes in whatever order that comes, and finds
-//! out what is chosen (*Paxos Made Simple* §2.2, §2.3, §3).
+//! Follows a leader, or waits for one. Accepts the leader's values in any order, and learns which
+//! are chosen (*Paxos Made Simple* §2.2, §2.3, §3).
 
 mod forwarding;
 mod reading;
@@ -22,33 +22,34 @@ pub(crate) struct Follower {
     pub(crate) leader: Option<NodeId>,
     /// Time of the last message from the leader.
     heard: Option<Instant>,
-    /// Up to here it has all values: accepted in the leader's ballot, or known to be chosen.
+    /// This node has all values up to here: accepted in the leader's ballot, or known to be chosen.
     prefix: Index,
-    /// Bytes of values that it accepted behind a gap.
+    /// Bytes of values accepted after a gap.
     gapped_bytes: usize,
     /// Whether the next flush acknowledges the prefix.
     acknowledges: bool,
-    /// And these, from the first to the last, behind it.
+    /// Runs after the prefix that the next flush also acknowledges, as first and last instance.
     beyond: Vec<(Index, Index)>,
     learning: Learning,
-    /// Led until now, and waits to hear whether its successor does.
+    /// A transfer that this node started as leader, pending until the next leader is known.
     pub(crate) transfer: Option<Transfer>,
     questions: Questions,
     forwards: Forwards,
 }
 
-/// What it lacks, as far as its leader tells.
+/// The leader's reported progress, used to detect missing values.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Learning {
-    /// Up to here the leader knows the values to be chosen.
+    /// The last instance that the leader knows to be chosen.
     chosen: Index,
-    /// The last instance that had been proposed at the last heartbeat but one: it was time enough to come.
+    /// The last proposed instance as of the heartbeat before the last. It should have arrived by
+    /// now.
     due: Index,
-    /// The last one at the last heartbeat.
+    /// The last proposed instance as of the last heartbeat.
     last: Index,
     /// The prefix at the last heartbeat; `None` before the first.
     prefix: Option<Index>,
-    /// From where on it asked.
+    /// The first instance of the pending `Learn` request.
     asked: Option<Index>,
 }
 
@@ -82,8 +83,7 @@ impl Follower {
         follower
     }
 
-    /// Whether a leader was heard within the shortest election timeout, so that nobody is needed in its
-    /// place.
+    /// Whether a message from the leader arrived within the shortest election timeout.
     pub(crate) fn hears_leader<R: Rules>(&self, state: &State<R>, now: Instant) -> bool {
         self.content_for(state, now).is_some_and(|left| !left.is_zero())
     }
@@ -95,13 +95,14 @@ impl Follower {
         Some(patience.saturating_sub(now.since(heard)))
     }
 
-    /// Starts the election timeout anew. Who may not lead forgets its leader when it ends, and asks around.
+    /// Resets the election timer. On expiry, a node that may not lead forgets its leader and asks a
+    /// peer for missed values.
     pub(crate) fn wait<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
         let timeout = state.election_timeout(context.random());
         context.set_timer(Timer::Election, timeout);
     }
 
-    /// Whether it has all values up to `last`, and none behind it.
+    /// Whether this node has all values up to `last`, and none after it.
     pub(crate) fn has_exactly<R: Rules>(&self, state: &State<R>, last: Index) -> bool {
         self.prefix == last && state.slots.last() == last
     }
@@ -112,8 +113,8 @@ impl Follower {
         self.wait(state, context);
     }
 
-    /// The link to the leader broke, most likely because it died: do not wait long. Acceptors that still
-    /// hear it keep it.
+    /// Shortens the election timeout when the link to the leader breaks, since the leader has
+    /// probably died. Acceptors that can still reach the leader keep it.
     pub(crate) fn link_closed<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -140,8 +141,8 @@ impl Follower {
         }
     }
 
-    /// Phase 2, acceptor's part (§2.2): takes the values whatever is before them, as long as what lies
-    /// behind a gap stays within bounds.
+    /// Phase 2, acceptor's part (§2.2): accepts the values even after a gap, as long as the bytes
+    /// after a gap stay within the limit.
     pub(crate) fn accept<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -169,7 +170,8 @@ impl Follower {
         self.learn_chosen(state, context, chosen);
     }
 
-    /// A heartbeat: what is chosen; and, at a regular one, how far the leader is.
+    /// Handles a heartbeat's chosen index. A regular heartbeat also carries the leader's last
+    /// instance, which reveals missing values.
     pub(crate) fn beat<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -189,8 +191,8 @@ impl Follower {
         }
     }
 
-    /// Confirms at once that the sender of a heartbeat leads, claiming nothing about the log; and
-    /// binds itself, where leases are used, to hear nobody else for a while.
+    /// Confirms at once that the sender of a heartbeat is the leader, without acknowledging any
+    /// values. With leases, also commits to promising no other ballot for a while.
     pub(crate) fn confirm<R: Rules>(
         &self,
         state: &mut State<R>,
@@ -202,7 +204,7 @@ impl Follower {
         context.send_now(leader, Message::HeartbeatReply { ballot, round, promise_ms });
     }
 
-    /// Chosen values that it lacked.
+    /// Handles chosen values that this node lacked.
     pub(crate) fn learned<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -220,7 +222,7 @@ impl Follower {
         self.learn_chosen(state, context, chosen);
     }
 
-    /// The snapshot in place of values that it lacks. Its bytes are durable here already.
+    /// Installs a snapshot in place of missing values. Its data is already durable here.
     pub(crate) fn install<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -238,8 +240,8 @@ impl Follower {
         self.acknowledges = true;
     }
 
-    /// Acknowledges what was taken in since the last flush, once it is durable; asks for what is to be
-    /// read, and for more of what it lacks.
+    /// Acknowledges the values accepted since the last flush, once they are durable. Also requests
+    /// read indices and missing values.
     pub(crate) fn flush<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
         self.ask_for_reads(state, context);
         self.send_forwards(state, context);
@@ -274,7 +276,7 @@ impl Follower {
         self.beyond.drain(..).for_each(|beyond| send(Some(beyond)));
     }
 
-    /// Asks the leader for what it lacks.
+    /// Asks the leader for missing values.
     fn ask<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
         if let Some(leader) = self.leader {
             let (ballot, from) = (state.promised, self.prefix.next());
@@ -283,7 +285,7 @@ impl Follower {
         }
     }
 
-    /// Looks how far the prefix reaches now.
+    /// Advances `prefix` as far as the stored values allow.
     fn go_on<R: Rules>(&mut self, state: &State<R>) {
         let within = state.rules().chosen_in_own_ballot_only().then(|| state.promised.epoch());
         self.prefix = state.slots.contiguous(self.prefix.max(state.commit), within);
@@ -292,8 +294,8 @@ impl Follower {
         }
     }
 
-    /// The leader says what is chosen. That counts for what was accepted in its own ballot (§2.3): what was
-    /// accepted in another may not be what was chosen.
+    /// Applies the leader's chosen index, but only to values accepted in the leader's ballot
+    /// (§2.3). A value accepted in another ballot may differ from the chosen one.
     fn learn_chosen<R: Rules>(
         &mut self,
         state: &mut State<R>,

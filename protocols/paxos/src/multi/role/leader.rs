@@ -1,5 +1,5 @@
-//! Leads a ballot that a majority has promised: proposes values for one instance after the other without
-//! asking again, counts who accepted them, confirms reads, and makes sure that a majority still follows
+//! Leads a ballot that a majority has promised: proposes values for successive instances without
+//! another phase 1, counts acceptances, confirms reads, and checks that a majority still follows
 //! (*Paxos Made Simple* §2.2, §3).
 
 mod adoption;
@@ -26,31 +26,33 @@ use crate::multi::{Message, Rules, Timer};
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Leader {
     followers: BTreeMap<NodeId, Progress>,
-    /// The last instance for which it has proposed a value.
+    /// The last instance for which this leader has proposed a value.
     last: Index,
-    /// Up to here its own acceptances are durable, so that it may count itself.
+    /// The last instance that is durable locally. The leader counts itself only up to here.
     pub(crate) stored: Index,
-    /// The last instance for which phase 1 found a value: once that is chosen, nothing else was before.
+    /// The last instance for which phase 1 found a value. Once it is chosen, the commit index
+    /// covers all earlier ballots.
     adopted: Index,
-    /// The members to propose once all before is chosen, and who asked for them.
+    /// The membership to propose once all earlier values are chosen, and its request.
     next: Option<(Membership, Option<Token>)>,
-    /// The entry behind which nothing is proposed, since it changes the members.
+    /// The pending membership change. Nothing is proposed after it: the window is closed.
     closed: Option<Index>,
-    /// Whether that is chosen, and the new members are being told.
+    /// Whether the entry at `closed` is chosen, and the new members are being notified.
     is_closed_chosen: bool,
-    /// Whether its own disk was asked to note that.
+    /// Whether the local record that `closed` is chosen has been requested.
     is_noted: bool,
-    /// Whether phase 1 found values behind it.
+    /// Whether phase 1 found values after `closed`.
     is_cut: bool,
-    /// Up to here its own disk knows who the members are, once it was asked to note it.
+    /// The last membership change that is durably recorded as chosen on this node.
     noted: Index,
-    /// The members are known to be so since this entry, or an earlier one.
+    /// The instance at or before which the current membership took effect.
     since: Index,
-    /// The last instance at the last heartbeat: who has it now is no further behind than that.
+    /// The last instance at the previous heartbeat. A follower that has it lags by at most one
+    /// heartbeat.
     last_at_heartbeat: Index,
-    /// Whether an acknowledgement came since what is chosen was last looked at.
+    /// Whether an acknowledgement arrived since the chosen index was last computed.
     acknowledged: bool,
-    /// Proposed and not chosen, or not durable here, in bytes.
+    /// Bytes of values that are proposed but not chosen, or not durable locally.
     open_bytes: usize,
     proposals: Proposals,
     reads: Reads,
@@ -64,7 +66,7 @@ pub(crate) struct Leader {
 }
 
 impl Leader {
-    /// Takes over, with what phase 1 `gathered`: proposes that again in its own ballot.
+    /// Becomes leader, and proposes the values that phase 1 `gathered` again in its own ballot.
     pub(crate) fn new<R: Rules>(
         state: &mut State<R>,
         context: &mut Context<'_, R>,
@@ -101,7 +103,7 @@ impl Leader {
         leader
     }
 
-    /// A command to propose, at the next flush.
+    /// Queues a command to propose at the next flush.
     pub(crate) fn propose<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -134,8 +136,8 @@ impl Leader {
         }
     }
 
-    /// Proposes what was gathered, unless it hands over or the window is closed; commits what was
-    /// accepted, and sends everyone what they lack.
+    /// Proposes the queued commands unless a transfer or membership change is in progress, advances
+    /// the commit index, and sends followers their missing values.
     pub(crate) fn flush<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -185,18 +187,18 @@ impl Leader {
         self.transfer
     }
 
-    /// Whether no other members may have to be asked.
+    /// Whether the window is open: no proposed membership change is pending.
     pub(crate) fn is_open(&self) -> bool {
         self.closed.is_none()
     }
 
-    /// Whether new values may follow: not while it hands over, nor where the members change.
+    /// Whether new values may be proposed: not during a transfer or a membership change.
     fn may_propose(&self) -> bool {
         let changes = self.closed.is_some() || self.next.is_some();
         !changes && self.transfer.is_none() && !self.has_resigned
     }
 
-    /// Whether the bounds on what is not chosen, not durable, or not in a snapshot, are reached.
+    /// Whether a limit on unchosen, non-durable or unsnapshotted bytes is exceeded.
     fn is_full<R: Rules>(&self, state: &State<R>) -> bool {
         self.open_bytes + self.proposals.gathered_bytes()
             > state.config.bounds.max_uncommitted_bytes
@@ -211,7 +213,8 @@ impl Leader {
         }
     }
 
-    /// Accepts its own proposal; its disk acknowledges that by a message to itself.
+    /// Accepts the leader's own proposal. A held message to this node acknowledges it once it is
+    /// durable.
     fn store<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -231,8 +234,8 @@ impl Leader {
         }
     }
 
-    /// Commits what a majority has accepted, with it all before it; each run of values is counted by
-    /// itself, for followers accept in whatever order (§3).
+    /// Commits the longest prefix that a majority has accepted. Each run of values is counted
+    /// separately, because followers accept in any order (§3).
     fn commit<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
         let chosen = self.chosen(state);
         self.is_closed_chosen = self.closed.is_some_and(|closed| chosen >= closed);
@@ -250,7 +253,8 @@ impl Leader {
         self.open_bytes = state.slots.size_behind(done);
     }
 
-    /// Up to here a majority has accepted the values in this ballot, or they were known to be chosen before.
+    /// The last instance up to which all values are accepted by a majority in this ballot, or were
+    /// already known to be chosen.
     fn chosen<R: Rules>(&self, state: &State<R>) -> Index {
         if !state.rules().majority_accepts() {
             return self.stored;
@@ -277,13 +281,15 @@ impl Leader {
         chosen
     }
 
-    /// What followers are told to be chosen: also a change of members that this node does not count yet.
+    /// The chosen index to send to followers. It includes a chosen membership change that this node
+    /// has not committed yet.
     fn told_chosen<R: Rules>(&self, state: &State<R>) -> Index {
         let closed = self.closed.filter(|_| self.is_closed_chosen);
         closed.unwrap_or_default().max(state.commit)
     }
 
-    /// Up to here values may be evicted, as far as its own disk and the state machine go.
+    /// The last instance that may be evicted, given the progress of the local disk and the state
+    /// machine.
     pub(crate) fn evictable<R: Rules>(&self, state: &State<R>) -> Index {
         state.applied.min(self.stored.max(self.adopted))
     }

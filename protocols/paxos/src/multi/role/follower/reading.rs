@@ -1,8 +1,9 @@
-//! A follower or learner serves reads: its leader names the index, its own state machine answers.
+//! Reads at a follower or learner: the leader supplies the read index, and the local state machine
+//! answers.
 //!
-//! A read ends ready, once everything up to its index was told; or refused, when the leader has no answer
-//! or is lost. A question that a heartbeat's time did not answer is asked again, since it may be lost;
-//! after an election timeout of that its reads are refused.
+//! A read is ready once all values up to its index are reported as chosen. It is refused if the
+//! leader refuses it or is lost. A request that is unanswered for a heartbeat interval is resent.
+//! After an election timeout without an answer, its reads are refused.
 
 use synod_consensus::{Event, Refusal};
 use synod_engine::{NodeId, Token};

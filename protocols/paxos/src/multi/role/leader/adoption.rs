@@ -1,8 +1,9 @@
-//! What a new leader proposes first: what earlier ones may have got chosen (*Paxos Made Simple* §2.2, §3).
+//! A new leader first proposes the values that earlier ballots may have chosen (*Paxos Made Simple*
+//! §2.2, §3).
 //!
-//! Of each instance the value that was accepted in the highest ballot; a no-op where nobody told of any,
-//! before one for which somebody did. It stops at a change of members: what lies behind that the new ones
-//! decide (`membership.rs`).
+//! For each instance it takes the value accepted in the highest ballot. Gaps before a reported
+//! value are filled with no-ops. Adoption stops at a membership change, because the new members
+//! decide the later instances (`membership.rs`).
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -15,14 +16,15 @@ use crate::multi::slots::Slots;
 use crate::multi::state::{Context, State};
 use crate::multi::{Config, Rules};
 
-/// No-ops in one batch at most.
+/// Maximum number of no-ops in one batch.
 const MAX_NOOPS: u64 = 1024;
 
-/// No leader has so many instances open: what somebody claims to have accepted behind that is nonsense.
+/// Upper bound on a leader's open instances. Reported values beyond it are invalid.
 const MAX_OPEN: u64 = (Config::<()>::MAX_UNCOMMITTED_BYTES / 4) as u64;
 
 impl Leader {
-    /// Proposes again, in its own ballot, what phase 1 `gathered` and it accepted itself.
+    /// Proposes again, in this ballot, the values that phase 1 `gathered` and those that this node
+    /// accepted.
     pub(super) fn adopt<R: Rules>(
         &mut self,
         state: &mut State<R>,

@@ -15,8 +15,9 @@ use crate::multi::state::{Context, State};
 use crate::multi::{Message, MultiPaxos, Rules};
 
 impl<R: Rules> MultiPaxos<R> {
-    /// A member forwards its user's proposals. Who does not lead refuses them, unless it may have led
-    /// the ballot and proposed them: then the follower finds out by itself, or never.
+    /// Handles forwarded proposals. A non-leader refuses them, unless it may have led this ballot
+    /// and proposed them. In that case it does not answer, and the follower may never learn the
+    /// outcome.
     pub(crate) fn forwarded(
         &mut self,
         context: &mut Context<'_, R>,
@@ -63,7 +64,7 @@ impl Leader {
         }
     }
 
-    /// Answers what was forwarded and is proposed or refused.
+    /// Answers the forwarded proposals that were proposed or refused.
     pub(super) fn answer_forwarded<R: Rules>(
         &mut self,
         state: &State<R>,

@@ -1,25 +1,28 @@
-//! A leader changes the members of its group: one voter at a time, or several by way of a joint membership
-//! that it leaves by itself.
+//! Membership changes at the leader: one voter at a time, or several through a joint membership,
+//! which the leader ends automatically.
 //!
-//! The members are a value like any other, and decide from the next instance on (*Paxos Made Simple* §3).
-//! So the *window closes* behind it: nothing is proposed there until
+//! A membership is an ordinary value, and takes effect from the next instance on (*Paxos Made
+//! Simple* §3). The *window closes* after it: nothing further is proposed until
 //!
-//! 1. the value is chosen, by the old members; and
-//! 2. a majority of the new ones says, in the leader's ballot, that it knows durably that it is, and so
-//!    holds everything before it.
+//! 1. the old members have chosen the value; and
+//! 2. a majority of the new members confirms, in the leader's ballot, that it durably knows that
+//!    the value is chosen, and therefore holds everything before it.
 //!
-//! Only then does the leader count it, and is its user told: the old members may go for good.
+//! Only then does the leader commit the change and report it to its user. The old members may then
+//! be shut down permanently.
 //!
-//! A change is proposed only once everything before it is chosen, so the members that it was made from are those
-//! that it takes the place of, in whatever ballot it is proposed again. One that was accepted behind a value
-//! which was not chosen after all could otherwise follow upon another change, undo that, and lead to members
-//! whose majorities share no node with the present ones.
+//! A change is proposed only once everything before it is chosen. It therefore replaces the
+//! membership that it was derived from, in whichever ballot it is proposed again. Otherwise a
+//! change accepted after a value that ends up not chosen could follow a different change and undo
+//! it. The resulting majorities might share no node with the current ones.
 //!
-//! Whoever has a ballot promised by a majority of the old members, since it has not heard of the change, is
-//! told of all that was accepted behind it by a leader of a lower ballot who knew of it: that majority shares
-//! a node with every majority of the new members, for voters come and go one at a time, or by way of a joint
-//! membership. If it is told of anything there, the new members decide on that. So it gets the change known,
-//! and then asks them, in a higher ballot. If not, nothing was chosen there, nor will be in a lower ballot.
+//! A candidate that is unaware of the change may get promises from a majority of the old members.
+//! It then receives everything that an informed leader of a lower ballot got accepted after the
+//! change. The reason is that this majority shares a node with every majority of the new members,
+//! since voters change one at a time or through a joint membership. If it receives any such value,
+//! the new members must decide on it. The leader then makes the change known, and runs phase 1 with
+//! them in a higher ballot. If it receives none, nothing was chosen there, nor will be in a lower
+//! ballot.
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -36,7 +39,7 @@ use crate::multi::state::{Context, State};
 use crate::multi::{Message, Rules};
 
 impl Leader {
-    /// A change of members: a value that closes the window.
+    /// Handles a membership change. Its value closes the window once proposed.
     pub(crate) fn change<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -53,8 +56,8 @@ impl Leader {
         }
     }
 
-    /// What the wishes lead to, if the time has come, the learners among the new voters have caught up, and
-    /// so many answer that the change can be made.
+    /// Computes the membership after the changes in `wishes`. A change must be allowed now, new
+    /// voters must have caught up, and enough voters must respond to complete it.
     fn next_members<R: Rules>(
         &self,
         state: &State<R>,
@@ -88,14 +91,14 @@ impl Leader {
         self.close(state, index);
     }
 
-    /// Nothing is proposed behind `index`, where the members change.
+    /// Closes the window: no value is proposed after the membership change at `index`.
     pub(super) fn close<R: Rules>(&mut self, state: &State<R>, index: Index) {
         if state.rules().window_closes_for_change() {
             (self.closed, self.is_closed_chosen, self.is_noted) = (Some(index), false, false);
         }
     }
 
-    /// Behind which entry the window is closed, and who decides from there on.
+    /// The instance at which the window is closed, and the quorum that applies after it.
     fn new_quorum<R: Rules>(&self, state: &State<R>) -> Option<(Index, Quorum)> {
         let closed = self.closed?;
         let entry = state.slots.run_from(closed, 0);
@@ -115,7 +118,8 @@ impl Leader {
         quorum.is_quorum(knows) || !state.rules().new_majority_holds_prefix()
     }
 
-    /// Makes durable that the change is chosen; its own disk tells by a message to itself.
+    /// Persists that the change is chosen. A held message to this node confirms it once it is
+    /// durable.
     fn note_chosen<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -130,8 +134,9 @@ impl Leader {
         }
     }
 
-    /// Opens the window if the new members are ready. Then leaves a joint membership; and once this node's
-    /// own removal is over, hands over to the best voter, or steps down if none takes it.
+    /// Opens the window once the new members are ready, and then leaves a joint membership. Once
+    /// this node's own removal is complete, transfers leadership to the best voter, or steps down
+    /// if none takes over.
     pub(super) fn settle_members<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -170,8 +175,8 @@ impl Leader {
         Becomes::Same
     }
 
-    /// Sends values to every member, from scratch to one that lost its data; to one that leaves, until it
-    /// knows.
+    /// Updates the set of followers from the membership. A member that lost its data starts from
+    /// scratch. A removed member is kept until it learns of its removal.
     pub(super) fn follow_members<R: Rules>(&mut self, state: &mut State<R>) {
         let (members, next) = (state.members.current().clone(), state.commit.next());
         let me = state.me();
@@ -186,7 +191,7 @@ impl Leader {
         strangers.for_each(|(_, progress)| progress.presence.leave(state.members.since()));
     }
 
-    /// Whether a majority of the members knows durably that they are so.
+    /// Whether a majority of the members durably knows the current membership.
     pub(crate) fn members_are_known<R: Rules>(&self, state: &State<R>) -> bool {
         let knows = |node: NodeId| match self.followers.get(&node) {
             Some(progress) => progress.chosen >= self.since,

@@ -1,4 +1,4 @@
-//! A leader confirms that it leads before it answers reads, its own user's and its followers'.
+//! A leader confirms its leadership before it answers reads from its local user or from followers.
 
 use core::time::Duration;
 
@@ -23,8 +23,7 @@ impl Leader {
         }
     }
 
-    /// A follower asks for the reads of its user; they join the same round. What a stranger asks is not
-    /// answered.
+    /// Queues a follower's read-index request for the next round. An unknown sender gets no answer.
     pub(crate) fn read_asked<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -56,7 +55,8 @@ impl Leader {
         }
     }
 
-    /// A follower promises, in answer to a round, to promise no other ballot for this long.
+    /// Records a follower's lease promise, in answer to a round, to promise no other ballot for
+    /// `promise_ms`.
     pub(crate) fn promised_lease<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -75,7 +75,7 @@ impl Leader {
         }
     }
 
-    /// Answers all reads that wait, if it holds a lease and its commit index is current.
+    /// Answers all waiting reads, if the leader holds a lease and its commit index is current.
     pub(super) fn read_by_lease<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -114,8 +114,8 @@ impl Leader {
         round
     }
 
-    /// Whether everything that was chosen before its ballot is known to be: all that it adopted is chosen,
-    /// and no other members may know of more.
+    /// Whether the commit index covers everything chosen in earlier ballots: all adopted values are
+    /// chosen, and no newer membership may know of more.
     fn is_current<R: Rules>(&self, state: &State<R>) -> bool {
         let is_open = self.closed.is_none_or(|closed| state.commit < closed);
         state.commit >= self.adopted && is_open || !state.rules().read_after_adopted_is_chosen()

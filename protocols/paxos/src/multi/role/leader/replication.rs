@@ -1,9 +1,9 @@
-//! A leader has its values accepted by all followers (*Paxos Made Simple* §2.2), and makes sure that a
+//! A leader replicates its values to all followers (*Paxos Made Simple* §2.2), and checks that a
 //! majority still follows.
 //!
-//! Values are sent in order as they are proposed, many under way at once; a follower accepts them in
-//! whatever order they come. What was lost with a link is sent again together with what is new. What a
-//! follower lacks from before, or that is no longer in memory, it asks for (`serving.rs`).
+//! Values are sent in order as they are proposed, with many in flight. A follower accepts them in
+//! any order. Values lost with a link are resent together with new ones. A follower itself requests
+//! older values, and those no longer in memory (`serving.rs`).
 
 use synod_consensus::{Batch, Index};
 use synod_engine::NodeId;
@@ -15,7 +15,7 @@ use crate::multi::state::{Context, State};
 use crate::multi::{Message, Rules, Timer};
 
 impl Leader {
-    /// A follower, or the own disk, has accepted.
+    /// Handles `Accepted` from a follower, or from this node for its own disk.
     pub(crate) fn accepted<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -41,8 +41,8 @@ impl Leader {
         state.serving.has(from, prefix);
     }
 
-    /// A follower lacks what begins at `from`. If that is chosen it is sent what is asked for; if not, it
-    /// is proposed again.
+    /// Handles a follower's request for the values from `from` on. Chosen values are served. Others
+    /// are proposed to it again.
     pub(crate) fn learn_asked<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -72,7 +72,7 @@ impl Leader {
         self.link_closed(peer);
     }
 
-    /// Time for a heartbeat, to all.
+    /// Sends a heartbeat to all followers.
     pub(crate) fn heartbeat<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -129,7 +129,7 @@ impl Leader {
     }
 }
 
-/// Sends a follower what it was not sent yet, as far as its window allows and memory reaches back.
+/// Sends a follower its unsent values that are still in memory, as far as its window allows.
 pub(super) fn send_values<R: Rules>(
     state: &State<R>,
     context: &mut Context<'_, R>,

@@ -1,15 +1,16 @@
-//! A leader hands over: it brings its successor up to date, proposes nothing more meanwhile,
-//! and tells it to prepare a ballot of its own at once.
+//! Leadership transfer. The leader stops proposing, brings its successor up to date, and asks it to
+//! prepare its own ballot at once.
 //!
-//! It leads on until it hears of a higher ballot. What is proposed meanwhile waits, within the same
-//! bounds as ever: it is proposed if the leader gives up, after an election timeout, and refused with the
-//! successor's name if it does not.
+//! The leader keeps its role until it sees a higher ballot. New proposals wait, within the usual
+//! limits. They are proposed if the leader abandons the transfer after an election timeout.
+//! Otherwise they are refused, naming the successor.
 //!
-//! A request for a transfer ends exactly once: when it is known who leads next, or that nobody took over.
-//! A successor that was told to take over may still do so after the leader gave up. That costs one
-//! election, unless a value came in between, and endangers nothing.
+//! A transfer request ends exactly once: when the next leader is known, or when no node took over.
+//! The successor may still take over after the leader abandoned the transfer. That is safe. It
+//! costs one election, unless the successor received another value in between.
 //!
-//! Next: `ballots.rs` for what the successor does, [`Takeover`](synod_log::Takeover) for who is one unasked.
+//! Next: `ballots.rs` for the successor's side, [`Takeover`](synod_log::Takeover) for transfers by
+//! priority.
 
 use synod_consensus::Event;
 use synod_engine::{NodeId, Token};
@@ -41,7 +42,7 @@ impl Leader {
         }
     }
 
-    /// From here on nothing is proposed.
+    /// Starts a transfer. No values are proposed until it ends.
     pub(super) fn begin_transfer<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -53,7 +54,7 @@ impl Leader {
         self.transfer = Some(Transfer::to(successor, token));
     }
 
-    /// Tells the successor to take over, once it has accepted all, durably; again at each
+    /// Asks the successor to take over once it has durably accepted all values. Repeats at each
     /// heartbeat, since the message may be lost.
     pub(super) fn call_successor<R: Rules>(
         &mut self,
