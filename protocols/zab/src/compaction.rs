@@ -1,5 +1,5 @@
-//! What becomes of the history behind a snapshot that was built here or came from a
-//! leader. When one is due is said by core's [`Snapshotting`](synod_log::Snapshotting).
+//! Compaction of the history, after a snapshot was built locally or received from a leader. Core's
+//! [`Snapshotting`](synod_log::Snapshotting) decides when a snapshot is due.
 
 use alloc::sync::Arc;
 
@@ -12,12 +12,13 @@ use crate::record::{Checkpoint, Record};
 use crate::state::{Context, State};
 
 impl<R: Rules> State<R> {
-    /// Writes down the whole durable state, its log starting a little before the newest snapshot.
+    /// Persists a checkpoint of the whole durable state. Its log starts a little before the newest
+    /// snapshot.
     pub(crate) fn write_checkpoint(&mut self, context: &mut Context<'_, R>) {
         self.write_checkpoint_with(context, self.config.bounds.keep_log_bytes);
     }
 
-    /// The same, its log starting so many bytes before the snapshot at most.
+    /// Persists a checkpoint whose log starts at most `keep_log_bytes` before the snapshot.
     fn write_checkpoint_with(&mut self, context: &mut Context<'_, R>, keep_log_bytes: usize) {
         let index = self.snapshot_id().index;
         let (keeps, given_up) = self.written.keep(index, keep_log_bytes);
@@ -31,7 +32,8 @@ impl<R: Rules> State<R> {
         self.persist(context, Record::Checkpoint(checkpoint));
     }
 
-    /// Starts a snapshot, or gives up what is kept behind the newest, if there is cause to.
+    /// Starts a snapshot, or drops the entries that the newest snapshot covers, if `cause` requires
+    /// it.
     pub(crate) fn snapshot_for(&mut self, context: &mut Context<'_, R>, cause: Cause) {
         let is_member = !self.members.at(self.applied).is_empty();
         match self.snapshots.wanted(cause, self.behind(), is_member) {
@@ -45,12 +47,12 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// Whether the bound on what is not in a snapshot is reached.
+    /// Whether the entries not covered by a snapshot exceed `max_log_bytes`.
     pub(crate) fn is_log_full(&self) -> bool {
         self.snapshots.is_full(self.behind())
     }
 
-    /// A snapshot was built, or could not be: checkpoints, and compacts the log behind it.
+    /// Handles the end of a snapshot task. On success, writes a checkpoint and compacts the log.
     pub(crate) fn snapshot_done(
         &mut self,
         context: &mut Context<'_, R>,
@@ -67,8 +69,7 @@ impl<R: Rules> State<R> {
         self.write_checkpoint_with(context, keep_log_bytes);
     }
 
-    /// Takes over the state of a leader's snapshot; keeps the entries behind it if the logs agree
-    /// there.
+    /// Installs a leader's snapshot. Keeps the entries after it if the log contains its last entry.
     pub(crate) fn install(
         &mut self,
         context: &mut Context<'_, R>,

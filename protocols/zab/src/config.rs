@@ -1,4 +1,4 @@
-//! Every knob of a ZAB node.
+//! The settings of a ZAB node.
 
 use core::time::Duration;
 
@@ -7,44 +7,48 @@ use synod_engine::{ConfigError, NodeId, Sound};
 use synod_log::{Bounds, MAX_TIMEOUT_MS, Part};
 use synod_quorum::Quorum;
 
-/// The counter of a zxid has 32 bits; what is proposed together may exceed the bound a little.
+/// Upper limit for `max_epoch_entries`. A zxid's counter has 32 bits, and one batch of proposals
+/// may exceed the setting a little.
 const MAX_EPOCH_ENTRIES: u64 = (u32::MAX - (1 << 24)) as u64;
 
-/// How a node behaves. The defaults suit a cluster within one data centre on ordinary disks.
+/// A node's settings. The defaults suit a cluster within one data centre on ordinary disks.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
-    /// What it is to its group.
+    /// The node's identity within its group.
     pub part: Part,
-    /// The leader is heard at least this often. Far above the round trip, far below `sync_limit_ms`.
+    /// Interval between heartbeats. Far above the round-trip time, far below `sync_limit_ms`.
     /// ZooKeeper pings twice in a `tickTime`.
     pub heartbeat_ms: u64,
-    /// A follower that does not hear its leader for so long looks for another, and so does a leader that
-    /// does not hear a quorum. Several heartbeats, so that one that is lost or late is not taken for a
+    /// Timeout after which a follower with a silent leader, or a leader with a silent quorum,
+    /// starts a new election. Several heartbeats, so that a lost or late one is not taken for a
     /// dead node. ZooKeeper's `syncLimit`, in milliseconds.
     pub sync_limit_ms: u64,
-    /// Who was elected, or elected another, looks again unless a quorum has accepted the new epoch by then.
-    /// Several times what an election takes: who decides early waits for the rest. ZooKeeper's `initLimit`;
-    /// here it does not cover the synchronisation, which goes on as long as both sides are heard.
+    /// Time after an election within which a quorum must accept the new epoch. Otherwise the
+    /// elected node and its followers start a new election. Several times the length of an
+    /// election, because a node that decides early waits for the rest. ZooKeeper's `initLimit`,
+    /// except that it does not cover the synchronisation, which continues as long as both sides
+    /// respond.
     pub init_limit_ms: u64,
-    /// How long an election waits for a better vote: see [`fle::Config::finalize_ms`].
+    /// Time for which an election waits for a better vote: see [`fle::Config::finalize_ms`].
     pub finalize_ms: u64,
-    /// How soon a vote is repeated at first: see [`fle::Config::notify_min_ms`].
+    /// Initial interval for resending a vote: see [`fle::Config::notify_min_ms`].
     pub notify_min_ms: u64,
-    /// How soon a vote is repeated at last: see [`fle::Config::notify_max_ms`].
+    /// Maximum interval for resending a vote: see [`fle::Config::notify_max_ms`].
     pub notify_max_ms: u64,
-    /// An epoch with so many entries ends, and its leader is elected anew: the counter of a zxid has 32
-    /// bits.
+    /// Number of entries after which an epoch ends and a new election is held, because a zxid's
+    /// counter has 32 bits.
     pub max_epoch_entries: u64,
-    /// A voter of higher priority leads once it was heard and up to date for this long; longer for each
-    /// voter of a higher priority still, and after each time that it failed to take over. Long enough that
-    /// a node which just restarted, or comes and goes, moves leadership once. `None`: never.
+    /// Time for which a voter of higher priority must be responsive and up to date before it takes
+    /// over. The wait grows for each voter of even higher priority, and after each failed takeover.
+    /// The default is long enough that a restarted or flapping node moves leadership only once.
+    /// `None` disables takeovers.
     pub priority_takeover_ms: Option<u64>,
-    /// Whether a follower sends its user's proposals on to its leader, as ZooKeeper's servers do. On: any
-    /// node may be asked.
+    /// Whether a follower forwards its user's proposals to the leader, as ZooKeeper's servers do.
+    /// On by default, so that a client can use any node.
     pub forward_proposals: bool,
-    /// How much it takes, sends, and keeps.
+    /// Limits on what the node accepts, sends and keeps.
     pub bounds: Bounds,
-    /// The rules it keeps.
+    /// The safety rules in force.
     pub rules: R,
 }
 
@@ -56,12 +60,12 @@ impl Config<Sound> {
 }
 
 impl<R> Config<R> {
-    /// The defaults, keeping `rules`.
+    /// The default settings, with the safety rules `rules`.
     pub fn with_rules(node: NodeId, voters: impl IntoIterator<Item = NodeId>, rules: R) -> Self {
         Self::of(Part::founder(node, voters), rules)
     }
 
-    /// The defaults for a node that takes part like this, keeping `rules`.
+    /// The default settings for the node that `part` describes, with the safety rules `rules`.
     pub fn of(part: Part, rules: R) -> Self {
         Self {
             part,
@@ -79,10 +83,10 @@ impl<R> Config<R> {
         }
     }
 
-    /// Checks the knobs against each other.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         self.part.check()?;
         self.bounds.check()?;
@@ -110,7 +114,7 @@ impl<R> Config<R> {
         ])
     }
 
-    /// The knobs of the embedded election.
+    /// The settings of the embedded election.
     pub(crate) fn election(&self) -> fle::Config {
         fle::Config {
             finalize_ms: self.finalize_ms,
@@ -146,8 +150,9 @@ mod tests {
         assert!(config.check().is_err());
     }
 
-    /// Of each bound the last value that passes, and the first that is refused by the knob's name. What all
-    /// logs share has tables of its own; here is one knob of each, for it must be asked.
+    /// For each limit, the last valid value passes and the first invalid one gives an error that
+    /// names the setting. The shared settings have their own tests; one of each kind here shows
+    /// that their checks are called.
     #[test]
     fn every_knob_is_refused_from_its_bound_on() {
         type Set = fn(&mut Config, u64);

@@ -1,8 +1,8 @@
-//! Phase 0: the embedded fast leader election. This engine owns it, wraps its messages and timers, starts it
-//! whenever the node looks, and hears from it whom to follow.
+//! Phase 0: the embedded fast leader election. This engine wraps the election's messages and
+//! timers, starts it whenever the node looks for a leader, and follows its result.
 //!
-//! What it says is an oracle's word. A node may also be called by a leader that it hears, or told by one that
-//! hands over.
+//! The result is only a hint (the paper's leader oracle). A node may also find its leader through a
+//! ping or a leadership transfer.
 
 use core::convert::Infallible;
 
@@ -14,7 +14,7 @@ use crate::role::{Becomes, Role};
 use crate::{Message, Record, Rules, Timer, Zab};
 
 impl<R: Rules> Zab<R> {
-    /// Looks for a leader. Who knows of no group waits for one to call.
+    /// Starts an election. A node that knows no group waits for a leader's ping instead.
     pub(crate) fn look(&mut self, context: &mut Context<'_, Self>) {
         let voters = self.state.electorate();
         if voters.is_empty() {
@@ -26,7 +26,7 @@ impl<R: Rules> Zab<R> {
         self.ask_election(context, fle::Request::Look { epoch, zxid, voters });
     }
 
-    /// The same, for who may have been called by a leader before it knew of the group.
+    /// Starts an election, unless a leader pinged this node before it knew its group.
     pub(crate) fn look_unless_led(&mut self, context: &mut Context<'_, Self>) {
         if matches!(self.role, Role::Looking(_)) {
             self.look(context);
@@ -44,7 +44,7 @@ impl<R: Rules> Zab<R> {
         self.elect(context, Input::Request { token: Token(0), request });
     }
 
-    /// A peer speaks about the election.
+    /// Handles an election message from a peer.
     pub(crate) fn hear_election(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -65,9 +65,10 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Whether a stranger who looks is better than whom this node has elected, and nothing came of that yet. It
-    /// may know newer members than this node does, and need its vote; but nobody tells it when this node looks,
-    /// and that lasts for moments only.
+    /// Whether a looking node outside the known electorate is a better candidate than the one
+    /// elected here, while that election has led to no epoch yet. The sender may know a newer
+    /// membership and need this node's vote. It is not notified of this node's elections, which are
+    /// brief.
     fn is_surpassed_by(&self, from: NodeId, said: fle::Notification) -> bool {
         let is_open = match &self.role {
             Role::Looking(_) | Role::Leader(_) => false,
@@ -80,25 +81,25 @@ impl<R: Rules> Zab<R> {
         is_open && is_better && self.election.is_polled() && !self.state.electorate().contains(from)
     }
 
-    /// Whether this is the node's present vote. Its own poll may never end: it counts by the members that it
-    /// knows, and others may know newer ones.
+    /// Whether this node currently votes for `leader`. Its own election may never end: it counts by
+    /// the membership that it knows, and others may know a newer one.
     fn votes_for(&self, leader: NodeId) -> bool {
         self.election.vote().is_some_and(|vote| vote.leader == leader)
     }
 
-    /// Whether to follow one who was elected, by its own word: this node looks, and votes for it or, by the
-    /// members that it knows, for nobody.
+    /// Whether to follow a node that claims to be elected. This node must be looking, and either
+    /// vote for that node or have no vote.
     pub(crate) fn heeds(&self, leader: NodeId) -> bool {
         let is_free = self.election.vote().is_none() || self.votes_for(leader);
         matches!(self.role, Role::Looking(_)) && is_free
     }
 
-    /// A timer of the election fired.
+    /// Handles a timer of the election.
     pub(crate) fn election_timer(&mut self, context: &mut Context<'_, Self>, timer: fle::Timer) {
         self.elect(context, Input::Timer(timer));
     }
 
-    /// A link came or went.
+    /// Passes a link change to the election.
     pub(crate) fn election_link(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -114,9 +115,9 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// The election has come to nothing for long. If nobody who is heard knows more than this node, it seeks an
-    /// epoch all the same. Polls count by the members that each node knows: who lags behind a change of them
-    /// may have no vote by its own list, though the newest counts on it.
+    /// Handles an election timeout. If no reachable node has a newer history, this node starts
+    /// discovery anyway. Each node counts by the membership that it knows, so one that missed a
+    /// change may withhold a vote that the newest membership needs.
     pub(crate) fn looked_in_vain(&mut self, context: &mut Context<'_, Self>) -> Becomes {
         if self.votes_for(self.state.me()) {
             return Becomes::Discovery;
@@ -125,12 +126,12 @@ impl<R: Rules> Zab<R> {
         Becomes::Same
     }
 
-    /// The election has come to this leader. Of no matter, if the node has found one in the meantime.
+    /// Handles the election's result. Ignored if the node has found a leader in the meantime.
     fn elected(&mut self, context: &mut Context<'_, Self>, leader: NodeId) {
         let seeks = match &self.role {
             Role::Looking(_) => true,
             Role::Discovery(discovery) => discovery.epoch().is_none() && leader != self.state.me(),
-            // One who was elected called, and the poll went on to another.
+            // This node followed an elected node's ping, and the election then chose another.
             Role::Follower(follower) => !follower.takes_part() && follower.leader != leader,
             Role::Leader(_) => false,
         };
@@ -158,7 +159,7 @@ impl<R: Rules> Embeds<fle::Fle> for Zab<R> {
     }
 }
 
-/// An epoch as a zxid has it.
+/// An epoch as the 32-bit half of a zxid.
 fn half(epoch: Epoch) -> u32 {
     u32::try_from(epoch.0).unwrap_or(u32::MAX)
 }

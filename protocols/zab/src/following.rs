@@ -1,8 +1,8 @@
-//! Whom a node follows, besides by election (phases 0 and 1): who was elected hears of its followers, a leader
-//! calls who has none, a leader hands over or gives up.
+//! Ways to find or lose a leader besides the election (phases 0 and 1): followers contact the
+//! elected node, a leader pings nodes without one, and a leader transfers or gives up leadership.
 //!
-//! None of it bears on safety. A node may follow anyone: what makes a leader is that a quorum accepts its epoch
-//! and takes over its history.
+//! None of this affects safety. A node may follow any other. A node becomes leader only when a
+//! quorum accepts its epoch and adopts its history.
 
 use synod_consensus::{Epoch, Index};
 use synod_engine::{Context, NodeId};
@@ -13,7 +13,8 @@ use crate::role::{Becomes, Role};
 use crate::{Message, Rules, Zab};
 
 impl<R: Rules> Zab<R> {
-    /// CEPOCH: a node has elected this one. Two that elected each other look again, both.
+    /// Handles CEPOCH from a node that elected this one. If two nodes elected each other, both
+    /// start a new election.
     pub(crate) fn follower_info(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -79,8 +80,10 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// A leader is there, or one who was elected. Its followers answer. Who has no leader, or one of an earlier
-    /// epoch, follows one that a quorum follows; who looks also heeds one that was elected; who accepted a later epoch than it has tells it so.
+    /// Handles a ping from a leader or an elected node. Its followers answer. A node with no
+    /// leader, or one of an earlier epoch, follows an established sender. A looking node also
+    /// follows one that is only elected. A looking node that accepted a later epoch reports that
+    /// epoch instead.
     pub(crate) fn pinged(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -118,8 +121,9 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// A follower is there. It may take part in the epoch that this node accepted last, of its own, and not know
-    /// that it was given up: it follows again, and accepted no later one.
+    /// Handles a pong. During discovery, the sender may still be in an epoch that this node has
+    /// given up. Its pong then counts as a `FollowerInfo`: it follows, and has accepted no later
+    /// epoch.
     pub(crate) fn ponged(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -138,7 +142,8 @@ impl<R: Rules> Zab<R> {
         Becomes::Same
     }
 
-    /// The leader hands over to another, which has all that it has: leads, if it is this node and that is so.
+    /// Handles `HandOver`. Follows the successor. If this node is the successor and has the
+    /// leader's whole history, starts discovery.
     pub(crate) fn told_to_follow(
         &self,
         from: NodeId,
@@ -161,7 +166,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// The leader answers a question about reads. That it leads no more is no sign of life of a leader.
+    /// Handles the leader's answer to a read-index request. `NotLeader` starts an election instead
+    /// of resetting the timeout.
     pub(crate) fn sync_answered(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -183,7 +189,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// The leader gives up, or who was elected does.
+    /// Handles `Look`: the leader or the elected node has given up.
     pub(crate) fn told_to_look(&self, from: NodeId, epoch: Epoch) -> Becomes {
         match &self.role {
             Role::Follower(follower)

@@ -1,7 +1,7 @@
-//! What the published specification proves of ZAB, as folds over the steps of all nodes. Each step costs what
-//! it changed.
+//! Checks the invariants of ZAB's published specification incrementally, over the steps of all
+//! nodes. The cost of a check is proportional to what the step changed.
 //!
-//! What the histories held is seen by core's [`Histories`].
+//! Core's [`Histories`] tracks the contents of the histories.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -15,29 +15,30 @@ use synod_log::{Histories, Places};
 use crate::role::Role;
 use crate::{Message, Record, Rules, Zab};
 
-/// What the nodes did so far, as far as the invariants need it.
+/// The invariant checker, with the history that it needs.
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Invariants {
-    /// Who led each epoch.
+    /// The leader of each epoch.
     leaders: BTreeMap<Epoch, NodeId>,
-    /// What the logs held, and what was committed.
+    /// The history of all logs and commits.
     histories: Histories,
     nodes: BTreeMap<NodeId, Node>,
-    /// Of whom each node told that it accepts each epoch, across crashes.
+    /// For each epoch and node, the leader to which the node sent its acceptance. Kept across
+    /// crashes.
     accepted: BTreeMap<(Epoch, NodeId), NodeId>,
-    /// The place that a leader gave to each forwarded proposal.
+    /// The index that a leader assigned to each forwarded proposal.
     places: Places,
 }
 
-/// What one node was when it was looked at last.
+/// A node's state at its last check.
 #[derive(Clone, Hash, Debug, Default)]
 struct Node {
     leads: Option<Epoch>,
-    /// Whether the newest membership in its history is a joint one.
+    /// Whether the newest membership in the node's history is joint.
     joint: bool,
-    /// The epoch of the last entry that was told.
+    /// The epoch of the last entry reported to the node's user.
     told_epoch: Epoch,
-    /// Up to where it told the leader of an epoch to have that leader's history.
+    /// The highest epoch and index that the node acknowledged to a leader.
     acknowledged: (Epoch, Index),
 }
 
@@ -76,7 +77,8 @@ impl<R: Rules> synod_engine::Invariants<Zab<R>> for Invariants {
         self.leads(id, step.after, sometimes)
     }
 
-    /// Only what was told counts, and it counts across crashes.
+    /// Records acceptances and acknowledgements only when they are actually sent. They stay binding
+    /// across crashes.
     fn performed(&mut self, id: NodeId, effect: &Effect<Zab<R>>) -> Result<(), Violation> {
         let Effect::Send { to: To::Node(to), message, .. } = effect else { return Ok(()) };
         match *message {
@@ -86,7 +88,7 @@ impl<R: Rules> synod_engine::Invariants<Zab<R>> for Invariants {
                 node.acknowledged = node.acknowledged.max((epoch, last));
                 Ok(())
             }
-            // Before NEWLEADER it vouches for no history yet.
+            // An acknowledgement before NEWLEADER is not binding yet.
             Message::Ack { epoch, index } => {
                 let node = self.nodes.entry(id).or_default();
                 if node.acknowledged.0 == epoch {
@@ -115,7 +117,7 @@ impl<R: Rules> synod_engine::Invariants<Zab<R>> for Invariants {
         Ok(())
     }
 
-    /// What a node promised in an earlier incarnation binds nobody; Leadership holds all the same.
+    /// Forgets the promises of the node's earlier incarnation. Leadership must still hold.
     fn wiped(&mut self, node: NodeId) {
         self.nodes.remove(&node);
         self.histories.wiped(node);
@@ -149,7 +151,7 @@ impl<R: Rules> synod_engine::Invariants<Zab<R>> for Invariants {
 }
 
 impl Invariants {
-    /// A node told that it accepts an epoch: 8. One Acceptance.
+    /// Checks an acceptance of an epoch that was sent: 8. One Acceptance.
     fn accepts(&mut self, node: NodeId, epoch: Epoch, leader: NodeId) -> Result<(), Violation> {
         let other = *self.accepted.entry((epoch, node)).or_insert(leader);
         if other == leader {
@@ -159,7 +161,7 @@ impl Invariants {
         Err(violation("One Acceptance")(detail))
     }
 
-    /// What messages show of what was reached; 9. Forwarded Once.
+    /// Records the coverage that a message shows, and checks 9. Forwarded Once.
     fn said(
         &mut self,
         to: NodeId,
@@ -185,7 +187,7 @@ impl Invariants {
         Ok(())
     }
 
-    /// A history was cut: 7. Committed Entries Stay.
+    /// Checks a truncation: 7. Committed Entries Stay.
     fn cut(&mut self, id: NodeId, last: Index, sometimes: &mut Sometimes) -> Result<(), Violation> {
         if last < self.histories.last(id) {
             sometimes.reached("uncommitted entries replaced");
@@ -199,7 +201,7 @@ impl Invariants {
         Ok(())
     }
 
-    /// Entries entered a history: 3. Integrity, 5. Local Primary Order, 2. One History.
+    /// Checks appended entries: 3. Integrity, 5. Local Primary Order, 2. One History.
     fn wrote<R: Rules>(
         &mut self,
         id: NodeId,
@@ -229,7 +231,8 @@ impl Invariants {
         self.histories.extend(id, batch).map_err(violation("One History"))
     }
 
-    /// A history was replaced by what follows `base`: 4. Prefix Consistency, 2. One History.
+    /// Checks a history that was replaced by the entries after `base`: 4. Prefix Consistency, 2.
+    /// One History.
     fn rewrote(&mut self, id: NodeId, base: Index, entries: &[Batch]) -> Result<(), Violation> {
         self.histories.rebase(id, base).map_err(violation("Prefix Consistency"))?;
         entries.iter().try_for_each(|batch| {
@@ -237,8 +240,8 @@ impl Invariants {
         })
     }
 
-    /// A user was told of committed entries: 4. Prefix Consistency, 6. Global Primary Order. Their leader
-    /// tells its own user first, in the epoch in which it commits them.
+    /// Checks entries reported as committed: 4. Prefix Consistency, 6. Global Primary Order. The
+    /// leader reports them first, in the epoch in which it commits them.
     fn told(&mut self, id: NodeId, batch: &Batch, epoch: Epoch) -> Result<(), Violation> {
         let told = self.histories.told(id, batch, epoch);
         told.map_err(violation("Prefix Consistency"))?;
@@ -251,7 +254,7 @@ impl Invariants {
         Ok(())
     }
 
-    /// Someone leads: 1. Leadership, 7. Primary Integrity.
+    /// Checks a change of leadership: 1. Leadership, 7. Primary Integrity.
     fn leads<R: Rules>(
         &mut self,
         id: NodeId,

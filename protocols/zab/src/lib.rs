@@ -1,12 +1,14 @@
 //! ZAB, ZooKeeper's atomic broadcast (Junqueira, Reed and Serafini, 2011), as a pure engine.
 //!
-//! **The problem.** A cluster of nodes agrees on one growing history although nodes crash and messages are
-//! lost and late, and goes on as long as a majority is up and connected. What a leader proposes is delivered in
-//! the order in which it proposed it, and after all that earlier leaders proposed.
+//! **The problem.** A cluster agrees on one growing history, although nodes crash and messages are
+//! lost and delayed. It makes progress as long as a majority is up and connected. A leader's
+//! proposals are delivered in the order in which it proposed them, and after all proposals of
+//! earlier leaders.
 //!
-//! **The roles.** A node *looks* until an election, or a leader that calls, tells it whom to follow. Who was
-//! elected *leads* and the others *follow*; who has no vote *observes*. That is only a suggestion: what makes
-//! a leader is that a quorum accepts its epoch (phase 1) and takes over its history (phase 2).
+//! **The roles.** A node is *looking* until an election or a leader's ping gives it a node to
+//! follow. The elected node *leads*, other voters *follow*, and non-voters *observe*. The election
+//! is only a hint. A node becomes leader when a quorum accepts its epoch (phase 1) and adopts its
+//! history (phase 2).
 //!
 //! ```text
 //!  phase 0       1 discovery            2 synchronisation              3 broadcast
@@ -20,68 +22,73 @@
 //! | message | from, to | meaning | specification, paper |
 //! |---|---|---|---|
 //! | `Election` | all, all | fast leader election | `FastLeaderElection.tla`; §III.A oracle |
-//! | `FollowerInfo` | follower, leader | I follow you; the newest epoch that I accepted | CEPOCH, FOLLOWERINFO; f.1.1 |
+//! | `FollowerInfo` | follower, leader | the sender follows; its newest accepted epoch | CEPOCH, FOLLOWERINFO; f.1.1 |
 //! | `NewEpoch` | leader, follower | accept this epoch | NEWEPOCH, LEADERINFO; l.1.1 |
-//! | `AckEpoch` | follower, leader | accepted; how my history ends | ACKEPOCH; f.1.2 |
-//! | `Diff`, `Trunc`, `Snap` | leader, follower | what you have is mine up to here; cut it here; take this in its place | syncFollower |
-//! | `NewLeader` | leader, follower | now your history is mine: make it so | NEWLEADER; l.2.1 |
-//! | `AckNewLeader` | follower, leader | durable | ACKLD; f.2.1 |
-//! | `UpToDate` | leader, follower | a quorum has it: serve | COMMITLD, UPTODATE; l.2.2 |
+//! | `AckEpoch` | follower, leader | accepted; a summary of the follower's history | ACKEPOCH; f.1.2 |
+//! | `Diff`, `Trunc`, `Snap` | leader, follower | continue after this entry; truncate here; install this snapshot | syncFollower |
+//! | `NewLeader` | leader, follower | the histories now match: make the epoch current | NEWLEADER; l.2.1 |
+//! | `AckNewLeader` | follower, leader | the history and the epoch are durable | ACKLD; f.2.1 |
+//! | `UpToDate` | leader, follower | a quorum has the history: start serving | COMMITLD, UPTODATE; l.2.2 |
 //! | `Propose`, `Ack`, `Commit` | leader, follower | two-phase commit without aborts | §IV.C |
 //! | `Inform` | leader, observer | entries that are committed | INFORM |
-//! | `Ping`, `Pong` | leader, follower | I am there; confirms reads | PING |
-//! | `Request`, `Requested` | follower, leader | my user's proposals; their places | REQUEST |
-//! | `Sync`, `SyncReply` | follower, leader | which index must my reads reach? | SYNC |
-//! | `HandOver`, `Look` | leader, all | follow this one; look | |
+//! | `Ping`, `Pong` | leader, follower | heartbeat; confirms reads | PING |
+//! | `Request`, `Requested` | follower, leader | forwarded proposals; their indices | REQUEST |
+//! | `Sync`, `SyncReply` | follower, leader | requests the index that reads must wait for | SYNC |
+//! | `HandOver`, `Look` | leader, all | follow this successor; start an election | |
 //!
-//! A zxid is an epoch and a counter within it. Here an entry has an index in the whole history, as in every
-//! replicated log of this house, and its epoch; both orders are the same, and the counter is the distance from
-//! where the epoch began.
+//! A zxid is an epoch and a counter within it. Here an entry has an epoch and an index in the whole
+//! history, as in all of synod's replicated logs. Both give the same order. The counter is the
+//! distance from the start of the epoch.
 //!
 //! # Invariants (of the published specification, `Zab.tla`)
 //!
 //! 1. **Leadership**: at most one leader is established in an epoch.
 //! 2. **One History**: two histories with an entry of the same zxid are the same up to it.
-//! 3. **Integrity**: what is in a history was proposed by the leader of its epoch.
-//! 4. **Prefix Consistency**: no two nodes are told different entries for an index, nor is one skipped. With it
-//!    come **Agreement** and **Total Order**: what is delivered anywhere is a beginning of one sequence.
-//! 5. **Local Primary Order**: a leader proposes one entry after the other behind its history.
-//! 6. **Global Primary Order**: epochs never fall in what a node is told.
-//! 7. **Primary Integrity**: who leads an epoch has all that was committed in earlier ones; and **Committed
-//!    Entries Stay**: no history that holds a committed entry loses it.
-//! 8. **One Acceptance**: no node tells two leaders that it accepts the same epoch.
-//! 9. **Forwarded Once**: a proposal that a follower forwarded has one place in its leader's history.
-//! 10. **Acknowledged Entries Stay**: what a node told the leader of an epoch to have, it has after a crash, unless
-//!     it has accepted a later epoch.
+//! 3. **Integrity**: every entry in a history was proposed by the leader of its epoch.
+//! 4. **Prefix Consistency**: no two nodes report different entries for an index, and none skips
+//!    one. This implies **Agreement** and **Total Order**: every node delivers a prefix of one
+//!    sequence.
+//! 5. **Local Primary Order**: a leader appends its proposals in order at the end of its history.
+//! 6. **Global Primary Order**: the epochs of the entries that a node reports never decrease.
+//! 7. **Primary Integrity**: the leader of an epoch has everything committed in earlier epochs; and
+//!    **Committed Entries Stay**: no history that holds a committed entry loses it.
+//! 8. **One Acceptance**: no node accepts the same epoch from two leaders.
+//! 9. **Forwarded Once**: a forwarded proposal has at most one index in its leader's history.
+//! 10. **Acknowledged Entries Stay**: after a crash, a node still has the entries that it
+//!     acknowledged to an epoch's leader, unless it has accepted a later epoch.
 //!
 //! # Where it departs from the paper, and from ZooKeeper
 //!
-//! * As ZooKeeper, and unlike the paper, who was elected takes over no follower's history: it looks again if a
-//!   follower in its quorum has a newer one. Elections choose the newest.
-//! * A node says whom it accepted an epoch of; asked again by that leader, its answer counts again.
-//! * One stream carries what a follower lacks, NEWLEADER, and what was proposed since: its order is the order of
-//!   the follower's disk. Each message with entries names the entry before them, and commits name how far; so a
-//!   loss is found by what follows it, and the follower says how its history ends: nothing rests on links
-//!   that keep order, but speed.
-//! * A link that broke leads back to phase 1 with the same leader, whose epoch the follower has accepted; it
-//!   looks only if that leader does not answer.
-//! * A follower in synchronisation delivers what its leader knows to be committed, as far as they share it: so
-//!   a late one does not hold all it lacks in memory.
-//! * A snapshot holds what is applied, and so is committed; ZooKeeper's may hold more. Thus it is safe at any
-//!   moment to take one over (`role/follower/synchronisation`).
-//! * Established leaders call nodes that look, with their pings; a leader that learns that a voter has
-//!   accepted a later epoch, of one that came to nothing, makes way for a newer one, or that voter could
-//!   not come back.
-//! * Reads are linearizable where asked: a round of pings (ZooKeeper's `sync` trusts the leader's word).
+//! * As in ZooKeeper, and unlike the paper, the elected node adopts no follower's history. It
+//!   starts a new election if a follower in its quorum has a newer one. Elections choose the newest
+//!   history.
+//! * A node records from which leader it accepted an epoch. If that leader asks again, the answer
+//!   counts again.
+//! * One stream carries a follower's missing entries, NEWLEADER, and later proposals, in the order
+//!   of the follower's disk. Each message with entries names the entry before them, and each commit
+//!   names its index. The next message therefore reveals a loss, and the follower sends a summary
+//!   of its history. Ordered links matter only for speed.
+//! * After a broken link, a follower returns to phase 1 with the same leader, whose epoch it has
+//!   accepted. It starts an election only if that leader does not answer.
+//! * A synchronising follower delivers the entries that its leader knows to be committed, as far as
+//!   they share them. A lagging follower therefore need not hold all missing entries in memory.
+//! * A snapshot holds only applied, and so committed, entries; ZooKeeper's may hold more.
+//!   Installing one is therefore safe at any moment (`role/follower/synchronisation`).
+//! * An established leader's pings recruit looking nodes. A leader that learns that a voter
+//!   accepted a later epoch, from a failed leader, steps down so that a newer epoch can start.
+//!   Otherwise that voter could not rejoin.
+//! * Reads are linearizable on request, through a round of pings (ZooKeeper's `sync` trusts the
+//!   leader without one).
 //!
 //! # What is left out
 //!
-//! Leases; hierarchical quorums; forwarding of changes and transfers: their refusal names the leader.
+//! Leases and hierarchical quorums. Forwarding of membership changes and transfers: their refusal
+//! names the leader.
 //!
 //! # Reading order
 //!
-//! [`Message`], [`Record`], the private `state`, then [`Zab`] with its dispatch table and the roles; [`Rules`]
-//! and [`Invariants`] say what must not break.
+//! [`Message`], [`Record`], the private `state`, then [`Zab`] with its dispatch table and the
+//! roles. [`Rules`] and [`Invariants`] state the safety requirements.
 //!
 //! | phase | file |
 //! |---|---|
@@ -93,9 +100,10 @@
 //! | members, transfer | `role/leader/membership`, `role/leader/transfer` |
 //! | snapshots | `compaction` |
 //!
-//! Sources: F. Junqueira, B. Reed, M. Serafini, *Zab: High-performance broadcast for primary-backup systems*,
-//! DSN 2011 ("§", "step"); the TLA+ specifications of Apache ZooKeeper, `zookeeper-specifications`
-//! ("published specification", names in capitals), which it follows where the two differ.
+//! Sources: F. Junqueira, B. Reed, M. Serafini, *Zab: High-performance broadcast for primary-backup
+//! systems*, DSN 2011 ("§", "step"); the TLA+ specifications of Apache ZooKeeper,
+//! `zookeeper-specifications` ("published specification", names in capitals). Where the two differ,
+//! this crate follows the specifications.
 
 #![no_std]
 

@@ -1,4 +1,4 @@
-//! What the local user asks, and what the driver reports of tasks: each goes to the role that the node has.
+//! Dispatches the local user's requests and the driver's task results to the current role.
 
 use alloc::vec::Vec;
 
@@ -10,7 +10,7 @@ use crate::role::Role;
 use crate::{Rules, Zab};
 
 impl<R: Rules> Zab<R> {
-    /// A task has ended.
+    /// Handles the result of a task.
     pub(crate) fn task_done(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -33,7 +33,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// The local user asks for something.
+    /// Handles a request of the local user.
     pub(crate) fn request(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -69,7 +69,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// The local user no longer waits.
+    /// Cancels a request of the local user.
     pub(crate) fn cancel(&mut self, context: &mut Context<'_, Self>, token: Token) {
         match &mut self.role {
             Role::Looking(_) | Role::Discovery(_) => {}

@@ -1,26 +1,28 @@
-//! What ZAB nodes say to each other.
+//! The messages between ZAB nodes.
 //!
-//! # What is sent now, and why it may be
+//! # Messages that are sent immediately, and why that is safe
 //!
-//! Everything is held until the sender's records are durable, but for these:
+//! Every message is held until the sender's records are durable, except these:
 //!
-//! * **FollowerInfo** tells an epoch that may not be durable yet. It is no promise: the leader only makes its
-//!   own epoch greater than it.
-//! * **Diff**, **Trunc**, **NewLeader**, **Propose**, **Inform**, **UpToDate**, **Commit** and **Ping** reveal
-//!   entries that their leader may not have on disk yet, and it does not count itself until it has (its own
-//!   acknowledgements are held messages to itself). They reveal its epoch too, but that is durable: its
-//!   NewEpoch was held, and a quorum has answered it.
-//! * **Pong** says that its sender had accepted no later epoch *when it answered*. A read rests on a quorum
-//!   of such answers: a later leader needs the promise of one of them, made afterwards. That stays true if
-//!   the sender then forgets the epoch, so nothing needs to be durable.
-//! * **Sync** promises nothing, and goes to a leader whose epoch its sender is in: no news to it.
-//! * **SyncReply** says that an index was committed and current, which a quorum's answers and disks vouch for,
-//!   in an epoch that is durable: its sender leads it. (Where the sender does not lead, it is held.)
-//! * **Request** promises nothing, and goes to a leader whose epoch its sender is in. **Requested** says where
-//!   a leader put it in its history: no more than the proposal that follows it.
-//! * **HandOver** and **Look** promise nothing: whom a node follows is an oracle's word, on which no safety
-//!   rests (`leaderOracle` of the published specification).
-//! * **Election** messages the embedded engine marks itself.
+//! * **FollowerInfo** carries an epoch that may not be durable yet. It is not a promise: the leader
+//!   only chooses a greater epoch.
+//! * **Diff**, **Trunc**, **NewLeader**, **Propose**, **Inform**, **UpToDate**, **Commit** and
+//!   **Ping** reveal entries that the leader may not have on disk yet. The leader does not count
+//!   itself until it has them (its own acknowledgements are held messages to itself). They also
+//!   reveal its epoch, which is durable: its NewEpoch was held, and a quorum has answered it.
+//! * **Pong** states that its sender had accepted no later epoch *when it answered*. A read relies
+//!   on a quorum of such replies: a later leader needs a later promise from one of their senders.
+//!   That stays true if the sender then forgets the epoch, so nothing needs to be durable.
+//! * **Sync** promises nothing, and goes to the leader of the sender's epoch, which already knows
+//!   that epoch.
+//! * **SyncReply** states that an index was committed and current, which a quorum's replies and
+//!   disks guarantee. Its epoch is durable, because the sender leads it. (A reply from a non-leader
+//!   is held.)
+//! * **Request** promises nothing, and goes to the leader of the sender's epoch. **Requested**
+//!   gives the assigned indices, which reveals no more than the proposal that follows.
+//! * **HandOver** and **Look** promise nothing. The choice of a leader to follow is only a hint,
+//!   and safety does not depend on it (`leaderOracle` of the published specification).
+//! * **Election** messages are marked as held or immediate by the embedded engine.
 
 mod display;
 mod sense;
@@ -35,51 +37,57 @@ use synod_election::fle;
 use synod_engine::{Blob, Class, NodeId};
 use synod_log::{Answer, EntryId, ReadId, ReadResult};
 
-/// No history comes near it; beyond it, indices could not be counted on.
+/// Upper bound on indices in messages. No real history comes near it, and larger values could
+/// overflow.
 pub(crate) const LAST_INDEX: Index = Index(1 << 62);
 
-/// Runs of one epoch that an `AckEpoch` names at most. A history with more of them behind its newest
-/// snapshot is compared from there.
+/// Maximum number of epochs that an `AckEpoch` lists. A history with more epochs after its newest
+/// snapshot is compared from that snapshot.
 pub(crate) const MAX_RUNS: usize = 256;
 
-/// A message. All but an election's, and `FollowerInfo`, carry the epoch of the leader that sent it, or
-/// that it is meant for.
+/// A message between nodes. All except `Election` and `FollowerInfo` carry the epoch of the leader
+/// that sends or receives them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
-    /// Phase 0: a word of the embedded fast leader election.
+    /// Phase 0: a message of the embedded fast leader election.
     Election(fle::Notification),
-    /// Phase 1, CEPOCH or FOLLOWERINFO: you lead, by my election; from a follower to the leader.
+    /// Phase 1, CEPOCH or FOLLOWERINFO: announces a follower to the leader that it elected.
     FollowerInfo {
         /// The newest epoch that the sender accepted.
         accepted: Epoch,
     },
-    /// NEWEPOCH or LEADERINFO: will you accept my epoch? It is later than what a quorum had accepted.
+    /// NEWEPOCH or LEADERINFO: asks a follower to accept an epoch that is later than any that a
+    /// quorum had accepted.
     NewEpoch {
         /// The leader's epoch.
         epoch: Epoch,
     },
-    /// ACKEPOCH: yes; and how my history ends. A follower says it again when it is asked again, and
-    /// unasked when it finds that something was lost.
+    /// ACKEPOCH: accepts the epoch, with a summary of the follower's history. A follower resends it
+    /// when asked again, and when it detects a loss.
     AckEpoch {
         /// The leader's epoch.
         epoch: Epoch,
-        /// Whether it accepted that epoch of this leader and no other: only then does the answer count.
+        /// Whether the sender accepted the epoch from this leader and no other. Only then does the
+        /// answer count.
         counts: bool,
-        /// How its history ends.
+        /// A summary of the follower's history.
         summary: Summary,
     },
-    /// Phase 2, DIFF: your history is a part of mine; the proposals that follow go on behind this entry.
+    /// Phase 2, DIFF: the follower's history is a prefix of the leader's. Proposals follow,
+    /// starting after `after`.
     Diff {
         /// The leader's epoch.
         epoch: Epoch,
         /// The last entry that both have, or an earlier one.
         after: EntryId,
     },
-    /// TRUNC: your history departs from mine behind this entry; cut it there. Proposals follow.
+    /// TRUNC: the follower's history diverges from the leader's after `to`, and must be truncated
+    /// there. Proposals follow.
     Trunc {
         /// The leader's epoch.
         epoch: Epoch,
-        /// How the follower's history ended when it said so: one that ends otherwise by now is not meant.
+        /// The follower's last entry according to its summary. The truncation is ignored if the
+        /// history has changed since.
         last: EntryId,
         /// The last entry that both have.
         to: EntryId,
@@ -89,37 +97,40 @@ pub enum Message {
     Snap {
         /// The leader's epoch.
         epoch: Epoch,
-        /// What to install.
+        /// The snapshot to install.
         snapshot: Snapshot,
-        /// The last entry before those of the epoch of the snapshot's last.
+        /// The last index before the epoch of the snapshot's last entry.
         began: Index,
-        /// Who belongs to the group, as of the snapshot.
+        /// The membership as of the snapshot.
         members: Arc<Membership>,
     },
-    /// NEWLEADER: with what came before, your history is mine; make it so, and this epoch your current one.
+    /// NEWLEADER: the follower now has the leader's history. It must make that durable, and make
+    /// this epoch its current one.
     NewLeader {
         /// The leader's epoch.
         epoch: Epoch,
         /// The last entry of what the follower has now.
         last: EntryId,
-        /// The last entry before the epoch's own: they are counted from here.
+        /// The last index before this epoch's own entries. Zxid counters start there.
         began: Index,
     },
-    /// ACK of NEWLEADER: all that is durable. The leader's own disk answers in the same form.
+    /// ACK of NEWLEADER: the history and the current epoch are durable. A leader acknowledges its
+    /// own disk writes to itself in this form.
     AckNewLeader {
         /// The leader's epoch.
         epoch: Epoch,
         /// The last entry that NEWLEADER named.
         last: Index,
     },
-    /// UPTODATE or COMMITLD: a quorum has my history, so it is committed; serve.
+    /// UPTODATE or COMMITLD: a quorum has the leader's history, so it is committed. The follower
+    /// starts serving.
     UpToDate {
         /// The leader's epoch.
         epoch: Epoch,
-        /// What the leader knows to be committed by now, not only what the follower acknowledged.
+        /// The leader's commit index, which may exceed what the follower acknowledged.
         commit: Index,
     },
-    /// Phase 3, PROPOSE: entries for a voter. The same carries what a synchronisation sends.
+    /// Phase 3, PROPOSE: entries for a voter. Also carries the entries of a synchronisation.
     Propose {
         /// The leader's epoch.
         epoch: Epoch,
@@ -127,7 +138,7 @@ pub enum Message {
         previous: EntryId,
         /// The entries, of this epoch or, in a synchronisation, of an earlier one.
         entries: Batch,
-        /// What the leader knows to be committed.
+        /// The leader's commit index.
         commit: Index,
     },
     /// INFORM: entries for an observer, all of them committed.
@@ -138,37 +149,37 @@ pub enum Message {
         previous: EntryId,
         /// The entries.
         entries: Batch,
-        /// What the leader knows to be committed.
+        /// The leader's commit index.
         commit: Index,
     },
-    /// ACK: up to here the history is the leader's, and durable. The leader's own disk answers in the same
-    /// form.
+    /// ACK: the history matches the leader's up to `index`, and is durable. A leader acknowledges
+    /// its own disk writes to itself in this form.
     Ack {
         /// The leader's epoch.
         epoch: Epoch,
-        /// Up to here.
+        /// The last acknowledged index.
         index: Index,
     },
-    /// COMMIT: up to here a quorum has it.
+    /// COMMIT: a quorum has the entries up to `index`.
     Commit {
         /// The leader's epoch.
         epoch: Epoch,
-        /// Up to here.
+        /// The last committed index.
         index: Index,
     },
-    /// The leader is there. Calls who has none to follow it.
+    /// A heartbeat from the leader. Also invites a node without a leader to follow.
     Ping {
         /// The leader's epoch.
         epoch: Epoch,
-        /// Whether a quorum has taken over its history.
+        /// Whether a quorum has adopted the sender's history.
         established: bool,
-        /// What the leader knows to be committed.
+        /// The leader's commit index.
         commit: Index,
         /// The round of confirmations to answer.
         round: u64,
     },
-    /// Answer to `Ping`: the follower is there, and has accepted no later epoch. To a leader that gave that epoch
-    /// up and was elected again it is a `FollowerInfo`.
+    /// Answer to `Ping`: the follower is alive, and has accepted no later epoch. A leader that gave
+    /// up that epoch and was elected again treats it as a `FollowerInfo`.
     Pong {
         /// The leader's epoch.
         epoch: Epoch,
@@ -179,78 +190,78 @@ pub enum Message {
     Request {
         /// The leader's epoch.
         epoch: Epoch,
-        /// The lane that they are numbered in, which the follower named by chance.
+        /// The lane: the follower's randomly chosen sequence id.
         lane: u64,
-        /// The number of the first.
+        /// The number of the first proposal.
         first: u64,
-        /// What is proposed.
+        /// The proposed commands.
         commands: Vec<Bytes>,
     },
-    /// Answer to `Request`, or to a part of one: travels before the entries.
+    /// Answer to all or part of a `Request`. Sent before the entries.
     Requested {
         /// The leader's epoch.
         epoch: Epoch,
         /// The lane.
         lane: u64,
-        /// The number of the first.
+        /// The number of the first proposal.
         first: u64,
-        /// What became of each.
+        /// The result of each proposal.
         answers: Vec<Answer>,
     },
-    /// Which index must a read reach that is asked for now? From a follower or observer, for all its reads
-    /// that wait: ZooKeeper's `sync`.
+    /// Requests the index that reads must wait for: ZooKeeper's `sync`. A follower or observer
+    /// sends one for all its waiting reads.
     Sync {
         /// The leader's epoch.
         epoch: Epoch,
-        /// What to answer to.
+        /// The id of the request, echoed in the reply.
         id: ReadId,
     },
     /// Answer to `Sync`.
     SyncReply {
         /// The epoch of the leader that was asked.
         epoch: Epoch,
-        /// The question.
+        /// The id of the request.
         id: ReadId,
-        /// What came of it.
+        /// The read index, or the reason for refusal.
         result: ReadResult,
     },
-    /// I lead no more; this one has all that I have: follow it, and if you are it, lead. From a leader to
-    /// all. ZAB has no such message.
+    /// Transfers leadership to `successor`, which has the leader's whole history. Sent to all
+    /// followers. ZAB itself has no such message.
     HandOver {
         /// The leader's epoch.
         epoch: Epoch,
-        /// Who should lead.
+        /// The node that should lead.
         successor: NodeId,
         /// The last entry of the leader's history, all of which is committed.
         last: EntryId,
     },
-    /// I lead no more: look for another. From a leader to all that follow it.
+    /// Announces that the leader has stepped down, so that its followers start an election.
     Look {
         /// The leader's epoch.
         epoch: Epoch,
     },
 }
 
-/// How a history ends, and of which epochs it is made.
+/// A summary of a history: its last entry and its epochs.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Summary {
-    /// The epoch whose leader's history it last was.
+    /// The current epoch: that of the last leader whose history the node adopted.
     pub current: Epoch,
-    /// The last entry of each epoch in it, newest first; the last entry of all comes first.
+    /// The last entry of each epoch, newest first. The first element is the history's last entry.
     pub runs: Vec<EntryId>,
-    /// The entry before the first that it holds: it is committed.
+    /// The entry before the first one in the history. It is committed.
     pub base: EntryId,
 }
 
 impl Summary {
-    /// Its last entry.
+    /// The last entry of the history.
     #[must_use]
     pub fn last(&self) -> EntryId {
         self.runs.first().copied().unwrap_or(self.base)
     }
 
-    /// What histories are compared by: the newer one is the one of the later epoch, and of two of the same
-    /// epoch the longer one.
+    /// The key for comparing histories. The later current epoch is newer. With equal epochs, the
+    /// longer history is newer.
     #[must_use]
     pub fn age(&self) -> (Epoch, EntryId) {
         (self.current, self.last())
@@ -258,7 +269,7 @@ impl Summary {
 }
 
 impl Message {
-    /// The leader's epoch; `None` in an election and in what follows it at once.
+    /// The leader's epoch, or `None` for `Election` and `FollowerInfo`.
     #[must_use]
     pub fn epoch(&self) -> Option<Epoch> {
         match self {
@@ -288,8 +299,8 @@ impl Message {
 }
 
 impl synod_engine::Message for Message {
-    /// What a leader and its follower say about the history comes in order, in one lane. What shows that
-    /// they are there does not wait for it, nor for a snapshot.
+    /// Messages about the history share one ordered lane. Heartbeats use another, so that they wait
+    /// neither for entries nor for a snapshot.
     fn class(&self) -> Class {
         match self {
             Self::Election(message) => message.class(),
@@ -320,7 +331,8 @@ impl synod_engine::Message for Message {
         if let Self::Snap { snapshot, .. } = self { Some(snapshot.blob) } else { None }
     }
 
-    /// The answers. A leader is followed whoever it was before: a quorum accepted it as what it is.
+    /// Only replies count in quorums. A leader is followed regardless of its incarnation, because a
+    /// quorum accepted it as it is now.
     fn counts(&self) -> bool {
         match self {
             Self::FollowerInfo { .. }
@@ -348,7 +360,7 @@ impl synod_engine::Message for Message {
         }
     }
 
-    /// Not a change of members: it may be what brings a disk with room.
+    /// Exempts a membership change, which may add a node with free disk space.
     fn fills_disk(&self) -> bool {
         match self {
             Self::Propose { entries, .. } | Self::Inform { entries, .. } => {
@@ -401,8 +413,8 @@ mod tests {
         Message::AckEpoch { epoch: EPOCH, counts: true, summary }
     }
 
-    /// What rests on an earlier promise counts only if its sender is who made it; a leader is followed
-    /// whoever it was before.
+    /// A reply that relies on an earlier promise counts only from the incarnation that made the
+    /// promise. A leader is followed regardless of its incarnation.
     #[test]
     fn answers_count_in_quorums_and_what_a_leader_says_does_not() {
         let (epoch, last) = (EPOCH, Index(0));
@@ -431,7 +443,7 @@ mod tests {
         assert!(propose(Payload::Command(Bytes::new())).fills_disk());
     }
 
-    /// A ping is not late because proposals or a snapshot are under way.
+    /// Proposals and snapshots in flight do not delay a ping.
     #[test]
     fn the_history_has_one_lane_and_signs_of_life_another() {
         let lane = |message: &Message| match message.class() {

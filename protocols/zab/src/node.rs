@@ -26,14 +26,14 @@ pub struct Zab<R: Rules = Sound> {
     announced: Option<Leadership>,
 }
 
-/// What the local user was last told.
+/// The role, leader and epoch last reported to the local user.
 pub(crate) type Leadership = (OutsideRole, Option<NodeId>, Epoch);
 
-/// Elections take milliseconds, so a node cannot have slept through this many epochs; without a bound, one
-/// damaged message would use them all up.
+/// Largest accepted increase of the epoch. Elections take milliseconds, so no node can miss this
+/// many epochs. Without a bound, one corrupt message could exhaust all epochs.
 const MAX_EPOCH_LEAP: u64 = 1 << 24;
 
-/// Beyond this an epoch would not fit into a zxid.
+/// The last epoch that fits into a zxid.
 const LAST_EPOCH: u64 = u32::MAX as u64;
 
 /// The timers of a node.
@@ -45,13 +45,13 @@ pub enum Timer {
     Limit,
     /// A leader's next heartbeat.
     Ping,
-    /// A follower that was not answered says again that it follows.
+    /// A follower's timer for resending an unanswered `FollowerInfo`.
     Inform,
-    /// A leader's patience with its successor.
+    /// The timeout of a leadership transfer.
     Transfer,
-    /// A follower's patience with questions about reads.
+    /// A follower's retry timer for read-index requests.
     Read,
-    /// A follower's patience with what it forwarded.
+    /// A follower's timer for unanswered forwarded proposals.
     Forward,
 }
 
@@ -187,7 +187,7 @@ impl<R: Rules> Zab<R> {
         &self.state.log
     }
 
-    /// The first input of a life: a new cluster's voters become the first record.
+    /// Handles the first input of a run. A new cluster's initial voters become the first record.
     fn start(&mut self, context: &mut Context<'_, Self>) {
         let is_new = self.state.has_no_record();
         if let Some(voters) = self.state.config.part.initial_voters.as_ref().filter(|_| is_new) {
@@ -203,7 +203,7 @@ impl<R: Rules> Zab<R> {
         self.look(context);
     }
 
-    /// Who handles which message. Whatever no correct node could have said changes nothing.
+    /// Dispatches a message to its handler. Messages that no correct node could send are ignored.
     fn receive(&mut self, context: &mut Context<'_, Self>, from: NodeId, message: Message) {
         if !self.is_credible(from, &message) {
             return;
@@ -279,7 +279,7 @@ impl<R: Rules> Zab<R> {
         self.become_(context, becomes);
     }
 
-    /// Whether a correct node could have said this. To itself a leader says only that its records are durable.
+    /// Whether a correct node could have sent this. A node sends itself only disk confirmations.
     fn is_credible(&self, from: NodeId, message: &Message) -> bool {
         let may_speak = from != self.state.me()
             || matches!(
@@ -294,7 +294,7 @@ impl<R: Rules> Zab<R> {
         may_speak && epoch.is_none_or(|epoch| epoch.0 <= furthest) && message.makes_sense()
     }
 
-    /// Something that the leader says, whose epoch this node takes part in.
+    /// Calls `hear` for a message from the leader of the epoch in which this node takes part.
     fn led(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -312,7 +312,7 @@ impl<R: Rules> Zab<R> {
         Becomes::Same
     }
 
-    /// Something that is said to the leader of this epoch.
+    /// Calls `hear` for a message to the leader of `epoch`, if this node is that leader.
     fn leads(&mut self, epoch: Epoch, hear: impl FnOnce(&mut Leader, &State<R>)) -> Becomes {
         match &mut self.role {
             Role::Leader(leader) if epoch == self.state.epoch() => hear(leader, &self.state),
@@ -321,7 +321,7 @@ impl<R: Rules> Zab<R> {
         Becomes::Same
     }
 
-    /// A follower asks which index its reads must reach.
+    /// Handles a follower's read-index request.
     fn read_asked(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -406,7 +406,7 @@ impl<R: Rules> Zab<R> {
         self.become_(context, becomes);
     }
 
-    /// The one place where the role changes.
+    /// Changes the role; no other code does.
     pub(crate) fn become_(&mut self, context: &mut Context<'_, Self>, becomes: Becomes) {
         let leader = match becomes {
             Becomes::Same => return,
@@ -455,7 +455,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Tells the local user of a change of role, leader or epoch.
+    /// Reports a change of role, leader or epoch to the local user.
     fn announce(&mut self, context: &mut Context<'_, Self>) {
         let now = self.leadership();
         if self.announced == Some(now) {
@@ -475,7 +475,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Who was elected leads, for the world outside, once a quorum has taken over its history.
+    /// The externally visible role. An elected node leads once a quorum has adopted its history.
     pub(crate) fn leadership(&self) -> Leadership {
         let epoch = self.state.epoch();
         match &self.role {

@@ -1,4 +1,4 @@
-//! What a leader knows of one follower or observer.
+//! A leader's replication state for one follower or observer.
 
 use synod_consensus::Index;
 use synod_engine::TaskId;
@@ -6,72 +6,74 @@ use synod_log::{Presence, Pursuit, Standing, Window};
 
 use crate::message::Summary;
 
-/// Heartbeats without an answer that was due after which a follower is asked where it is; doubled each time,
-/// since its disk may only be slow.
+/// Heartbeats without an expected answer after which a follower is asked for its position. Doubles
+/// with each request, since its disk may only be slow.
 const PATIENCE_HEARTBEATS: u32 = 2;
-/// It is doubled at most so often.
+/// Maximum number of times that this timeout doubles.
 const MAX_DOUBLINGS: u32 = 6;
 /// Heartbeats after which a snapshot that was not acknowledged is sent again; a driver that is still
 /// streaming it ignores the second one.
 const SNAP_PATIENCE_HEARTBEATS: u32 = 20;
 
-/// How far a follower has come.
+/// A follower's replication progress.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Progress {
-    /// Whether it answers, and is still a member.
+    /// Whether the follower responds, and is still a member.
     pub(crate) presence: Presence,
-    /// Up to here its history is durable and agrees with the leader's.
+    /// The last index at which the follower's history is durable and agrees with the leader's.
     pub(crate) matched: Index,
-    /// Whether it acknowledged NEWLEADER, ever: its history, durably, is one of this epoch.
+    /// Whether the follower ever acknowledged NEWLEADER, so that this epoch is durably its current
+    /// one.
     pub(crate) synced: bool,
-    /// Where it is in its synchronisation.
+    /// The follower's stage of synchronisation.
     pub(crate) stage: Stage,
     /// The next entry to send.
     pub(crate) next: Index,
-    /// What it was told to be committed, since UPTODATE; `None` before.
+    /// The commit index last sent to the follower, or `None` before UPTODATE.
     pub(crate) told: Option<Index>,
-    /// The last round that it confirmed.
+    /// The last read round that the follower confirmed.
     pub(crate) round: u64,
-    /// Whether it keeps up with what is written.
+    /// Whether the follower keeps up with new entries.
     pub(crate) pursuit: Pursuit,
     /// `matched` at the last heartbeat.
     matched_at_heartbeat: Index,
-    /// Heartbeats since it answered something that was due, and how often it was asked since.
+    /// Heartbeats for which an answer has been overdue. `asked` counts the requests sent since.
     silence: u32,
     asked: u32,
-    /// What it needs next, from this entry on, is being read from disk.
+    /// The task that is reading the follower's next entries from disk, and their first index.
     pub(crate) reading: Option<(TaskId, Index)>,
-    /// That could not be read; not again before the next heartbeat.
+    /// Whether that read failed. It is not retried before the next heartbeat.
     pub(crate) is_unread: bool,
     pub(crate) window: Window,
 }
 
-/// Where a follower is.
+/// A follower's stage of synchronisation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Stage {
-    /// Not heard of since the link opened, or the epoch began.
+    /// No message from the follower since the link opened or the epoch began.
     Away,
-    /// It was asked to accept the epoch and to say how its history ends.
+    /// The follower was asked to accept the epoch and to send a summary of its history.
     Asked,
-    /// It said so, and waits until the leader may synchronise it.
+    /// The follower sent its summary, and waits for the leader to start the synchronisation.
     Waits(Summary),
-    /// It gets what it lacks up to this entry, then NEWLEADER.
+    /// The follower receives its missing entries up to this index, then NEWLEADER.
     Syncs(Index),
-    /// NEWLEADER was sent, and what is proposed follows.
+    /// NEWLEADER was sent, and new proposals follow it.
     Announced,
     /// NEWLEADER was acknowledged, in this synchronisation.
     Follows,
-    /// It lacks entries that are compacted: it gets the snapshot up to this index.
+    /// The follower needs compacted entries, so it receives the snapshot.
     Installs {
-        /// What it will have afterwards.
+        /// The last index of the snapshot.
         index: Index,
-        /// Heartbeats since it was sent.
+        /// Heartbeats since the snapshot was sent.
         age: u32,
     },
 }
 
 impl Progress {
-    /// A follower of whom nothing is known. It may follow already: then it answers when it is asked.
+    /// Creates the state of a follower whose history is unknown. If it already follows, it answers
+    /// when asked.
     pub(crate) fn new(presence: Presence) -> Self {
         Self {
             presence,
@@ -91,30 +93,30 @@ impl Progress {
         }
     }
 
-    /// It enters another stage: what was under way counts no more.
+    /// Enters another stage and forgets the messages in flight.
     pub(crate) fn enter(&mut self, stage: Stage) {
         self.stage = stage;
         self.window.clear();
         self.told = None;
     }
 
-    /// Whether entries are sent to it.
+    /// Whether entries are sent to the follower in this stage.
     pub(crate) fn is_sent_entries(&self) -> bool {
         matches!(self.stage, Stage::Syncs(_) | Stage::Announced | Stage::Follows)
     }
 
-    /// Whether it installs a snapshot.
+    /// Whether the follower is installing a snapshot.
     pub(crate) fn installs(&self) -> bool {
         matches!(self.stage, Stage::Installs { .. })
     }
 
-    /// A message with entries up to `last` was sent.
+    /// Records a sent message with entries up to `last`.
     pub(crate) fn sent(&mut self, last: Index, size_bytes: usize) {
         self.next = last.next();
         self.window.sent(last, size_bytes);
     }
 
-    /// It has everything up to `index`; returns whether that is news.
+    /// Records that the follower has everything up to `index`. Returns whether `matched` advanced.
     pub(crate) fn matches(&mut self, index: Index) -> bool {
         self.window.acknowledged(index);
         let news = index > self.matched;
@@ -122,7 +124,8 @@ impl Progress {
         news
     }
 
-    /// It has everything up to `index`, in this epoch, and follows; returns whether that is news.
+    /// Records that the follower acknowledged NEWLEADER with everything up to `index`. Returns
+    /// whether that is new.
     pub(crate) fn syncs(&mut self, index: Index) -> bool {
         let news = !core::mem::replace(&mut self.synced, true) || self.stage == Stage::Announced;
         if self.stage == Stage::Announced {
@@ -131,8 +134,8 @@ impl Progress {
         self.matches(index) || news
     }
 
-    /// A heartbeat goes out: whether to ask where the follower is, since something that was due did not
-    /// come. What was lost on the way is sent again once it answers.
+    /// Counts a heartbeat. Returns whether to ask the follower for its position, because an
+    /// expected answer is overdue. Lost entries are resent once it answers.
     pub(crate) fn is_stuck(&mut self) -> bool {
         let waits = match &mut self.stage {
             Stage::Away | Stage::Waits(_) => false,
@@ -156,15 +159,15 @@ impl Progress {
         is_due
     }
 
-    /// How far it is.
+    /// Summarizes the follower's progress.
     pub(crate) fn standing(&self) -> Standing {
         let is_heard = self.presence.is_heard();
         let caught_up = self.synced && self.pursuit.has_caught_up();
         Standing { matched: self.matched, caught_up, is_heard }
     }
 
-    /// At a heartbeat: whether it needs nothing more, since it knows that its removal is committed, or
-    /// had time enough to hear of it.
+    /// Counts a heartbeat. Returns whether a removed follower can be dropped: it knows that its
+    /// removal is committed, or the grace period is over.
     pub(crate) fn has_left(&mut self, commit: Index) -> bool {
         let told = self.told.unwrap_or_default();
         self.presence.has_left(self.matched.min(told).min(commit))
@@ -212,7 +215,7 @@ mod tests {
         assert!(progress.syncs(Index(5)), "synchronised anew");
     }
 
-    /// It should hear of its removal, but not for ever.
+    /// A removed member should learn of its removal, within a time limit.
     #[test]
     fn a_member_that_was_removed_has_left_once_it_knows_or_after_so_many_heartbeats() {
         let mut progress = Progress::new(Presence::default());

@@ -1,4 +1,4 @@
-//! What survives a crash.
+//! The durable records, which survive a crash.
 
 use alloc::sync::Arc;
 use core::fmt;
@@ -7,48 +7,49 @@ use serde::{Deserialize, Serialize};
 use synod_consensus::{Batch, Epoch, Index, LogRecord, Membership, Snapshot};
 use synod_engine::{Blob, NodeId};
 
-/// What a node promised, and what its history is a history of.
+/// A node's accepted and current epochs.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Epochs {
-    /// The newest epoch that it accepted (`acceptedEpoch`, f.p in the paper): it takes nothing from the
-    /// leaders of earlier ones.
+    /// The newest accepted epoch (`acceptedEpoch`, f.p in the paper). The node accepts nothing from
+    /// leaders of earlier epochs.
     pub accepted: Epoch,
-    /// The leader that it accepted it of.
+    /// The leader from which that epoch was accepted.
     pub leader: Option<NodeId>,
-    /// The epoch whose leader it last took the history of (`currentEpoch`, f.a in the paper).
+    /// The epoch of the last leader whose history the node adopted (`currentEpoch`, f.a in the
+    /// paper).
     pub current: Epoch,
-    /// The last entry before those of the current epoch: they are counted from here.
+    /// The last index before the current epoch's entries. Zxid counters start there.
     pub began: Index,
 }
 
-/// A durable fact.
+/// A durable record.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Record {
     /// The accepted or the current epoch changed.
     Epochs(Epochs),
-    /// These entries are in the history; whatever it held from their first index on is gone.
+    /// Entries that replace the history from their first index on.
     Entries(Batch),
     /// The history ends with this index (TRUNC).
     Truncated(Index),
-    /// Everything, with the records that it keeps. The first record of every founder is one; who joins
-    /// writes its first when it takes or installs a snapshot.
+    /// The whole state, together with the records that it keeps. A founding member's first record
+    /// is a checkpoint. A joining node writes its first one when it takes or installs a snapshot.
     Checkpoint(Checkpoint),
 }
 
-/// The whole durable state but for entries in the records that are kept.
+/// The whole durable state, except for the entries in the kept records.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Checkpoint {
     /// Accepted and current epoch.
     pub epochs: Epochs,
-    /// Who belongs to the group, as of the snapshot.
+    /// The membership as of the snapshot.
     pub members: Arc<Membership>,
     /// The state machine up to an index; `None` while that index is 0.
     pub snapshot: Option<Snapshot>,
-    /// The last entry before those of the epoch of the snapshot's last: they are counted from here.
+    /// The last index before the epoch of the snapshot's last entry. Zxid counters start there.
     pub began: Index,
-    /// How many of the records right before it hold entries that are kept: those behind the snapshot, and
-    /// some before it, for followers that lack them. If none, then the history is empty behind the
-    /// snapshot, whatever it was.
+    /// The number of records directly before this one that are kept. They hold the entries after
+    /// the snapshot, and some before it for lagging followers. If 0, the history is empty after the
+    /// snapshot.
     pub keeps: u64,
 }
 

@@ -1,5 +1,5 @@
-//! What a node is at a time, each role owning its data. A node that is elected leads twice: first to find
-//! an epoch that a quorum accepts ([`Discovery`], phase 1), then in that epoch ([`Leader`], phases 2 and 3).
+//! The roles of a node, each owning its data. An elected node first finds an epoch that a quorum
+//! accepts ([`Discovery`], phase 1), and then leads that epoch ([`Leader`], phases 2 and 3).
 
 mod discovery;
 mod follower;
@@ -17,7 +17,7 @@ pub(crate) use follower::Follower;
 pub(crate) use leader::Leader;
 pub(crate) use looking::Looking;
 
-/// What a node is at a time.
+/// A node's current role, with that role's state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Role {
     Looking(Looking),
@@ -27,7 +27,7 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// Up to here the log may be evicted from memory.
+    /// The last index that may be evicted from memory.
     pub(crate) fn evictable<R: Rules>(&self, state: &State<R>) -> Index {
         match self {
             Self::Leader(leader) => leader.evictable(state),
@@ -35,7 +35,7 @@ impl Role {
         }
     }
 
-    /// Whether a follower that is heard installs a snapshot of this node.
+    /// Whether a responsive follower is installing this node's snapshot.
     pub(crate) fn installs(&self) -> bool {
         match self {
             Self::Leader(leader) => leader.installs(),
@@ -44,7 +44,7 @@ impl Role {
     }
 }
 
-/// What a handler makes of its node.
+/// The role change that a handler requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub(crate) enum Becomes {

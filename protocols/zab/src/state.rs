@@ -1,4 +1,4 @@
-//! What every role shares: the durable state in memory, and what is committed and applied.
+//! State shared by all roles: the durable state in memory, and the commit and applied indices.
 
 use alloc::format;
 use alloc::sync::Arc;
@@ -27,20 +27,20 @@ pub(crate) struct State<R> {
     pub(crate) log: Log,
     /// The newest snapshot that a checkpoint record names.
     pub(crate) snapshot: Option<Snapshot>,
-    /// The last entry before those of the epoch of the snapshot's last.
+    /// The last index before the epoch of the snapshot's last entry.
     pub(crate) snapshot_began: Index,
-    /// The newest epoch that a member was heard to have accepted, in this life.
+    /// The newest accepted epoch that any member has reported during this run.
     pub(crate) heard: Epoch,
     pub(crate) backoff: Backoff,
     pub(crate) commit: Index,
-    /// What is known to be committed from an earlier life, until this one begins.
+    /// The commit index known from before a restart. Used once, at the start.
     recalled: Index,
     pub(crate) applied: Index,
     /// Bytes of entries written since the newest snapshot.
     pub(crate) fresh_bytes: usize,
     pub(crate) written: Written,
     pub(crate) snapshots: Snapshotting,
-    /// The names of its questions to a leader.
+    /// Generates the ids of this node's read-index requests.
     pub(crate) read_ids: ReadIds,
     unapplied: Unapplied,
     tasks: u64,
@@ -76,7 +76,7 @@ impl<R: Rules> State<R> {
         self.config.part.node
     }
 
-    /// The newest epoch that it accepted: the one that it is in.
+    /// The newest accepted epoch.
     pub(crate) fn epoch(&self) -> Epoch {
         self.epochs.accepted
     }
@@ -85,7 +85,7 @@ impl<R: Rules> State<R> {
         self.config.rules
     }
 
-    /// Whether no life of this node has written anything.
+    /// Whether this node has never written a record.
     pub(crate) fn has_no_record(&self) -> bool {
         self.written.is_empty()
     }
@@ -112,10 +112,10 @@ impl<R: Rules> State<R> {
         self.quorum().contains(self.me())
     }
 
-    /// Who elects, as this node knows it: the voters of the newest membership. While the entry that says so
-    /// is not committed and this node is none of them any more, those of the one before: it may be the only
-    /// one to have that entry, and so the only one whom the others can elect. Who came back as another life
-    /// has no vote.
+    /// The voters of an election, as known to this node: those of the newest membership. A removed
+    /// node uses the previous membership until its removal is committed, because it may be the only
+    /// node with that entry, and so the only electable one. A node that returned as another
+    /// incarnation has no vote.
     pub(crate) fn electorate(&self) -> Quorum {
         let me = self.me();
         let mut possible = self.members.possible(self.commit);
@@ -143,7 +143,7 @@ impl<R: Rules> State<R> {
         })
     }
 
-    /// What lies behind the newest snapshot.
+    /// The log's progress since the newest snapshot.
     pub(crate) fn behind(&self) -> Behind {
         let Self { snapshot, applied, fresh_bytes, .. } = *self;
         Behind { snapshot, applied, fresh_bytes }
@@ -154,8 +154,8 @@ impl<R: Rules> State<R> {
         self.log.epoch_at(index).map(|epoch| EntryId { epoch, index })
     }
 
-    /// The last entry before those of the epoch of this one, which the newest snapshot does not hold unless it
-    /// is its last. (An epoch later than the snapshot's begins behind it.)
+    /// The last index before the epoch of `entry`. `entry` must be the snapshot's last entry or a
+    /// later one. An epoch later than the snapshot's begins after the snapshot.
     pub(crate) fn began(&self, entry: EntryId) -> Index {
         if entry.epoch == self.epochs.current {
             self.epochs.began
@@ -167,14 +167,14 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// The name of an entry as ZooKeeper has it.
+    /// The ZooKeeper zxid of an entry.
     pub(crate) fn zxid(&self, entry: EntryId) -> Zxid {
         let counter = entry.index.0.saturating_sub(self.began(entry).0);
         let half = |whole: u64| u32::try_from(whole).unwrap_or(u32::MAX);
         Zxid::new(half(entry.epoch.0), half(counter))
     }
 
-    /// How the history ends, for a leader.
+    /// Summarizes the history for a leader.
     pub(crate) fn summary(&self) -> Summary {
         let (mut runs, base) = (Vec::new(), self.log.base());
         let mut end = self.log.last();
@@ -187,8 +187,8 @@ impl<R: Rules> State<R> {
         Summary { current: self.epochs.current, runs, base }
     }
 
-    /// Takes in a record that an earlier life persisted. The first may be one that a checkpoint kept:
-    /// what the log held before it is not known until that checkpoint comes.
+    /// Applies a record persisted before a restart. The first record may be one that a checkpoint
+    /// kept. The log before it is then unknown until that checkpoint is replayed.
     pub(crate) fn replay(&mut self, record: Record) -> Result<(), Corrupt> {
         match record {
             Record::Epochs(epochs) => {
@@ -207,7 +207,7 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// Epochs never fall.
+    /// Replays the accepted and current epochs, which never decrease.
     fn replay_epochs(&mut self, epochs: Epochs) -> Result<(), Corrupt> {
         let falls = epochs.accepted < self.epochs.accepted || epochs.current < self.epochs.current;
         if falls || epochs.current > epochs.accepted {
@@ -217,7 +217,7 @@ impl<R: Rules> State<R> {
         Ok(())
     }
 
-    /// The log has no gaps, and epochs do not fall in it.
+    /// Replays entries. The log has no gaps, and its epochs never decrease.
     fn replay_entries(&mut self, batch: Batch) -> Result<(), Corrupt> {
         let is_first = self.written.is_empty();
         self.members.replaced_by(&batch);
@@ -262,7 +262,7 @@ impl<R: Rules> State<R> {
         context.persist(record);
     }
 
-    /// Accepts an epoch of its leader.
+    /// Accepts `epoch` from `leader`.
     pub(crate) fn accept(&mut self, context: &mut Context<'_, R>, epoch: Epoch, leader: NodeId) {
         (self.epochs.accepted, self.epochs.leader) = (epoch, Some(leader));
         if self.rules().accepted_epoch_is_durable() {
@@ -270,8 +270,8 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// The history is the one of the leader of the epoch that was accepted, whose own entries follow
-    /// `began`.
+    /// Makes the accepted epoch the current one, once its leader's history is adopted. That
+    /// leader's own entries follow `began`.
     pub(crate) fn enter(&mut self, context: &mut Context<'_, R>, began: Index) {
         let epochs = Epochs { current: self.epochs.accepted, began, ..self.epochs };
         if self.epochs != epochs {
@@ -280,8 +280,8 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// Puts a batch into the log, in place of what it had from the batch's first entry on. A
-    /// membership in it counts from here on, and one that it replaces counts no more.
+    /// Writes a batch to the log, replacing the entries from its first index on. A membership in
+    /// the batch takes effect at once, and a replaced one is reverted.
     pub(crate) fn store(&mut self, context: &mut Context<'_, R>, batch: Batch) {
         self.log.truncate(batch.first());
         let changed = self.members.replaced_by(&batch);
@@ -293,7 +293,7 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// The log ends with `last`, durably.
+    /// Durably truncates the log after `last`.
     pub(crate) fn truncate(&mut self, context: &mut Context<'_, R>, last: Index) {
         if last >= self.log.last().index {
             return;
@@ -304,27 +304,27 @@ impl<R: Rules> State<R> {
         self.persist(context, Record::Truncated(last));
     }
 
-    /// Removes what is behind `last`; returns whether another membership counts now.
+    /// Removes the entries after `last`. Returns whether the current membership changed.
     fn cut(&mut self, last: Index) -> bool {
         self.log.truncate(last.next());
         self.written.truncated(last);
         self.members.truncate(last.next())
     }
 
-    /// The group begins with these members.
+    /// Founds the group with these members.
     pub(crate) fn found(&mut self, context: &mut Context<'_, R>, members: Arc<Membership>) {
         self.members.rebase(Index::ZERO, members);
         self.write_checkpoint(context);
         self.tell_members(context);
     }
 
-    /// Tells the driver who belongs to the group, as far as this node knows.
+    /// Reports the current membership to the driver.
     pub(crate) fn tell_members(&self, context: &mut Context<'_, R>) {
         context.emit_now(Event::Members(self.members.current().clone()));
     }
 
-    /// Moves the commit index to `to` and tells the state machine; `own` yields the token of an
-    /// index that was proposed here, up to the index it is given.
+    /// Advances the commit index to `to` and reports the entries to the state machine. `own`
+    /// returns the tokens of local proposals up to a given index.
     pub(crate) fn commit_to(
         &mut self,
         context: &mut Context<'_, R>,
@@ -342,12 +342,12 @@ impl<R: Rules> State<R> {
         self.commit = to;
     }
 
-    /// An earlier life knew that everything up to `committed` is.
+    /// Records that entries up to `committed` were known to be committed before the restart.
     pub(crate) fn recall(&mut self, committed: Index) {
         self.recalled = committed.min(self.log.last().index);
     }
 
-    /// Tells the state machine what an earlier life knew to be committed.
+    /// Reports the entries known to be committed before the restart to the state machine.
     pub(crate) fn commit_recalled(&mut self, context: &mut Context<'_, R>) {
         let recalled = core::mem::take(&mut self.recalled);
         self.commit_to(context, recalled, |_| Vec::new());
@@ -359,18 +359,18 @@ impl<R: Rules> State<R> {
         self.unapplied.lags(&self.config.bounds, entries)
     }
 
-    /// The state machine has reached `index`.
+    /// Records that the state machine has applied everything up to `index`.
     pub(crate) fn applied(&mut self, index: Index) {
         self.applied = self.applied.max(index.min(self.commit));
         self.unapplied.applied(self.applied);
     }
 
-    /// Lets go of entries up to `to`, which are applied, as far as too many are in memory.
+    /// Evicts applied entries up to `to` while the cache exceeds its limit.
     pub(crate) fn evict(&mut self, to: Index) {
         self.log.evict(to, self.config.bounds.max_cached_log_bytes);
     }
 
-    /// A name for a task that no other has in this life.
+    /// Returns a task id that is unique within this run.
     pub(crate) fn new_task(&mut self) -> TaskId {
         self.tasks += 1;
         TaskId(self.tasks)

@@ -1,7 +1,7 @@
-//! What a step of ZAB came to, in sentences, phase by phase: whom a node votes for, which epoch is accepted, how
-//! histories are made the same, who acknowledged what is committed.
+//! Describes ZAB's steps in sentences, phase by phase: votes, accepted epochs, the synchronisation
+//! of histories, and the acknowledgements behind each commit.
 //!
-//! What all replicated logs do alike is told by core's [`synod_log::tell()`].
+//! Core's [`synod_log::tell()`] describes the steps that all replicated logs share.
 
 use alloc::format;
 use alloc::string::ToString;
@@ -100,7 +100,7 @@ fn role_changed<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
     }
 }
 
-/// Phase 0: whom a node votes for as long as it looks.
+/// Describes phase 0: the votes of a looking node.
 fn voted<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
     let (before, after) = (&scene.before.election, &scene.after.election);
     let Some(vote) = after.vote().filter(|_| after.state() == fle::State::Looking) else { return };
@@ -120,7 +120,7 @@ fn voted<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
     }
 }
 
-/// Phase 1: a new epoch, later than all that a quorum knows.
+/// Describes phase 1: a new epoch, later than any that a quorum knows.
 fn discovered<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
     let Scene { node, before, after, .. } = scene;
     let epoch = after.state.epoch();
@@ -143,7 +143,7 @@ fn discovered<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
     }
 }
 
-/// Phase 2: the followers' histories become the leader's.
+/// Describes phase 2: the followers adopt the leader's history.
 fn synchronised<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
     let Scene { node, before, after, .. } = scene;
     for effect in scene.effects {

@@ -1,4 +1,4 @@
-//! The picture of a node, for traces, scripts and the lab.
+//! A read-only summary of a node, for traces, scripts and the lab.
 
 use core::fmt;
 
@@ -7,14 +7,14 @@ use synod_engine::NodeId;
 
 use crate::Zxid;
 
-/// What a node does.
+/// The protocol phase of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Phase {
     /// Looks for a leader (phase 0).
     Election,
     /// Seeks, or waits for, an epoch that a quorum accepts (phase 1).
     Discovery,
-    /// Brings its followers' histories up to its own, or has its own brought up (phase 2).
+    /// Synchronises the followers' histories with the leader's (phase 2).
     Synchronisation,
     /// Serves (phase 3).
     Broadcast,
@@ -24,17 +24,17 @@ pub enum Phase {
 /// 6`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct View {
-    /// What it does.
+    /// The node's phase.
     pub phase: Phase,
-    /// Whom it follows; itself, if it leads or was elected to.
+    /// The node's leader, or the node itself if it leads or was elected.
     pub leader: Option<NodeId>,
-    /// The newest epoch that it accepted.
+    /// The newest accepted epoch.
     pub accepted: Epoch,
-    /// The epoch that its history is one of.
+    /// The current epoch: that of the last leader whose history the node adopted.
     pub current: Epoch,
-    /// The name of the last entry of its history.
+    /// The zxid of the last entry.
     pub zxid: Zxid,
-    /// The index before the first entry that it keeps.
+    /// The index before the first entry in the log.
     pub base: Index,
     /// The index of the last entry.
     pub last: Index,

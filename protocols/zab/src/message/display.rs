@@ -1,4 +1,4 @@
-//! How messages are spelled in traces and scripts: what it is, its epoch, and what it says.
+//! Formats messages for traces and scripts: kind, epoch, and contents.
 
 use core::fmt;
 

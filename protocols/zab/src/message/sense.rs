@@ -1,5 +1,5 @@
-//! Whether a correct node could have sent a message, as far as it shows by itself: one that was decoded may
-//! still be nonsense.
+//! Checks that a message is internally consistent, so that a correct node could have sent it.
+//! Decoding does not check this.
 
 use synod_consensus::Epoch;
 
@@ -9,7 +9,7 @@ use super::{LAST_INDEX, MAX_RUNS, Message, Summary};
 use synod_log::EntryId;
 
 impl Message {
-    /// Whether a correct node could have sent it.
+    /// Whether a correct node could have sent this message.
     pub(crate) fn makes_sense(&self) -> bool {
         match self {
             Self::Propose { epoch, previous, entries, .. }
@@ -59,8 +59,8 @@ impl Message {
 }
 
 impl Summary {
-    /// Whether entries and epochs fall from one run to the next, down to the base, and none is later than
-    /// `epoch`.
+    /// Whether indices and epochs decrease from one run to the next, down to the base, and no epoch
+    /// is later than `epoch`.
     fn makes_sense(&self, epoch: Epoch) -> bool {
         let falls =
             |pair: &[EntryId]| pair[0].epoch > pair[1].epoch && pair[0].index > pair[1].index;

@@ -1,8 +1,8 @@
-//! Was elected, and seeks a quorum that accepts a new epoch of it (phase 1).
+//! Discovery (phase 1): an elected node seeks a quorum that accepts a new epoch from it.
 //!
-//! Elections are an oracle's word: two nodes may both believe that they won. What makes a leader is that
-//! a quorum accepts its epoch and nobody in it has a newer history. Who is asked accepts an epoch once, of one
-//! leader, so no two of them come to lead the same one.
+//! An election is only a hint: two nodes may both believe that they won. A node becomes leader when
+//! a quorum accepts its epoch and no member of that quorum has a newer history. A node accepts each
+//! epoch from only one leader, so no two nodes lead the same epoch.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -20,16 +20,16 @@ use crate::{Message, Rules, Timer};
 pub(crate) struct Discovery {
     /// The newest epoch that each follower has accepted (CEPOCH).
     infos: BTreeMap<NodeId, Epoch>,
-    /// Who accepted the epoch that this node chose, and how its history ends (ACKEPOCH).
+    /// The voters that accepted the chosen epoch, with summaries of their histories (ACKEPOCH).
     accepted: BTreeMap<NodeId, Summary>,
-    /// Who did so but does not count: observers.
+    /// The observers that accepted the epoch. They do not count towards the quorum.
     observers: BTreeMap<NodeId, Summary>,
-    /// The epoch it chose.
+    /// The chosen epoch.
     epoch: Option<Epoch>,
 }
 
 impl Discovery {
-    /// Begins with those who are known to follow.
+    /// Starts discovery with the followers in `infos`.
     pub(crate) fn new<R: Rules>(
         state: &mut State<R>,
         context: &mut Context<'_, R>,
@@ -43,8 +43,8 @@ impl Discovery {
         discovery
     }
 
-    /// Calls the voters that do not follow yet: those who vote for this node need not wait for the end of their
-    /// polls.
+    /// Pings the voters that do not follow yet, so that those that vote for this node need not wait
+    /// for their election to end.
     pub(crate) fn call<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
         context.set_timer(Timer::Ping, state.config.heartbeat());
         let (epoch, commit) = (state.epoch(), state.commit);
@@ -54,7 +54,7 @@ impl Discovery {
         }
     }
 
-    /// A node follows (step l.1.1).
+    /// Handles a node's `FollowerInfo` (step l.1.1).
     pub(crate) fn follower_info<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -79,7 +79,8 @@ impl Discovery {
         }
     }
 
-    /// Chooses an epoch later than all that was accepted, accepts it itself, and asks all to.
+    /// Chooses an epoch later than all accepted ones, accepts it, and asks the followers to accept
+    /// it.
     fn choose<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
         let newest = self.infos.values().max().copied().unwrap_or_default();
         let epoch = newest.max(state.heard).max(state.epoch()).next();
@@ -94,8 +95,9 @@ impl Discovery {
         context.send(me, Message::AckEpoch { epoch, counts: true, summary: state.summary() });
     }
 
-    /// A node accepts the epoch (step l.1.2): leads once a quorum has. Gives up if one of them has a newer
-    /// history. Who has accepted this very epoch of another leader is asked to accept a later one.
+    /// Handles a node's acceptance of the epoch (step l.1.2), and becomes leader once a quorum has
+    /// accepted. Gives up if a voter has a newer history. Chooses a later epoch if a voter has
+    /// accepted this one from another leader.
     pub(crate) fn epoch_acked<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -125,19 +127,19 @@ impl Discovery {
         }
     }
 
-    /// Who accepted its epoch, with one more.
+    /// The nodes that accepted the epoch, including `last`.
     pub(crate) fn accepted_by(&self, last: Option<NodeId>) -> Vec<NodeId> {
         let known = self.accepted.keys().copied();
         let accepted: BTreeSet<NodeId> = known.chain(last).collect();
         accepted.into_iter().collect()
     }
 
-    /// The epoch it chose.
+    /// The chosen epoch.
     pub(crate) fn epoch(&self) -> Option<Epoch> {
         self.epoch
     }
 
-    /// Gives up: those who follow look, too.
+    /// Gives up, and asks the followers to start an election too.
     pub(crate) fn give_up<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
         context.cancel_timer(Timer::Ping);
         for node in self.infos.keys().filter(|node| **node != state.me()) {
@@ -145,7 +147,7 @@ impl Discovery {
         }
     }
 
-    /// Whom to synchronise, and how their histories end.
+    /// The nodes to synchronise, with summaries of their histories.
     pub(crate) fn answers(self) -> impl Iterator<Item = (NodeId, Summary)> {
         self.accepted.into_iter().chain(self.observers)
     }

@@ -1,5 +1,5 @@
-//! Follows a leader, or observes: accepts its epoch, takes over its history, then takes and acknowledges
-//! what it proposes (phases 1 to 3).
+//! The follower and observer role: accepts the leader's epoch, adopts its history, then stores and
+//! acknowledges its proposals (phases 1 to 3).
 
 mod broadcast;
 mod forwarding;
@@ -16,35 +16,35 @@ use crate::role::follower::resync::Resync;
 use crate::state::{Context, State};
 use crate::{Message, Phase, Rules, Timer};
 
-/// What a follower knows of its leader.
+/// The state of a follower.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Follower {
     pub(crate) leader: NodeId,
     /// Never [`Phase::Election`].
     phase: Phase,
-    /// Whether the leader was heard to be established, so that it may be named to others.
+    /// Whether the leader is known to be established, so that it may be named to others.
     is_known: bool,
-    /// Up to here the history is known to be the leader's.
+    /// The last index at which the history is known to match the leader's.
     shared: Index,
-    /// Whether the link to the leader broke, and it did not answer since.
+    /// Whether the link to the leader broke, with no answer from it since.
     is_cut: bool,
-    /// Whether another voter was heard to look since the leader was last heard.
+    /// Whether another voter started an election since the leader's last message.
     others_look: bool,
     /// Whether NEWLEADER came, in this session.
     is_synced: bool,
-    /// Something is missing between the history and what came, or too much is to be applied: the leader
-    /// is told how the history ends, and begins again there.
+    /// Tracks the need to resynchronise, after a gap in the entries or when the state machine lags.
+    /// The follower then sends its summary, and the leader restarts from there.
     resync: Resync,
-    /// What the next flush acknowledges.
+    /// The index that the next flush acknowledges.
     acknowledge: Option<Index>,
-    /// Led until now, and waits to hear whether its successor does.
+    /// A transfer that this node started as leader, pending until the next leader is known.
     pub(crate) transfer: Option<Transfer>,
     questions: Questions,
     forwards: Forwards,
 }
 
 impl Follower {
-    /// Follows `leader`, and tells it so.
+    /// Starts following `leader`, and sends it a `FollowerInfo`.
     pub(crate) fn new<R: Rules>(
         state: &State<R>,
         context: &mut Context<'_, R>,
@@ -74,7 +74,7 @@ impl Follower {
         Some(self.leader).filter(|_| self.is_known)
     }
 
-    /// Whether it takes part in the leader's epoch.
+    /// Whether this node takes part in the leader's epoch, which means that discovery is over.
     pub(crate) fn takes_part(&self) -> bool {
         self.phase != Phase::Discovery
     }
@@ -87,7 +87,7 @@ impl Follower {
         self.phase == Phase::Broadcast
     }
 
-    /// Tells the leader that it follows (CEPOCH), until that answers.
+    /// Sends `FollowerInfo` (CEPOCH) to the leader, repeatedly until it answers.
     pub(crate) fn inform<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
         if self.phase == Phase::Discovery {
             context.send_now(self.leader, Message::FollowerInfo { accepted: state.epoch() });
@@ -95,21 +95,22 @@ impl Follower {
         }
     }
 
-    /// The leader was heard.
+    /// Records a message from the leader and resets the sync limit.
     pub(crate) fn hear<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
         (self.is_cut, self.others_look) = (false, false);
         context.set_timer(Timer::Limit, state.config.sync_limit());
     }
 
-    /// Another voter looks. So does this node, if it has lost its leader, too.
+    /// Handles another voter's election. Joins it if this node's link to the leader is broken too.
     pub(crate) fn hear_of_look(&mut self) -> Becomes {
         self.others_look = true;
         if self.is_cut { Becomes::Looking } else { Becomes::Same }
     }
 
-    /// The link to the leader broke. It may only have lost something: begins again with the same leader,
-    /// and soon looks for another if it does not answer, at once if another voter looks. No quorum changes by
-    /// that: who looks alone finds the leader that the others follow.
+    /// Handles a broken link to the leader. Messages may merely be lost, so phase 1 restarts with
+    /// the same leader. An election starts soon if the leader does not answer, or at once if
+    /// another voter is looking. This disrupts no quorum: a node that looks alone finds the leader
+    /// that the others follow.
     pub(crate) fn link_closed<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -135,7 +136,7 @@ impl Follower {
         Becomes::Same
     }
 
-    /// A new session of the link to a peer began.
+    /// Handles a new session of the link to a peer.
     pub(crate) fn link_opened<R: Rules>(
         &self,
         state: &State<R>,
@@ -147,7 +148,7 @@ impl Follower {
         }
     }
 
-    /// The local user no longer waits.
+    /// Cancels a request of the local user.
     pub(crate) fn cancel<R: Rules>(&mut self, context: &mut Context<'_, R>, token: Token) {
         if let Some(transfer) = self.transfer.take_if(|transfer| transfer.is_for(token)) {
             context.emit_all_now(transfer.cancel());
@@ -156,8 +157,8 @@ impl Follower {
         }
     }
 
-    /// Acknowledges what was taken in since the last flush, once it is durable; asks for what is to be
-    /// read, and for what is missing.
+    /// Acknowledges the entries accepted since the last flush, once they are durable. Also requests
+    /// read indices and missing entries.
     pub(crate) fn flush<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
         self.ask_for_reads(state, context);
         self.send_forwards(state, context);
@@ -174,7 +175,8 @@ impl Follower {
         }
     }
 
-    /// Follows no more: everything that waits ends, but for a transfer, which may have come to its end.
+    /// Leaves the follower role and ends all pending requests. A pending transfer is returned
+    /// instead, since it may have succeeded.
     pub(crate) fn retire<R: Rules>(
         mut self,
         context: &mut Context<'_, R>,
@@ -188,7 +190,7 @@ impl Follower {
         self.transfer
     }
 
-    /// Everything that the own user waits for ends.
+    /// Ends all pending reads and proposals of the local user.
     fn end_requests<R: Rules>(&mut self, context: &mut Context<'_, R>, leader: Option<NodeId>) {
         context.emit_all_now(self.questions.refuse(leader));
         if self.forwards.is_timed() {

@@ -1,5 +1,5 @@
-//! Leads an epoch that a quorum accepted: brings everyone's history up to its own (phase 2), and once a quorum
-//! has it, decides the order of what is proposed (phase 3).
+//! Leads an epoch that a quorum accepted: synchronises the followers' histories (phase 2), and
+//! orders proposals once a quorum has its history (phase 3).
 
 mod broadcast;
 mod forwarded;
@@ -23,39 +23,40 @@ use crate::role::leader::broadcast::send_entries;
 use crate::state::{Context, State};
 use crate::{Message, Rules, Timer};
 
-/// What a leader knows of its followers and of its own disk, and who waits for it.
+/// The state of a leader: the progress of its followers and its own disk, and its pending requests.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Leader {
     followers: BTreeMap<NodeId, Progress>,
-    /// The last entry of the history that it began with: its own entries follow.
+    /// The last index of the history at the start of this epoch. The leader's own entries follow.
     pub(crate) began: Index,
-    /// Whether its own disk has that history, as one of this epoch.
+    /// Whether that history and this current epoch are durable locally.
     synced: bool,
-    /// Up to here its own log is durable, so that it may count itself.
+    /// The last index that is durable locally. The leader counts itself only up to here.
     pub(crate) stored: Index,
-    /// Whether a quorum has taken over its history.
+    /// Whether a quorum has adopted the leader's history.
     established: bool,
-    /// The last entry at the last heartbeat: who has it now is no further behind than that.
+    /// The last index at the previous heartbeat. A follower that has it lags by at most one
+    /// heartbeat.
     last_at_heartbeat: Index,
-    /// Whether an acknowledgement came since the commit index was last looked at.
+    /// Whether an acknowledgement arrived since the commit index was last computed.
     acknowledged: bool,
-    /// Appended and not committed, or not durable here, in bytes.
+    /// Bytes of entries that are appended but not committed, or not durable locally.
     open_bytes: usize,
     proposals: Proposals,
     reads: Reads,
-    /// What followers forwarded, and what they are told at the next flush.
+    /// Deduplication of forwarded proposals, and the answers for the next flush.
     lanes: Lanes,
     transfer: Option<Transfer>,
     takeover: Takeover,
-    /// It was removed, and has tried to hand over.
+    /// Whether this leader was removed and has attempted a transfer.
     has_resigned: bool,
-    /// It votes, and should never lead: its priority is 0.
+    /// Whether this node is a voter of priority 0, which should never lead.
     is_caretaker: bool,
 }
 
 impl Leader {
-    /// Leads, once a quorum has accepted its epoch; `answers` are how the histories end of those who have.
-    /// Its own history is what it will have everyone take over.
+    /// Becomes leader once a quorum has accepted the epoch. `answers` are the history summaries of
+    /// the nodes that accepted. All followers will adopt this node's history.
     pub(crate) fn new<R: Rules>(
         state: &mut State<R>,
         context: &mut Context<'_, R>,
@@ -93,18 +94,18 @@ impl Leader {
         leader
     }
 
-    /// Whether a quorum has taken over its history.
+    /// Whether a quorum has adopted the leader's history.
     pub(crate) fn is_established(&self) -> bool {
         self.established
     }
 
-    /// Whether it takes requests. A voter of priority 0 leads only as long as nobody else has all that it
-    /// has: it may be the only one whom the others can elect.
+    /// Whether this leader accepts requests. A voter of priority 0 does not. It leads only until
+    /// another node has its whole history, because it may be the only electable node.
     pub(crate) fn serves(&self) -> bool {
         self.established && !self.is_caretaker
     }
 
-    /// A command to append, at the next flush.
+    /// Queues a command to append at the next flush.
     pub(crate) fn propose<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -118,7 +119,7 @@ impl Leader {
         }
     }
 
-    /// Whether this command is taken now.
+    /// Checks whether the command can be accepted now.
     fn takes<R: Rules>(&self, state: &State<R>, command: &Bytes) -> Result<(), Refusal> {
         if !self.serves() {
             return Err(Refusal::NotLeader { leader: None });
@@ -128,7 +129,8 @@ impl Leader {
         if is_busy { Err(Refusal::Busy) } else { Ok(()) }
     }
 
-    /// The user gave up: what was not sent on never takes effect; the rest ends by itself.
+    /// Cancels a user's request. A proposal that is not appended yet never takes effect. An
+    /// appended one ends normally.
     pub(crate) fn cancel<R: Rules>(&mut self, context: &mut Context<'_, R>, token: Token) {
         if self.cancel_transfer(context, token) {
             return;
@@ -138,8 +140,8 @@ impl Leader {
         }
     }
 
-    /// Appends what was gathered, unless it hands over or the epoch is at its end; commits what was
-    /// acknowledged, and sends everyone what they lack.
+    /// Appends the queued proposals unless a transfer is in progress or the epoch is full, advances
+    /// the commit index, and sends followers their missing entries.
     pub(crate) fn flush<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -184,8 +186,9 @@ impl Leader {
         }
     }
 
-    /// Leads no more: everything that waits ends, as refused or as unknown, but for a transfer, which
-    /// may have come to its end. Who follows is told, unless told already whom to follow.
+    /// Leaves the leader role and ends all pending requests as refused or unknown. A pending
+    /// transfer is returned instead, since it may have succeeded. Followers are sent `Look`, unless
+    /// they already have a successor.
     pub(crate) fn retire<R: Rules>(
         mut self,
         state: &State<R>,
@@ -207,14 +210,14 @@ impl Leader {
         self.transfer
     }
 
-    /// Whether the bounds on what is not committed, not durable, or not in a snapshot, are reached.
+    /// Whether a limit on uncommitted, non-durable or unsnapshotted bytes is exceeded.
     fn is_full<R: Rules>(&self, state: &State<R>) -> bool {
         self.open_bytes + self.proposals.gathered_bytes()
             > state.config.bounds.max_uncommitted_bytes
             || state.is_log_full()
     }
 
-    /// Whether the epoch has as many entries as its counter may count.
+    /// Whether the epoch has reached `max_epoch_entries`.
     fn is_over<R: Rules>(&self, state: &State<R>) -> bool {
         state.log.last().index.0 - self.began.0 >= state.config.max_epoch_entries
     }
@@ -229,7 +232,8 @@ impl Leader {
         }
     }
 
-    /// Appends a batch to the log; its own disk acknowledges it by a message to itself.
+    /// Appends a batch to the log. A held message to this node acknowledges the batch once it is
+    /// durable.
     fn store<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -248,7 +252,7 @@ impl Leader {
     }
 }
 
-/// The leader is there.
+/// Builds the leader's heartbeat.
 fn ping<R: Rules>(state: &State<R>, established: bool, round: u64) -> Message {
     Message::Ping { epoch: state.epoch(), established, commit: state.commit, round }
 }

@@ -1,4 +1,4 @@
-//! Looks for a leader (phase 0): the embedded election does, or a leader calls.
+//! The looking role (phase 0): waits for the embedded election's result, or for a leader's ping.
 
 use alloc::collections::BTreeMap;
 
@@ -8,13 +8,13 @@ use synod_engine::NodeId;
 /// A node without a leader.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Looking {
-    /// Who has elected this node already, with the epoch that each has accepted: elections do not end
-    /// everywhere at once.
+    /// The nodes that have already elected this one, each with its accepted epoch. Elections do not
+    /// end on all nodes at once.
     pub(crate) infos: BTreeMap<NodeId, Epoch>,
 }
 
 impl Looking {
-    /// A node has elected this one.
+    /// Records that `node` has elected this one.
     pub(crate) fn elected_by(&mut self, node: NodeId, accepted: Epoch) {
         if self.infos.len() < MAX_MEMBERS || self.infos.contains_key(&node) {
             self.infos.insert(node, accepted);

@@ -1,5 +1,5 @@
-//! A follower takes what its leader proposes, and delivers what that commits (phase 3). The proposals of a
-//! synchronisation come in the same form.
+//! A follower stores its leader's proposals, and delivers the committed ones (phase 3). The entries
+//! of a synchronisation arrive in the same form.
 
 use synod_consensus::{Batch, Index};
 use synod_log::EntryId;
@@ -9,8 +9,8 @@ use crate::state::{Context, State};
 use crate::{Message, Phase, Rules};
 
 impl Follower {
-    /// PROPOSE and INFORM: takes the entries if they follow on what it has. What would replace committed
-    /// entries, or let epochs fall, comes from no correct leader and is ignored.
+    /// PROPOSE and INFORM: accepts the entries if they continue the history. Ignores entries that
+    /// would replace committed ones or make epochs decrease, since no correct leader sends those.
     pub(crate) fn propose<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -39,7 +39,7 @@ impl Follower {
         self.commit(state, context, commit);
     }
 
-    /// The leader is there, and asks whether this node still follows.
+    /// Answers the leader's ping, and applies its commit index.
     pub(crate) fn ping<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -57,8 +57,8 @@ impl Follower {
         }
     }
 
-    /// COMMIT: delivers what it shares with the leader, up to there. What the leader knows to be committed
-    /// is, whatever else this node has yet to take over.
+    /// COMMIT: delivers the entries up to `commit` that this node shares with the leader. They are
+    /// committed even if the synchronisation is not complete.
     pub(crate) fn commit<R: Rules>(
         &mut self,
         state: &mut State<R>,

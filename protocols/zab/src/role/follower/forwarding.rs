@@ -1,7 +1,8 @@
-//! A follower or observer sends its user's proposals on to its leader (decision 0007).
+//! A follower or observer forwards its user's proposals to the leader (decision 0007).
 //!
-//! Every proposal ends: committed, once its entry is told here; refused, by the leader, or since it was
-//! never sent; or unknown, when the leader or the answer is lost.
+//! Every proposal ends in one of three ways. It is committed when this node reports its entry. It
+//! is refused if the leader refuses it or it was never sent. Its outcome is unknown if the leader
+//! or the answer is lost.
 
 use alloc::vec::Vec;
 
@@ -15,7 +16,7 @@ use crate::state::{Context, State};
 use crate::{Message, Rules, Timer};
 
 impl Follower {
-    /// A command for the leader, which the next flush sends on.
+    /// Queues a command for the next flush to forward to the leader.
     pub(crate) fn forward<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -34,7 +35,7 @@ impl Follower {
         }
     }
 
-    /// Sends what was gathered.
+    /// Sends the queued proposals to the leader.
     pub(super) fn send_forwards<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -48,7 +49,7 @@ impl Follower {
         self.time_forwards(state, context);
     }
 
-    /// The leader says what became of proposals.
+    /// Handles the leader's answers to forwarded proposals.
     pub(crate) fn forwards_answered<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -59,7 +60,7 @@ impl Follower {
         context.emit_all_now(self.forwards.answered(lane, first, answers, state.commit));
     }
 
-    /// A heartbeat's time is over: what was not answered for long is lost.
+    /// Ends the forwarded proposals whose answer has timed out. Runs once per heartbeat interval.
     pub(crate) fn forward_timeout<R: Rules>(
         &mut self,
         state: &State<R>,

@@ -1,9 +1,10 @@
-//! A follower or observer serves linearizable reads: its leader names the index, its own state machine
-//! answers. ZooKeeper's clients ask for it by `sync`; a read without is the service's stale one.
+//! Linearizable reads at a follower or observer: the leader supplies the read index, and the local
+//! state machine answers. ZooKeeper's clients request this with `sync`; a read without it is the
+//! service's stale read.
 //!
-//! A read ends ready, once everything up to its index was told; or refused, when the leader has no answer
-//! or is lost. A question that a heartbeat's time did not answer is asked again, since it may be lost;
-//! after a sync limit of that its reads are refused.
+//! A read is ready once all entries up to its index are reported as committed. It is refused if the
+//! leader refuses it or is lost. A request that is unanswered for a heartbeat interval is resent.
+//! After a sync limit without an answer, its reads are refused.
 
 use synod_consensus::{Event, Refusal};
 use synod_engine::Token;
@@ -14,7 +15,7 @@ use crate::state::{Context, State};
 use crate::{Message, Rules, Timer};
 
 impl Follower {
-    /// A linearizable read, for which the next flush asks the leader.
+    /// Queues a linearizable read. The next flush requests its index from the leader.
     pub(crate) fn read<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -43,7 +44,7 @@ impl Follower {
         }
     }
 
-    /// The leader answers a question.
+    /// Handles the leader's answer to a read-index request.
     pub(crate) fn reads_answered<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -56,7 +57,8 @@ impl Follower {
         context.emit_all_now(self.questions.ready(state.commit));
     }
 
-    /// A heartbeat's time is over: what was not answered in it is asked again, at the flush.
+    /// Marks unanswered read-index requests for resending at the next flush. Runs once per
+    /// heartbeat interval.
     pub(crate) fn read_timeout<R: Rules>(
         &mut self,
         state: &State<R>,

@@ -1,48 +1,49 @@
-//! When a follower that lacks something asks for it. Each time in vain it waits for twice as many pings: its
-//! disk may be full, so that its driver drops what comes.
+//! Decides when a follower requests missing entries. After each fruitless request it waits twice as
+//! many pings, because its disk may be full and its driver may be dropping the entries.
 
-/// The longest wait is so many doublings.
+/// Maximum number of times that the wait doubles.
 const MAX_DOUBLINGS: u32 = 6;
-/// Pings without a word about the history after which a synchronisation that is under way has lost something.
+/// Number of pings without progress after which a running synchronisation is assumed to have lost a
+/// message.
 const QUIET_PINGS: u32 = 20;
 
-/// Whether a follower needs what it was sent again.
+/// Tracks whether a follower needs entries to be resent.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Resync {
     is_due: bool,
-    /// It asked, and the leader has not begun again.
+    /// Whether a request was sent and the leader has not restarted the synchronisation.
     has_asked: bool,
-    /// How often it asked since it last took something in.
+    /// Requests sent since entries were last accepted.
     vain: u32,
-    /// Pings until it may ask again.
+    /// Pings to wait before the next request.
     pings: u32,
-    /// Pings since the leader said something about the history.
+    /// Pings since the leader's last message about the history.
     quiet: u32,
 }
 
 impl Resync {
-    /// What came does not fit behind the history, or cannot be taken in now.
+    /// Records that a message does not fit the history, or cannot be accepted now.
     pub(super) fn lacks(&mut self) {
         self.is_due |= !self.has_asked;
     }
 
-    /// The leader begins again.
+    /// Records that the leader restarted the synchronisation.
     pub(super) fn begins(&mut self) {
         (self.is_due, self.has_asked, self.quiet) = (false, false, 0);
     }
 
-    /// The leader was told how the history ends.
+    /// Records that the summary was sent to the leader.
     pub(super) fn asked(&mut self) {
         (self.is_due, self.has_asked) = (false, true);
     }
 
-    /// Something was taken in.
+    /// Records that entries were accepted.
     pub(super) fn took_in(&mut self) {
         (self.vain, self.pings, self.quiet) = (0, 0, 0);
     }
 
-    /// The leader pings. While it `synchronises` this node, it should have more to say: what it said, or what it
-    /// was asked, may be lost.
+    /// Counts a ping. While the leader `synchronises` this node, pings alone suggest that a request
+    /// or its answer was lost.
     pub(super) fn pinged(&mut self, synchronises: bool) {
         self.pings = self.pings.saturating_sub(1);
         self.quiet = if synchronises { self.quiet + 1 } else { 0 };

@@ -1,22 +1,24 @@
-//! A follower accepts its leader's epoch (phase 1) and makes the leader's history its own (phase 2).
+//! A follower accepts its leader's epoch (phase 1) and adopts the leader's history (phase 2).
 //!
 //! # Why a crash in between is harmless
 //!
-//! A node's claim is its current epoch *c* and its history *h*; the newest claim of a quorum leads next. While
-//! it synchronises with the leader of a later epoch *e*, whose history is *H*, it keeps *c* and changes *h*:
-//! first it cuts *h* where that departs from *H*, then it puts parts of *H* behind, or a snapshot, which is
-//! a beginning of *H* too. So *h* is a beginning of *H* at every moment, and never shorter than what both
-//! had in common. Let an entry be committed in epoch *g*.
+//! A node's claim is its current epoch *c* and its history *h*. The newest claim in a quorum leads
+//! next. While a node synchronises with the leader of a later epoch *e*, whose history is *H*, it
+//! keeps *c* and changes *h*. It first truncates *h* where it diverges from *H*. It then appends
+//! parts of *H*, or installs a snapshot, which is also a prefix of *H*. Thus *h* is a prefix of *H*
+//! at every moment, and never shorter than their common part. Let an entry be committed in epoch
+//! *g*.
 //!
-//! * If *g* >= *e*, then a quorum holds it with a current epoch of at least *g* > *c*; one of them is in every
-//!   quorum, and this node is not the newest.
-//! * If *g* < *e*, the entry is in *H*. Before, *h* held all that was committed in epochs before *c*, and that
-//!   part is common to *h* and *H*: it stays. If *g* = *c*, then everyone who acknowledged it claims *c*, and
-//!   a history that ends with the entry or later. This node is only newer if its *h* ends later still; but *h*
-//!   is a beginning of *H*, in which entries come in the order of their zxids: so it holds the entry.
+//! * If *g* >= *e*, a quorum holds the entry with a current epoch of at least *g* > *c*. One of its
+//!   members is in every quorum, so this node is not the newest.
+//! * If *g* < *e*, the entry is in *H*. Initially *h* held everything committed in epochs before
+//!   *c*. That part is common to *h* and *H*, so it stays. If *g* = *c*, every node that
+//!   acknowledged the entry claims *c*, and a history that ends with the entry or later. This node
+//!   is newer only if its *h* ends later still. But *h* is a prefix of *H*, whose entries are in
+//!   zxid order, so *h* holds the entry.
 //!
-//! The current epoch comes last, behind the whole of *H* as it was when the leader began
-//! ([`Rules::current_epoch_after_history`]): from then on the claim is that of the leader.
+//! The current epoch is written last, after all of *H* as it was when the leader began
+//! ([`Rules::current_epoch_after_history`]). From then on the node's claim is that of the leader.
 
 use alloc::sync::Arc;
 
@@ -30,8 +32,8 @@ use crate::state::{Context, State};
 use crate::{Message, Phase, Rules, Timer};
 
 impl Follower {
-    /// NEWEPOCH: accepts it, unless a later one was accepted (step f.1.1). It may come again: then the
-    /// leader misses an answer.
+    /// NEWEPOCH: accepts the epoch, unless a later one was accepted (step f.1.1). The leader
+    /// repeats the message when it is missing an answer.
     pub(crate) fn new_epoch<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -59,14 +61,14 @@ impl Follower {
         Becomes::Same
     }
 
-    /// Tells the leader how the history ends, once that is durable.
+    /// Sends the leader a summary of the history, once that is durable.
     pub(super) fn ack_epoch<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
         let counts = state.epochs.leader == Some(self.leader);
         let (epoch, summary) = (state.epoch(), state.summary());
         context.send(self.leader, Message::AckEpoch { epoch, counts, summary });
     }
 
-    /// DIFF: the history is a part of the leader's.
+    /// DIFF: the history is a prefix of the leader's.
     pub(crate) fn diff<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -76,8 +78,8 @@ impl Follower {
         self.begin(state, context, after);
     }
 
-    /// TRUNC: cuts what departs from the leader's history, if the history still ends so. What would cut
-    /// committed entries comes from no correct leader.
+    /// TRUNC: removes the entries that diverge from the leader's history, if the history still ends
+    /// with `last`. Never removes committed entries, since no correct leader asks for that.
     pub(crate) fn trunc<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -92,7 +94,8 @@ impl Follower {
         self.begin(state, context, to);
     }
 
-    /// The leader sends what comes behind `after`, which both have.
+    /// Starts a synchronisation in which the leader sends the entries after the shared entry
+    /// `after`.
     fn begin<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -109,9 +112,9 @@ impl Follower {
         }
     }
 
-    /// SNAP: takes over the leader's snapshot, whose bytes are durable here already, and says so. What it
-    /// holds is committed. A snapshot of an earlier epoch than what is committed before it comes from no
-    /// correct leader.
+    /// SNAP: installs the leader's snapshot and answers with a new summary. The snapshot's data is
+    /// already durable here, and its entries are committed. A snapshot with an earlier epoch than
+    /// the last committed entry is ignored, since no correct leader sends one.
     pub(crate) fn snap<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -131,9 +134,9 @@ impl Follower {
         self.ack_epoch(state, context);
     }
 
-    /// NEWLEADER: with what came before, the history is the leader's. Makes that so and durable, in this
-    /// order: the history, the current epoch, the acknowledgement (step f.2.1). What lies behind in the
-    /// history is of this leader, or departs from its history.
+    /// NEWLEADER: the history now matches the leader's. Makes the history and then the current
+    /// epoch durable, and acknowledges after both (step f.2.1). Entries after `last` are either
+    /// from this leader or diverge from its history.
     pub(crate) fn new_leader<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -159,7 +162,7 @@ impl Follower {
         }
     }
 
-    /// UPTODATE: serves. Where NEWLEADER did not come before, it was lost.
+    /// UPTODATE: starts serving. If NEWLEADER did not arrive first, it was lost.
     pub(crate) fn up_to_date<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -172,7 +175,7 @@ impl Follower {
         self.established(state, context, commit);
     }
 
-    /// The leader is established: serves, once its own history is the leader's.
+    /// Records that the leader is established. Starts serving if the history is synchronised.
     pub(super) fn established<R: Rules>(
         &mut self,
         state: &mut State<R>,

@@ -1,9 +1,10 @@
-//! A leader proposes, and commits what a quorum has acknowledged (phase 3); it makes sure that a quorum still
-//! follows.
+//! A leader proposes entries, commits those that a quorum has acknowledged (phase 3), and checks
+//! that a quorum still follows.
 //!
-//! What a follower gets is one ordered stream: the entries that it lacks, NEWLEADER, what was proposed since.
-//! The published specification sends proposals to everyone who was sent NEWLEADER, and commits to everyone who
-//! has acknowledged it (its issues 1 and 3); here a commit names how far, so that none is missed.
+//! A follower receives one ordered stream: its missing entries, NEWLEADER, and later proposals. The
+//! published specification sends proposals to every node that was sent NEWLEADER, and commits to
+//! every node that has acknowledged it (its issues 1 and 3). Here a commit names its index, so that
+//! none is missed.
 
 use synod_consensus::{Batch, Index};
 use synod_engine::NodeId;
@@ -16,7 +17,7 @@ use crate::state::{Context, State};
 use crate::{Message, Rules, Timer};
 
 impl Leader {
-    /// A follower, or the own disk, has everything up to `index` (step l.3.2).
+    /// Handles an `Ack` from a follower, or from this node for its own disk (step l.3.2).
     pub(crate) fn acked<R: Rules>(&mut self, state: &State<R>, from: NodeId, index: Index) {
         let index = index.min(state.log.last().index);
         if from == state.me() {
@@ -28,8 +29,8 @@ impl Leader {
         }
     }
 
-    /// Commits what a quorum has. Only who acknowledged NEWLEADER counts: what others have may be of an
-    /// epoch that is over, and could still lose against another.
+    /// Commits the entries that a quorum has. Only nodes that acknowledged NEWLEADER count. The
+    /// others may still have an old current epoch, so their history could lose against another.
     pub(super) fn commit<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
         let counts = |synced: bool| synced || !state.rules().proposals_before_newleader_wait();
         let matched = |node: NodeId| {
@@ -51,7 +52,7 @@ impl Leader {
         self.open_bytes = state.log.size_behind(closed);
     }
 
-    /// Time for a heartbeat: sends it to all, and asks whoever does not answer where it is.
+    /// Sends a heartbeat to all followers, and asks those with overdue answers for their position.
     pub(crate) fn heartbeat<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
         context.set_timer(Timer::Ping, state.config.heartbeat());
         let (epoch, commit) = (state.epoch(), state.commit);
@@ -72,7 +73,7 @@ impl Leader {
         self.yield_to_priority(state, context);
     }
 
-    /// Looks again unless a quorum was heard since the last check.
+    /// Starts a new election unless a quorum responded since the last check.
     pub(crate) fn check_quorum<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -91,9 +92,9 @@ impl Leader {
     }
 }
 
-/// Sends a follower the entries that it lacks, as far as its window allows, NEWLEADER where it belongs among
-/// them, or the snapshot in their place. Those that are on disk only are read first. An observer gets what is
-/// committed.
+/// Sends a follower its missing entries, as far as its window allows, with NEWLEADER at its
+/// position among them. Sends the snapshot if they are compacted. Evicted entries are read from
+/// disk first. An observer receives only committed entries.
 pub(super) fn send_entries<R: Rules>(
     state: &mut State<R>,
     context: &mut Context<'_, R>,
@@ -133,7 +134,7 @@ pub(super) fn has_room<R: Rules>(state: &State<R>, progress: &Progress) -> bool 
     progress.window.has_room(config.bounds.max_in_flight_appends, config.bounds.max_in_flight_bytes)
 }
 
-/// Sends entries from the follower's next on, as many as one message may carry.
+/// Sends entries from `progress.next` on, as many as fit into one message.
 pub(super) fn send_run<R: Rules>(
     state: &State<R>,
     context: &mut Context<'_, R>,
@@ -157,7 +158,7 @@ pub(super) fn send_run<R: Rules>(
     context.send_now(peer, message);
 }
 
-/// Tells a follower that has taken over the history that a quorum has it too, and what is committed since.
+/// Sends a synchronised follower UPTODATE once, and afterwards each new commit index.
 pub(super) fn send_commit<R: Rules>(
     state: &State<R>,
     context: &mut Context<'_, R>,

@@ -1,5 +1,5 @@
-//! A leader takes proposals of its followers' users (decision 0007): each once, whatever the network
-//! doubles, and answers with its place before the entry travels.
+//! A leader accepts forwarded proposals (decision 0007). It accepts each once, even if the network
+//! duplicates it, and answers with the index before it sends the entry.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -14,8 +14,9 @@ use crate::state::{Context, State};
 use crate::{Message, Rules, Zab};
 
 impl<R: Rules> Zab<R> {
-    /// A member forwards its user's proposals in an epoch. Who does not lead it refuses them, unless it may
-    /// have led it and appended them: then the follower finds out by itself, or never.
+    /// Handles proposals forwarded in `epoch`. A node that does not lead that epoch refuses them,
+    /// unless it may have led it and appended them. In that case it does not answer, and the
+    /// follower may never learn the outcome.
     pub(crate) fn forwarded(
         &mut self,
         context: &mut Context<'_, R>,
@@ -42,7 +43,7 @@ impl<R: Rules> Zab<R> {
 }
 
 impl Leader {
-    /// A member forwards proposals.
+    /// Queues or refuses the proposals that a member forwarded.
     pub(crate) fn forwarded<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -66,7 +67,7 @@ impl Leader {
         }
     }
 
-    /// Answers what was forwarded and is appended or refused.
+    /// Answers the forwarded proposals that were appended or refused.
     pub(super) fn answer_forwarded<R: Rules>(
         &mut self,
         state: &State<R>,

@@ -1,11 +1,11 @@
-//! A leader changes the members of its group: one voter at a time, or several by way of a joint membership
-//! that it leaves by itself.
+//! Membership changes at the leader: one voter at a time, or several through a joint membership,
+//! which the leader ends automatically.
 //!
-//! A membership counts from the moment that its entry is in the history, as in Raft (§6; thesis §4.1), for
-//! every quorum: who accepts an epoch, who takes over a history, who acknowledges. ZooKeeper's
-//! reconfiguration lets the new one count once a quorum of the old and one of the new have acknowledged the
-//! entry; where several voters change, the joint membership asks for the same. Why it is safe is written in
-//! `docs/decisions/0013-zab.md`.
+//! A membership takes effect as soon as its entry is in the history, as in Raft (§6; thesis §4.1).
+//! It applies to every quorum: for accepting an epoch, adopting a history, and acknowledging
+//! entries. In ZooKeeper's reconfiguration, the new membership takes effect once quorums of both
+//! the old and the new one have acknowledged the entry. When several voters change, the joint
+//! membership requires the same. `docs/decisions/0013-zab.md` explains why this is safe.
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -21,7 +21,7 @@ use crate::role::{Becomes, Leader};
 use crate::state::{Context, State};
 
 impl Leader {
-    /// A change of members: an entry that counts at once.
+    /// Handles a membership change. Its entry takes effect as soon as it is appended.
     pub(crate) fn change<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -39,14 +39,15 @@ impl Leader {
         }
     }
 
-    /// What the wishes lead to, if the time has come, the observers among the new voters have caught up, and
-    /// so many answer that the change can be committed.
+    /// Computes the membership after the changes in `wishes`. A change must be allowed now, new
+    /// voters must have caught up, and enough voters must respond to commit it.
     pub(super) fn next_members<R: Rules>(
         &self,
         state: &State<R>,
         wishes: &[Change],
     ) -> Result<Membership, Refusal> {
-        // Who joins an epoch acknowledges its leader's whole history (phase 2).
+        // ZAB has no arbiters: a node that joins an epoch acknowledges the leader's whole history
+        // (phase 2).
         if wishes.iter().any(Change::adds_arbiter) {
             return Err(Refusal::BadChange(BadChange::NoArbiters));
         }
@@ -61,7 +62,7 @@ impl Leader {
         members.changed(wishes, (state.me(), state.log.last().index), |node| self.standing(node))
     }
 
-    /// Appends a membership, and sends the log to whom it names.
+    /// Appends a membership entry and starts replicating to its members.
     pub(super) fn store_members<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -74,8 +75,8 @@ impl Leader {
         self.follow_members(state);
     }
 
-    /// Sends the log to every member, from scratch to one that lost its data; to one that leaves, until it
-    /// knows.
+    /// Updates the set of followers from the membership. A member that lost its data starts from
+    /// scratch. A removed member is kept until it learns of its removal.
     pub(super) fn follow_members<R: Rules>(&mut self, state: &State<R>) {
         let members = state.members.current();
         for member in members.iter().filter(|member| member.node != state.me()) {
@@ -89,8 +90,9 @@ impl Leader {
         strangers.for_each(|(_, progress)| progress.presence.leave(state.members.since()));
     }
 
-    /// Once a joint change is committed, leaves it; once this node's own removal is, hands over to the best
-    /// voter, or steps down if none takes it; hands over, too, if it should never lead.
+    /// Leaves a joint membership once it is committed. Once this node's own removal is committed,
+    /// transfers leadership to the best voter, or steps down if none takes over. Also transfers
+    /// leadership if this node has priority 0.
     pub(super) fn settle_members<R: Rules>(
         &mut self,
         state: &mut State<R>,
@@ -118,7 +120,7 @@ impl Leader {
         Becomes::Same
     }
 
-    /// What it knows of the other members.
+    /// The status of the other members.
     pub(crate) fn peers(&self) -> Vec<Peer> {
         let peers = self.followers.iter().filter(|(_, progress)| !progress.presence.is_leaving());
         let peer = |(node, progress): (&NodeId, &Progress)| Peer {

@@ -1,4 +1,4 @@
-//! A follower lacks entries that are no longer in memory: they are read from disk, sent, and dropped
+//! Serves a follower that needs evicted entries: they are read from disk, sent, and dropped
 //! (decision 0007).
 
 use alloc::vec::Vec;
@@ -14,9 +14,9 @@ use crate::role::leader::synchronisation::send_snapshot;
 use crate::state::{Context, State};
 
 impl Leader {
-    /// Entries that were read for a follower: sends what it lacks of them, as far as its window allows.
-    /// What is read may have been replaced since; an entry of the index and epoch that the log has there
-    /// is the one (invariant 2). Nothing, if it could not be read.
+    /// Sends a follower the entries that were read from disk for it, as far as its window allows.
+    /// Entries on disk may have been replaced since, so only those whose index and epoch match the
+    /// log are sent (invariant 2). `batches` is empty if the read failed.
     pub(crate) fn log_read<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -41,20 +41,21 @@ impl Leader {
         }
     }
 
-    /// Up to here the log may be evicted, as far as its own disk and the state machine go. What it took
-    /// over may not be durable yet; it is before it is read.
+    /// The last index that may be evicted: applied, and durable locally. Entries from earlier
+    /// epochs may not be durable yet, but will be before they are read back.
     pub(crate) fn evictable<R: Rules>(&self, state: &State<R>) -> Index {
         state.applied.min(self.stored.max(self.began))
     }
 
-    /// Gives up what is being read.
+    /// Aborts all disk reads in progress.
     pub(super) fn abort_reads<R: Rules>(&self, context: &mut Context<'_, R>) {
         let reading: Vec<_> = self.followers.values().filter_map(|it| it.reading).collect();
         reading.into_iter().for_each(|(task, _)| context.abort_task(task));
     }
 }
 
-/// Reads what a follower needs next, about as much as one append carries; one such read at a time.
+/// Starts reading a follower's next entries from disk, about one message's worth. At most one read
+/// runs per follower.
 pub(super) fn read_for<R: Rules>(
     state: &mut State<R>,
     context: &mut Context<'_, R>,
@@ -74,8 +75,8 @@ pub(super) fn read_for<R: Rules>(
     context.start_task(task, Task::ReadLog { first, last });
 }
 
-/// What a follower needs next cannot be read now: it gets the snapshot if that reaches as far, and is
-/// tried again at the next heartbeat if not.
+/// Handles a failure to read a follower's next entries. Sends the snapshot if it covers the next
+/// entry. Otherwise retries at the next heartbeat.
 fn unread<R: Rules>(
     state: &State<R>,
     context: &mut Context<'_, R>,
@@ -89,15 +90,15 @@ fn unread<R: Rules>(
     }
 }
 
-/// Whether entries from its next on may be sent to a follower.
+/// Whether entries from `progress.next` on may be sent to the follower.
 fn can_take<R: Rules>(state: &State<R>, progress: &Progress) -> bool {
     progress.is_sent_entries()
         && has_room(state, progress)
         && progress.next.previous().and_then(|index| state.entry_at(index)).is_some()
 }
 
-/// The entries of a batch from `next` on, as far as they are the log's and committed: what is not, is in
-/// memory.
+/// The entries of `batch` from `next` on that are still in the log and committed. Uncommitted
+/// entries are in memory.
 fn shared_run<R: Rules>(state: &State<R>, batch: &Batch, next: Index) -> Option<Batch> {
     let is_shared = batch.first() <= next && state.log.epoch_at(next) == Some(batch.epoch());
     let end = state.log.last_of_epoch(batch.epoch()).filter(|_| is_shared)?;

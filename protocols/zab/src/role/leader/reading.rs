@@ -1,5 +1,5 @@
-//! A leader confirms that it leads before it answers reads, its own user's and its followers': a round of
-//! pings after they were asked. ZooKeeper's own `sync` takes no such round, and so may be stale.
+//! A leader confirms its leadership with a round of pings before it answers reads from its local
+//! user or from followers. ZooKeeper's own `sync` has no such round, so it may be stale.
 
 use synod_consensus::{Event, Refusal};
 use synod_engine::{NodeId, Token};
@@ -10,7 +10,7 @@ use crate::state::{Context, State};
 use crate::{Message, Rules};
 
 impl Leader {
-    /// A linearizable read to confirm, in the round that the next flush opens.
+    /// Queues a linearizable read for the round that the next flush opens.
     pub(crate) fn read<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -27,8 +27,7 @@ impl Leader {
         }
     }
 
-    /// A follower asks for the reads of its user; they join the same round. What a stranger asks is not
-    /// answered.
+    /// Queues a follower's read-index request for the next round. An unknown sender gets no answer.
     pub(crate) fn read_asked<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -43,7 +42,7 @@ impl Leader {
         }
     }
 
-    /// A follower confirms a read round.
+    /// Handles a follower's confirmation of a read round.
     pub(crate) fn round_confirmed<R: Rules>(
         &mut self,
         state: &State<R>,

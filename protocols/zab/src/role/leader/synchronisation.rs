@@ -1,11 +1,12 @@
-//! A leader makes its followers' histories like its own (phase 2), each by what it lacks: DIFF, TRUNC or SNAP.
-//! Late ones come to it in phase 3, and are treated the same.
+//! A leader synchronises each follower's history with its own (phase 2), by DIFF, TRUNC or SNAP.
+//! Followers that join during phase 3 are treated the same way.
 //!
-//! Where two histories part is found by epochs. The entries of an epoch are all of one leader, in order, and
-//! follow what that leader began with; so two histories with entries of the same epoch are the same up to the
-//! shorter one's last entry of that epoch. A follower says with which entry each epoch ends in its history; the
-//! newest epoch that both have tells where they part. A zxid alone would not: the follower's last may be one
-//! that the leader's history never held, between two that it does.
+//! The point of divergence is found by epochs. All entries of an epoch come from one leader, in
+//! order, and follow that leader's initial history. Two histories with entries of the same epoch
+//! therefore agree up to the shorter one's last entry of that epoch. A follower reports the last
+//! entry of each epoch in its history, and the newest shared epoch gives the point of divergence. A
+//! zxid alone is not enough: the follower's last entry may be one that the leader never had,
+//! between two that it has.
 
 use synod_consensus::{Epoch, Index};
 use synod_engine::NodeId;
@@ -18,8 +19,8 @@ use crate::state::{Context, State};
 use crate::{Message, Rules};
 
 impl Leader {
-    /// A node follows (step l.1.1, for one that is late). If it accepted a later epoch of a leader that came
-    /// to nothing, it can take none from this one: the group needs a newer epoch.
+    /// Handles a late `FollowerInfo` (step l.1.1). A node that accepted a later epoch from a failed
+    /// leader cannot accept this one, so the group needs a newer epoch.
     pub(crate) fn follower_info<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -37,8 +38,8 @@ impl Leader {
         Becomes::Same
     }
 
-    /// A follower accepted the epoch, and says how its history ends. What it said before it acknowledged more
-    /// is late.
+    /// Handles a follower's acceptance of the epoch, with its summary. A summary that ends before
+    /// the acknowledged index is stale and ignored.
     pub(crate) fn epoch_acked(&mut self, from: NodeId, summary: Summary) {
         if let Some(progress) = self.followers.get_mut(&from) {
             progress.presence.hear();
@@ -48,7 +49,7 @@ impl Leader {
         }
     }
 
-    /// A follower, or the own disk, has taken over the history (step l.2.2).
+    /// Handles `AckNewLeader` from a follower, or from this node for its own disk (step l.2.2).
     pub(crate) fn new_leader_acked<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -65,14 +66,15 @@ impl Leader {
         }
     }
 
-    /// A session of the link to a follower ended: what was under way may be lost. It will say so.
+    /// Handles a closed link to a follower. Messages in flight may be lost, and the follower will
+    /// report its position again.
     pub(crate) fn link_closed(&mut self, peer: NodeId) {
         if let Some(progress) = self.followers.get_mut(&peer) {
             progress.enter(Stage::Away);
         }
     }
 
-    /// A new session of the link to a member began: calls it.
+    /// Pings a member when a new session of its link begins.
     pub(crate) fn link_opened<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -84,13 +86,13 @@ impl Leader {
         }
     }
 
-    /// Whether a follower that was heard lately installs a snapshot.
+    /// Whether a responsive follower is installing a snapshot.
     pub(crate) fn installs(&self) -> bool {
         self.followers.values().any(|progress| progress.presence.is_heard() && progress.installs())
     }
 }
 
-/// Begins to send a follower what it lacks.
+/// Starts sending a follower its missing entries.
 pub(super) fn begin<R: Rules>(
     state: &State<R>,
     context: &mut Context<'_, R>,
@@ -117,15 +119,16 @@ pub(super) fn begin<R: Rules>(
     progress.next = after.index.next();
 }
 
-/// Where two histories part.
+/// The point at which two histories diverge.
 struct Agreement {
     /// An entry that both hold.
     entry: EntryId,
-    /// Whether it is the last such entry.
+    /// Whether `entry` is the last entry that both hold.
     is_exact: bool,
 }
 
-/// Where a follower's history parts from the leader's; `None` if that is compacted here.
+/// Finds where a follower's history diverges from the leader's. `None` if that point is compacted
+/// here.
 fn agreement<R: Rules>(state: &State<R>, summary: &Summary) -> Option<Agreement> {
     let shared = |run: &EntryId| {
         let own = state.log.last_of_epoch(run.epoch)?;
@@ -140,8 +143,9 @@ fn agreement<R: Rules>(state: &State<R>, summary: &Summary) -> Option<Agreement>
     Some(Agreement { entry, is_exact })
 }
 
-/// Sends the newest snapshot; the follower says how its history ends once it has installed it. Where there is
-/// none, nothing was compacted: who has nothing in common with this history is of no group of this node's.
+/// Sends the newest snapshot. The follower answers with a new summary once it has installed it.
+/// Without a snapshot nothing was compacted, so a follower with no shared entry belongs to another
+/// group.
 pub(super) fn send_snapshot<R: Rules>(
     state: &State<R>,
     context: &mut Context<'_, R>,

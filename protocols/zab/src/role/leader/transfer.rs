@@ -1,16 +1,17 @@
-//! A leader hands over: it brings its successor up to date, appends nothing more meanwhile, and tells all to
-//! follow that one.
+//! Leadership transfer. The leader stops appending, brings its successor up to date, and asks all
+//! nodes to follow the successor.
 //!
-//! ZAB has nothing like it, and needs no more for it than an oracle's word: whom a node follows is no matter of
-//! safety, since whoever is followed must still find a quorum that accepts a later epoch and has no newer
-//! history. So the leader says whom to follow, and follows itself; no election is held. If the successor
-//! does not answer, everyone looks after a while.
+//! ZAB has no transfer, but a hint is enough to add one. The choice of a node to follow does not
+//! affect safety: that node must still find a quorum that accepts a later epoch and has no newer
+//! history. The leader therefore names the successor and follows it too, without an election. If
+//! the successor does not answer, all nodes start an election after a timeout.
 //!
-//! What is proposed meanwhile waits, within the same bounds as ever: it is appended if the leader gives up,
-//! after a sync limit, and refused with the successor's name if it does not.
+//! New proposals wait, within the usual limits. They are appended if the leader abandons the
+//! transfer after a sync limit. Otherwise they are refused, naming the successor.
 //!
-//! A request for a transfer ends exactly once: when it is known who leads next, or that nobody took over.
-//! Next: [`Takeover`](synod_log::Takeover) for who is a successor unasked.
+//! A transfer request ends exactly once: when the next leader is known, or when no node took over.
+//!
+//! Next: [`Takeover`](synod_log::Takeover) for transfers by priority.
 
 use synod_consensus::{Event, Refusal};
 use synod_engine::{NodeId, Token};
@@ -22,8 +23,9 @@ use crate::state::{Context, State};
 use crate::{Message, Rules, Timer};
 
 impl Leader {
-    /// Hands over to `successor`, or to the best there is. A request waits for no other: while one is
-    /// under way the next is refused, but what the leader wanted by itself yields.
+    /// Transfers leadership to `successor`, or to the best eligible member. Requests are not
+    /// queued: while one is in progress the next is refused. A transfer that the leader started
+    /// itself is overridden.
     pub(crate) fn transfer<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -45,7 +47,7 @@ impl Leader {
         }
     }
 
-    /// From here on nothing is appended.
+    /// Starts a transfer. No proposals are appended until it ends.
     pub(super) fn begin_transfer<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -57,8 +59,8 @@ impl Leader {
         self.transfer = Some(Transfer::to(successor, token));
     }
 
-    /// Tells all to follow the successor, and does so itself, once that has everything and all of it is
-    /// committed.
+    /// Sends `HandOver` to all followers and follows the successor, once the successor has the
+    /// whole history and all of it is committed.
     pub(super) fn hand_over<R: Rules>(
         &self,
         state: &State<R>,
@@ -80,12 +82,12 @@ impl Leader {
         Becomes::Follower { leader: successor }
     }
 
-    /// The successor did not catch up in time: goes on leading.
+    /// Abandons a transfer whose successor did not catch up in time. This node remains leader.
     pub(crate) fn give_up_transfer<R: Rules>(&mut self, context: &mut Context<'_, R>) {
         context.emit_all_now(self.transfer.take().and_then(Transfer::give_up));
     }
 
-    /// Whether this request was for a transfer that is under way, which ends so.
+    /// Cancels the transfer that `token` requested. Returns whether there was one.
     pub(super) fn cancel_transfer<R: Rules>(
         &mut self,
         context: &mut Context<'_, R>,
@@ -100,7 +102,8 @@ impl Leader {
         false
     }
 
-    /// At a heartbeat: hands over if a voter of higher priority is there for long enough.
+    /// Starts a transfer if a voter of higher priority has been eligible for long enough. Called at
+    /// each heartbeat.
     pub(super) fn yield_to_priority<R: Rules>(
         &mut self,
         state: &State<R>,
@@ -114,7 +117,7 @@ impl Leader {
         }
     }
 
-    /// Those that may lead in its place.
+    /// The members that are eligible to succeed this leader.
     pub(super) fn successors<R: Rules>(
         &self,
         state: &State<R>,
@@ -122,7 +125,7 @@ impl Leader {
         state.members.successors(state.me(), |node| self.standing(node))
     }
 
-    /// How far a follower is.
+    /// A follower's replication progress.
     pub(super) fn standing(&self, node: NodeId) -> Option<Standing> {
         self.followers.get(&node).map(Progress::standing)
     }
