@@ -1,5 +1,6 @@
-//! How many events a second the simulator makes of five nodes on one core, with a register on them, the default
-//! faults, and all invariants after every step: `cargo run --release -p synod-raft --example speed [SEEDS]`.
+//! Measures the simulator's events per second on one core, for five nodes with a register, the
+//! default faults, and all invariants checked after every step: `cargo run --release -p synod-raft
+//! --example speed [SEEDS]`.
 
 #![allow(
     clippy::disallowed_types,

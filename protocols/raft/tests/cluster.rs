@@ -9,15 +9,15 @@ use synod_stage::Timers;
 
 use crate::driver::{Node, config, lived};
 
-/// A message on its way.
+/// A message in flight.
 pub(crate) type Envelope = synod_stage::Envelope<Message>;
 
-/// Nodes of Raft, and what is between them.
+/// Raft nodes and the network between them.
 pub(crate) type Cluster<R = Sound> = synod_stage::Cluster<Raft<R>, Invariants>;
 
 /// Clusters that keep all rules.
 pub(crate) trait Founded {
-    /// A new one of so many nodes.
+    /// Starts a new cluster of `nodes` nodes.
     fn start(nodes: u64) -> Self;
 
     /// Three nodes: 1 leads, and has compacted the 21 entries it committed with 2 while 3 was cut off.
@@ -49,7 +49,7 @@ impl Founded for Cluster {
     }
 }
 
-/// What only Raft's clusters do.
+/// Cluster helpers that are specific to Raft.
 pub(crate) trait RaftCluster<R: Rules> {
     /// Nodes in `term` whose logs hold entries of these terms.
     fn with_logs(term: u64, logs: &[&[u64]], config: impl Fn(u64) -> Config<R>) -> Self;

@@ -1,4 +1,4 @@
-//! One node of Raft on a bench, and what tests say to it.
+//! A harness for one Raft node, and constructors for the messages that tests send to it.
 //!
 //! Read on: [`synod_stage::Node`], [`crate::cluster`].
 
@@ -15,7 +15,7 @@ pub(crate) use synod_stage::words::{add, batches, entry, founders, snapshot};
 /// A node of Raft and its driver.
 pub(crate) type Node<R = Sound> = synod_stage::Node<Raft<R>>;
 
-/// What a test asks of a node that keeps all rules.
+/// Constructors for a node that keeps all rules.
 pub(crate) trait Whole {
     /// Node `id` of a new cluster of `voters`, started.
     fn founder(id: u64, voters: u64) -> Self;
@@ -34,9 +34,9 @@ impl Whole for Node {
     }
 }
 
-/// What only Raft's nodes do.
+/// Node helpers that are specific to Raft.
 pub(crate) trait RaftNode {
-    /// The terms of all its entries, from index 1 on where nothing is compacted.
+    /// The terms of all entries in the log, from index 1 on if nothing is compacted.
     fn terms(&self) -> Vec<u64>;
 
     /// Wins pre-vote and election with the help of `peers`.
@@ -72,7 +72,7 @@ pub(crate) fn config_with<R: Rules>(id: u64, voters: u64, rules: R) -> Config<R>
     Config::with_rules(NodeId(id), (1..=voters).map(NodeId), rules)
 }
 
-/// The records of a node that has lived.
+/// The records that an earlier run of a node left on disk.
 pub(crate) fn lived(
     voters: u64,
     term: u64,
@@ -108,7 +108,7 @@ pub(crate) fn vote(term: u64, last: EntryId) -> Message {
     Message::Vote { term: Epoch(term), last, transfer: false }
 }
 
-/// RequestVote of whom its leader wishes in its place.
+/// RequestVote from the target of a leadership transfer.
 pub(crate) fn wished_vote(term: u64, last: EntryId) -> Message {
     Message::Vote { term: Epoch(term), last, transfer: true }
 }

@@ -1,8 +1,8 @@
-//! What was said and written by a released version is understood, and said and written the same, for
-//! as long as that version is spoken.
+//! Messages and records of a released version must decode and encode identically for as long as
+//! that version is supported.
 //!
-//! The bytes never change. Whoever changes [`Message`] or [`Record`] gives the protocol between nodes, or
-//! the log, another version, keeps the old type to convert from and to, and freezes the new bytes here.
+//! The bytes never change. To change [`Message`] or [`Record`], give the peer protocol or the log a
+//! new version, keep the old type for conversion in both directions, and freeze the new bytes here.
 
 #![allow(clippy::unwrap_used, reason = "what cannot be read has changed")]
 
@@ -132,7 +132,7 @@ fn messages_of_versions_2_and_3() {
     assert_frozen(&messages(), include_str!("frozen/messages_2.txt"));
 }
 
-/// Between nodes of version 4 a member may be an arbiter.
+/// Since version 4 of the peer protocol, a member may be an arbiter.
 #[test]
 fn members_since_version_4() {
     let arbiter = Member { seat: Seat::Arbiter, priority: 0, ..Member::founder(NodeId(6)) };

@@ -12,7 +12,7 @@ use synod_raft::{Config, Invariants, Lease, RULES, Raft, Rules};
 use synod_sim::replicated::{Answer, Call, Replica, Replicated};
 use synod_sim::{ClientId, Mix, Outside, Plan, Report, Sim, Transport, Workload};
 
-/// Knows the last write that it has applied.
+/// A state machine that stores the index of the last applied write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct LastWrite(Index);
 
@@ -48,11 +48,11 @@ impl StateMachine for LastWrite {
 
 /// Clients that read anywhere, and write where they believe the leader to be.
 struct Load {
-    /// Where each writes.
+    /// The node to which each client writes.
     targets: Vec<usize>,
-    /// The last write of which anybody heard that it is done.
+    /// The last write that was acknowledged to any client.
     acknowledged: Index,
-    /// Reads under way: what they must see, and who serves them.
+    /// Pending reads: the write that each must see, and the node that serves it.
     reads: BTreeMap<u64, (Index, NodeId)>,
     leader: Option<NodeId>,
 }
@@ -126,7 +126,7 @@ impl<R: Rules> Workload<Raft<R>, Replica<LastWrite>> for Load {
     }
 }
 
-/// What a run is about: how nodes read, what they lack, and what happens to them.
+/// The parameters of a run: lease setting, rules, faults and transport.
 #[derive(Clone)]
 struct Run<R> {
     lease: Option<Lease>,
@@ -204,7 +204,7 @@ fn found<R: Rules>(planted: &Run<R>, seeds: Range<u64>) -> Option<String> {
     })
 }
 
-/// What finds nothing where something is wrong would prove nothing.
+/// Shows that the checker can fail: it must detect the injected bugs.
 #[test]
 fn a_stale_read_is_found_when_a_rule_about_reads_is_taken_out() {
     let faults = [

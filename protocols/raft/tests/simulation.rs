@@ -54,7 +54,8 @@ fn members_come_and_go_under_faults() {
     assert_reached(&reached, &points);
 }
 
-/// As in a node that hosts both. Each tells the others its own name at every start.
+/// Raft and gossip run side by side, as in a node that hosts both. Each node gossips its own name
+/// at every start.
 #[test]
 fn gossip_stands_beside_raft_and_neither_minds_the_other() {
     let heard = AtomicUsize::new(0);
@@ -95,7 +96,7 @@ fn figure_3_holds_over_datagrams() {
     assert!(reached.count("a pull cut entries") > 0, "most pulls only add");
 }
 
-/// What every batch must have met.
+/// Coverage points that every batch of runs must reach.
 const POINTS: [&str; 11] = [
     "leader elected",
     "election under load",

@@ -1,5 +1,5 @@
-//! Arbiters, which vote and hold no log. They are in none of the papers; the model is MongoDB's, and what must hold
-//! is all that holds without them.
+//! Arbiters, which vote and hold no log. The papers have none; the model is MongoDB's. All
+//! invariants must hold with them too.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ fn add_arbiter(id: u64) -> Change {
     Change::AddArbiter { node, contact }
 }
 
-/// Node 1 leads so many nodes that hold the log, and an arbiter, which comes last.
+/// Node 1 leads `holders` nodes that hold the log, and an arbiter with the highest id.
 fn group<R: Rules>(holders: u64, rules: R) -> Cluster<R> {
     let config = |id| {
         let mut config = config_with(id, holders, rules);
@@ -40,7 +40,7 @@ fn role<R: Rules>(cluster: &Cluster<R>, id: u64) -> Role {
     cluster.nodes[&id].view().role
 }
 
-/// A campaign with real time before it, since everybody promised its vote to nobody.
+/// Campaigns after a delay, so that the lease promise has expired.
 fn campaign(cluster: &mut Cluster, id: u64) {
     cluster.at(id, |node| node.wait(Duration::from_secs(1)));
     cluster.campaign(id);
@@ -62,7 +62,8 @@ fn an_arbiter_is_heard_and_gets_no_entry() {
     cluster.assert_sound();
 }
 
-/// The secondary of primary, secondary and arbiter is lost: reads go on, writes wait.
+/// In a group of primary, secondary and arbiter, the secondary is lost: reads continue, writes
+/// wait.
 #[test]
 fn a_leader_with_its_arbiter_reads_and_commits_nothing() {
     let mut cluster = group(2, Sound);
@@ -143,7 +144,8 @@ fn an_arbiter_keeps_its_vote_when_it_starts_again() {
     assert_eq!(asked(&mut cluster, 1), Some(vote_reply(9, true)));
 }
 
-/// What a node acknowledged as a voter may be all that keeps a stale candidate from winning by an old membership.
+/// Entries that a node acknowledged as a voter may be all that keeps a stale candidate from winning
+/// under an old membership.
 #[test]
 fn an_arbiter_that_held_the_log_before_still_answers_for_it() {
     let mut cluster = group(4, Sound);
@@ -209,7 +211,7 @@ fn an_arbiter_that_is_removed_is_asked_nothing_more() {
     cluster.assert_sound();
 }
 
-/// The story of the rule.
+/// The scenario for the rule `arbiters_hold_nothing`.
 pub(crate) fn an_arbiter_is_counted(rules: Without) -> Option<String> {
     let mut cluster = group(2, rules);
     cluster.isolate(&[2]);

@@ -23,7 +23,7 @@ fn is_pulled(envelope: &Envelope) -> bool {
     matches!(envelope.message, Message::Pulled { .. })
 }
 
-/// Everyone hears `hub`, and nobody else hears anybody.
+/// Cuts all links except those to and from `hub`.
 fn star<R: Rules>(cluster: &mut Cluster<R>, hub: u64) {
     let ids: Vec<u64> = cluster.nodes.keys().copied().collect();
     for a in &ids {
@@ -32,7 +32,8 @@ fn star<R: Rules>(cluster: &mut Cluster<R>, hub: u64) {
     }
 }
 
-/// The constrained shape: 1, 2, 3 and 4 went on while 5 was away; then 1 died, and all hear 5 only.
+/// The constrained partition: 1, 2, 3 and 4 continued while 5 was away. Then 1 died, and the others
+/// can reach only 5.
 fn constrained(logs: &[&[u64]], term: u64, max_append_bytes: usize) -> Cluster {
     let voters = logs.len() as u64;
     let mut cluster = Cluster::with_logs(term, logs, |id| {
@@ -57,7 +58,8 @@ fn the_only_node_that_is_heard_catches_up_and_leads() {
     cluster.assert_sound();
 }
 
-/// What it lacks comes in pieces, some of which are lost, and it may crash after any of them.
+/// Missing entries arrive in pieces. Some pieces are lost, and the puller may crash after any of
+/// them.
 #[test]
 fn a_log_is_pulled_piece_by_piece_over_losses_and_crashes() {
     let better: &[u64] = &[1, 1, 2, 2, 2, 4, 4];
@@ -79,7 +81,7 @@ fn a_log_is_pulled_piece_by_piece_over_losses_and_crashes() {
     assert_eq!(cluster.nodes[&5].terms()[..7], *better);
 }
 
-/// It takes the best log that it finds, and what of its own departs from that is gone.
+/// The puller takes the best log that it finds, and drops its own diverging entries.
 #[test]
 fn the_best_of_the_better_logs_is_taken() {
     let logs: &[&[u64]] =
@@ -91,7 +93,7 @@ fn the_best_of_the_better_logs_is_taken() {
     cluster.assert_sound();
 }
 
-/// While a leader is heard nobody serves a pull, and nobody takes one in.
+/// A node with a live leader neither serves nor accepts a pull.
 #[test]
 fn nothing_is_pulled_where_there_is_a_leader() {
     let mut cluster = Cluster::start(3);
@@ -117,8 +119,8 @@ fn nothing_is_pulled_where_there_is_a_leader() {
     assert!(matches!(&answer[..], [Message::Pulled { last, .. }] if *last == entry(2, 1)));
 }
 
-/// A piece acknowledges nothing, is durable before it is campaigned with, and counts for a log that is
-/// behind and for no other.
+/// A piece is not acknowledged, is durable before the campaign, and is accepted only by a log that
+/// is behind.
 #[test]
 fn a_piece_counts_only_for_a_log_that_is_behind() {
     let mut node = crate::driver::Node::with_log(1, 3, 3, &[1, 1, 3]);
@@ -151,7 +153,7 @@ fn a_piece_counts_only_for_a_log_that_is_behind() {
     assert_eq!(node.terms(), [1, 1, 2, 3, 3]);
 }
 
-/// What is committed is never cut, whatever a peer sends.
+/// Committed entries are never truncated, whatever a peer sends.
 #[test]
 fn a_piece_that_contradicts_what_is_committed_is_ignored() {
     let mut node = crate::driver::Node::with_log(1, 3, 3, &[1, 1]);
@@ -162,7 +164,7 @@ fn a_piece_that_contradicts_what_is_committed_is_ignored() {
     assert_eq!(node.terms(), [1, 1, 3]);
 }
 
-/// A leader that comes up meanwhile counts, and what is still on its way does not.
+/// Once a leader appears, pieces still in flight are ignored.
 #[test]
 fn a_pull_ends_when_a_leader_is_heard() {
     let mut node = crate::driver::Node::with_log(1, 3, 3, &[1]);
@@ -182,7 +184,7 @@ fn group_where_2_never_leads() -> Cluster<Sound> {
     cluster
 }
 
-/// The only up-to-date node may not lead: another one takes over what it has.
+/// The only up-to-date node may not lead, so another node pulls its entries.
 #[test]
 fn what_only_a_node_of_priority_0_has_is_not_lost_and_stops_nobody() {
     let mut cluster = group_where_2_never_leads();
@@ -198,7 +200,7 @@ fn what_only_a_node_of_priority_0_has_is_not_lost_and_stops_nobody() {
     cluster.assert_sound();
 }
 
-/// The same, where it has not heard yet that the terms went on.
+/// The only up-to-date node may not lead, and is still in an earlier term.
 #[test]
 fn a_node_of_priority_0_in_an_earlier_term_is_pulled_from() {
     let mut cluster = group_where_2_never_leads();
@@ -206,7 +208,7 @@ fn a_node_of_priority_0_in_an_earlier_term_is_pulled_from() {
     cluster.isolate(&[3]);
     cluster.at(1, |node| node.propose(21, "x"));
     cluster.settle();
-    // Node 1 restarts, gets the vote of 3, and dies before it leads; 2 hears nothing of that.
+    // Node 1 restarts, gets the vote of 3, and dies before it leads. Node 2 receives none of this.
     cluster.heal();
     cluster.isolate(&[2]);
     cluster.reboot(1);
@@ -222,7 +224,7 @@ fn a_node_of_priority_0_in_an_earlier_term_is_pulled_from() {
     cluster.assert_sound();
 }
 
-/// A healthy group never pulls: whoever's log is good campaigns a moment later.
+/// A healthy group never pulls, because a node with an up-to-date log campaigns a moment later.
 #[test]
 fn nobody_pulls_where_a_good_candidate_is_heard() {
     let mut cluster = Cluster::with_logs(1, &[&[1, 1], &[1, 1], &[1]], |id| config(id, 3));
@@ -237,8 +239,9 @@ fn nobody_pulls_where_a_good_candidate_is_heard() {
     assert_eq!(cluster.nodes[&2].view().role, Role::Leader);
 }
 
-/// The rule's story. Before it hears of the new leader 1, node 3 pulls from 2, whose log is better. The
-/// piece is late: 3 has followed 1 meanwhile, who counted it for an entry that the piece would cut.
+/// The scenario for the rule `catch_up_on_better_log_only`. Before it learns of the new leader 1,
+/// node 3 pulls from 2, whose log is better. The piece is late: 3 has followed 1 meanwhile, which
+/// counted it for an entry that the piece would truncate.
 pub(crate) fn a_piece_comes_late(rules: Without) -> Option<String> {
     let logs: &[&[u64]] = &[&[1], &[1, 2], &[1]];
     let mut cluster = Cluster::with_logs(2, logs, |id| config_with(id, 3, rules));
@@ -256,8 +259,9 @@ pub(crate) fn a_piece_comes_late(rules: Without) -> Option<String> {
     Some(format!("{}: {}", violation.invariant, violation.detail))
 }
 
-/// Node 1 leads term 3 and brings 4 up to date as far as entry 6 of term 1. Then 4 and 5 are cut off together,
-/// and 4 pulls another entry 6, of term 2, while 1 commits its own with 2 and 3. Then all hear all again.
+/// Node 1 leads term 3 and brings 4 up to date as far as entry 6 of term 1. Then 4 and 5 are cut
+/// off together, and 4 pulls another entry 6, of term 2, while 1 commits its own with 2 and 3. Then
+/// the partition heals.
 fn pulled_what_was_acknowledged<R: Rules>(rules: R) -> Cluster<R> {
     let logs: &[&[u64]] = &[&[1; 8], &[1; 4], &[1; 4], &[1; 3], &[1, 1, 1, 1, 1, 2]];
     let mut cluster = Cluster::with_logs(2, logs, |id| {
@@ -287,7 +291,8 @@ fn pulled_what_was_acknowledged<R: Rules>(rules: R) -> Cluster<R> {
     cluster
 }
 
-/// The rule's story. Node 1 believes that the log of 4 is still its own up to entry 6, and says so.
+/// The scenario for the rule `new_term_before_cut`. Node 1 believes that the log of 4 still matches
+/// its own up to entry 6, and sends that in a heartbeat.
 pub(crate) fn a_leader_lives_on_while_its_follower_pulls(rules: Without) -> Option<String> {
     let mut cluster = pulled_what_was_acknowledged(rules);
     cluster.at(1, |node| node.fire(Timer::Heartbeat));
@@ -296,7 +301,7 @@ pub(crate) fn a_leader_lives_on_while_its_follower_pulls(rules: Without) -> Opti
     Some(format!("{}: {}", violation.invariant, violation.detail))
 }
 
-/// Its leader is not heard any more, and the next one finds where their logs depart.
+/// The node rejects its old leader, and the next leader finds where their logs diverge.
 #[test]
 fn a_log_that_cut_what_it_acknowledged_is_repaired() {
     let mut cluster = pulled_what_was_acknowledged(Sound);

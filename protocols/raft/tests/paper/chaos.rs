@@ -1,6 +1,6 @@
-//! Random schedules: messages lost, doubled and reordered, disks that take their time, crashes,
-//! partitions, proposals, reads, snapshots. What the users are told is checked by what must be true
-//! of any replicated log, without a look into the nodes.
+//! Random schedules: lost, duplicated and reordered messages, slow disks, crashes, partitions,
+//! proposals, reads, snapshots. The events reported to users are checked against the guarantees of
+//! any replicated log, without inspecting the nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,11 +13,11 @@ use synod_raft::{Config, Rules};
 use crate::cluster::{Cluster, RaftCluster as _};
 use crate::driver::{Disk, snapshot};
 
-/// What a user waits for.
+/// A user's pending request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Waits {
     Proposal,
-    /// A read, and what was committed anywhere when it was asked for.
+    /// A read, with the highest index committed anywhere when it was requested.
     Read(u64),
     Transfer,
 }
@@ -26,11 +26,11 @@ enum Waits {
 pub(crate) struct Chaos<R: Rules> {
     pub(crate) cluster: Cluster<R>,
     pub(crate) random: Random,
-    /// How often requests ended in which way.
+    /// The number of requests that ended in each way.
     pub(crate) endings: BTreeMap<&'static str, u64>,
-    /// What any user was told to be committed, by index.
+    /// The entries reported to any user as committed, by index.
     committed: BTreeMap<u64, Payload>,
-    /// By node and token.
+    /// Pending requests, by node and token.
     waiting: BTreeMap<(u64, Token), Waits>,
     refused: BTreeSet<Bytes>,
     tokens: u64,
@@ -51,7 +51,7 @@ impl<R: Rules> Chaos<R> {
         }
     }
 
-    /// One thing happens.
+    /// Performs one random action.
     pub(crate) fn happen(&mut self) {
         let id = self.random.between(1, self.cluster.nodes.len() as u64);
         match self.random.below(1000) {
@@ -75,7 +75,7 @@ impl<R: Rules> Chaos<R> {
         self.listen();
     }
 
-    /// All is well again: everything that was asked must end.
+    /// Stops all faults. Every request must then end.
     pub(crate) fn calm(&mut self) {
         self.cluster.heal();
         for id in 1..=self.cluster.nodes.len() as u64 {
@@ -188,7 +188,7 @@ impl<R: Rules> Chaos<R> {
         self.cluster.input(id, Input::TaskDone { id: task, output });
     }
 
-    /// Takes in what the users are told.
+    /// Collects the events reported to the users.
     fn listen(&mut self) {
         let ids: Vec<u64> = self.cluster.nodes.keys().copied().collect();
         for id in ids {

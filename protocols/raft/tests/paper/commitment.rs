@@ -47,8 +47,8 @@ fn an_own_entry_commits_all_before_it_in_one_go() {
     assert_eq!(node.committed(), [1, 2, 3, 4]);
 }
 
-/// Figure 8 (c): S1 leads term 4 and has brought its entry of term 2 to S3, and so to a majority; its
-/// own entry of term 4 has reached nobody. S5 is down.
+/// Figure 8 (c): S1 leads term 4 and has replicated its entry of term 2 to S3, and so to a
+/// majority. Its own entry of term 4 has reached no other node. S5 is down.
 fn figure_8_c() -> Cluster {
     let logs: [&[u64]; 5] = [&[1, 2], &[1, 2], &[1], &[1], &[1, 3]];
     let mut cluster = Cluster::with_logs(3, &logs, |id| config(id, 5));

@@ -10,7 +10,7 @@ use crate::driver::{
     pre_vote_reply, vote, vote_reply,
 };
 
-/// Node 1 of three in term 2, whose disk does nothing by itself from now on.
+/// Node 1 of three in term 2, whose disk syncs only when the test asks.
 fn with_a_stalled_disk() -> Node {
     let mut node = Node::with_log(1, 3, 2, &[1, 2]);
     node.disk = Disk::Manual;
@@ -83,7 +83,7 @@ fn a_refusal_that_names_a_new_term_waits_for_the_disk_too() {
     assert_eq!(node.answer(3, heartbeat(3, 0)), []);
 }
 
-/// "A disk that never syncs leaks no promise", whatever is thrown at the node.
+/// "A disk that never syncs leaks no promise", for any sequence of inputs.
 #[test]
 fn a_disk_that_never_syncs_leaks_no_promise() {
     for seed in 0..500 {
@@ -97,7 +97,7 @@ fn a_disk_that_never_syncs_leaks_no_promise() {
             let Effect::Send { message, when, .. } = effect else { continue };
             let (granted, term) = match message {
                 Message::PreVote { .. } | Message::HeartbeatReply { .. } => continue,
-                // It goes to the leader of its term, to whom the term is no news.
+                // This message goes to the leader of its term, which already knows the term.
                 Message::ReadIndex { .. } => continue,
                 Message::PreVoteReply { granted, .. } if *granted => continue,
                 Message::VoteReply { granted, term } => (*granted, *term),
@@ -113,7 +113,7 @@ fn a_disk_that_never_syncs_leaks_no_promise() {
     }
 }
 
-/// Each promise is performed after the record it rests on, however the disk takes its time.
+/// Each promise is sent after the record that it relies on, however slow the disk is.
 #[test]
 fn every_promise_follows_its_record() {
     let mut promises = 0;
@@ -138,8 +138,8 @@ fn every_promise_follows_its_record() {
     assert!(promises > 1000, "only {promises} promises were made");
 }
 
-/// Panics unless `durable`, the node as a crash would leave it now, keeps what `effect` promises;
-/// returns whether that is anything.
+/// Panics unless `durable`, the node as a crash would leave it now, keeps the promise in `effect`.
+/// Returns whether `effect` is a promise.
 fn assert_kept(durable: &Raft, effect: &Effect<Raft>) -> bool {
     let Effect::Send { to: To::Node(to), message, when } = effect else { return false };
     let view = durable.view();
@@ -170,7 +170,7 @@ fn assert_cast(durable: &View, term: Term, vote: NodeId) {
     );
 }
 
-/// An input that makes sense to a node among three, in terms that rise slowly.
+/// Feeds a random valid input to a node of three, with slowly increasing terms.
 fn one_input(node: &mut Node, random: &mut Random) {
     let view = node.view();
     let from = random.between(2, 3);
@@ -196,7 +196,7 @@ fn one_input(node: &mut Node, random: &mut Random) {
     }
 }
 
-/// Whether its request for votes in this term has left the node, so that an answer may come.
+/// Whether the node has sent its vote requests for this term, so that a reply is possible.
 fn has_asked_for_votes(node: &Node) -> bool {
     let term = node.view().term;
     node.sent
@@ -243,7 +243,8 @@ fn a_follower_whose_disk_stalls_still_confirms_its_leader() {
     assert_eq!(node.view().commit, Index(3), "and learns what a majority has without it");
 }
 
-/// The local user hears of every change of role, leader and term, when it is durable, and of no more.
+/// Each change of role, leader or term is reported to the local user once it is durable, and
+/// nothing else is.
 #[test]
 fn leadership_is_announced_once_when_it_changes() {
     let announced = |node: &mut Node| {

@@ -1,4 +1,5 @@
-//! Figure 16 and §9.3: how long a cluster is without a leader when that crashed, by the range of the election timeout.
+//! Figure 16 and §9.3: the time without a leader after a leader's crash, by the range of the
+//! election timeout.
 
 use std::time::Duration;
 
@@ -6,7 +7,7 @@ use synod_elections::downtime::{Downtimes, Voting};
 
 const CRASHES: u64 = 100;
 
-/// The time that so many percent did not exceed, in milliseconds; a minute where nobody led.
+/// The given percentile of the downtimes, in milliseconds. One minute if no leader was elected.
 fn percentile_ms(times: &Downtimes, percent: usize) -> u128 {
     times.percentile(percent).unwrap_or(Duration::from_secs(60)).as_millis()
 }
@@ -32,8 +33,8 @@ fn shorter_timeouts_elect_sooner() {
     assert!(percentile_ms(&times, 100) < 300, "{times:?}");
 }
 
-/// Whose log is behind learns so from pre-votes (thesis §9.6) before it votes for itself, so its vote is free for
-/// another.
+/// A node whose log is behind learns that from pre-votes (thesis §9.6) before it votes for itself,
+/// so its vote stays free for another.
 #[test]
 fn with_pre_votes_somebody_leads_soon_even_without_randomness() {
     let times = Downtimes::measure(Voting::Synod, (150, 150), CRASHES);

@@ -23,7 +23,7 @@ fn follower() -> Node {
     Node::with_log(1, 3, 2, &[1, 2])
 }
 
-/// The same node when it asks for votes in term 3.
+/// Node 1 of three as a candidate that asks for votes in term 3.
 fn candidate() -> Node {
     let mut node = follower();
     node.fire(Timer::Election);
@@ -32,7 +32,7 @@ fn candidate() -> Node {
     node
 }
 
-/// The same node when it leads term 3.
+/// Node 1 of three as the leader of term 3.
 fn leader() -> Node {
     let mut node = follower();
     node.win(&[2]);
@@ -170,7 +170,7 @@ fn election_timeouts_are_spread_over_their_interval() {
     assert!(timeouts.last().unwrap().saturating_sub(*timeouts.first().unwrap()).as_millis() > 200);
 }
 
-/// §5.6: "broadcastTime ≪ electionTimeout": knobs that cannot keep a leader in office are refused.
+/// §5.6: "broadcastTime ≪ electionTimeout". Settings that cannot keep a leader stable are refused.
 #[test]
 fn heartbeats_must_be_well_below_the_election_timeout() {
     let with = |heartbeat, min, max| {
@@ -324,8 +324,8 @@ fn no_term_begins_before_a_majority_would_vote() {
     assert_eq!((node.view().term, node.view().vote), (Epoch(3), Some(NodeId(1))));
 }
 
-/// Of n nodes, one asks all others, and all answer; with pre-vote, twice. Who is told to take over asks once (thesis
-/// §3.10). Heartbeats and entries are not counted.
+/// A candidate asks all other nodes, and all answer; with pre-vote, twice. The target of a transfer
+/// asks once (thesis §3.10). Heartbeats and entries are not counted.
 #[test]
 fn an_uncontested_election_takes_two_messages_for_each_other_node_and_pre_vote_as_many_again() {
     for n in [2, 3, 5, 9] {
@@ -397,7 +397,7 @@ fn a_vote_that_no_leader_wished_for_changes_nothing_where_one_is_heard() {
     assert_eq!(hears.answer(3, vote(9, entry(9, 8))), [vote_reply(9, true)]);
 }
 
-/// Thesis §4.2.3 is about requests of a later term: in its own term a node votes as ever.
+/// Thesis §4.2.3 covers requests of a later term. In its own term a node votes as usual.
 #[test]
 fn a_sticky_node_still_votes_in_its_own_term() {
     let mut node = follower();
@@ -405,8 +405,8 @@ fn a_sticky_node_still_votes_in_its_own_term() {
     assert_eq!(node.answer(3, vote(2, entry(2, 2))), [vote_reply(2, true)]);
 }
 
-/// Sticky followers must not shut out for ever a node whose term is higher than the leader's: its answer
-/// to the leader makes that step down.
+/// Sticky followers must not permanently exclude a node whose term is higher than the leader's. Its
+/// reply makes the leader step down.
 #[test]
 fn a_candidate_that_nobody_listens_to_gets_back_in_by_its_answers() {
     let mut cluster = Cluster::start(3);
@@ -423,7 +423,7 @@ fn a_candidate_that_nobody_listens_to_gets_back_in_by_its_answers() {
     cluster.assert_sound();
 }
 
-/// Thesis §9.6: what pre-vote is for.
+/// Thesis §9.6: the purpose of pre-vote.
 #[test]
 fn a_node_that_was_cut_off_disturbs_nobody_when_it_comes_back() {
     let mut cluster = Cluster::start(3);
@@ -453,7 +453,8 @@ fn a_node_that_is_ahead_in_terms_is_not_left_out_for_ever() {
     cluster.assert_sound();
 }
 
-/// The leader's death is noticed by its link before any timeout; a leader that others hear stays.
+/// A closed link reveals the leader's death before any timeout. A leader that other nodes can reach
+/// stays.
 #[test]
 fn a_broken_link_to_the_leader_shortens_the_wait_and_nothing_else() {
     let mut node = follower();

@@ -25,7 +25,7 @@ fn follower() -> Node {
     node
 }
 
-/// The questions among what was sent to `peer`.
+/// The ids of the read-index requests sent to `peer`.
 fn questions(node: &mut Node, peer: u64) -> Vec<ReadId> {
     let id = |message| match message {
         Message::ReadIndex { id, .. } => Some(id),
@@ -34,7 +34,7 @@ fn questions(node: &mut Node, peer: u64) -> Vec<ReadId> {
     node.said_to(peer).into_iter().filter_map(id).collect()
 }
 
-/// The one question that was sent to node 2.
+/// The id of the only read-index request sent to node 2.
 fn question(node: &mut Node) -> ReadId {
     let questions = questions(node, 2);
     assert_eq!(questions.len(), 1);
@@ -53,7 +53,7 @@ fn ask(term: u64, number: u64) -> Message {
     Message::ReadIndex { term: Epoch(term), id: ReadId { life: 9, number } }
 }
 
-/// The answers among what was sent to `peer`: the number of the question, and what came of it.
+/// The read-index replies sent to `peer`: the number of each request, and its result.
 fn answers(node: &mut Node, peer: u64) -> Vec<(u64, ReadResult)> {
     let answer = |message| match message {
         Message::ReadIndexReply { id, result, .. } => Some((id.number, result)),
@@ -84,8 +84,8 @@ fn a_follower_asks_once_per_flush_for_any_number_of_reads() {
     assert_eq!(node.timers[&Timer::Read], due, "a new question does not prolong the patience");
 }
 
-/// Steps 1 to 3 at the leader: the commit index, current and confirmed in a round that began after the
-/// question.
+/// Steps 1 to 3 at the leader: the commit index, current and confirmed in a round that began after
+/// the request.
 #[test]
 fn a_question_joins_the_leaders_next_round() {
     let mut node = leader(3);
@@ -157,8 +157,8 @@ fn a_learner_serves_reads() {
     cluster.assert_sound();
 }
 
-/// raft PR #397 and etcd #21399: what was answered to a question is not for reads that came since, however
-/// often it is asked again.
+/// raft PR #397 and etcd #21399: the answer to a request does not apply to later reads, however
+/// often the request is resent.
 #[test]
 fn raft_397_a_question_that_is_asked_again_is_for_no_read_that_came_since() {
     let mut node = follower();
@@ -275,7 +275,7 @@ fn reads_end_when_the_leader_says_that_it_is_none_or_busy() {
     }
 }
 
-/// A learner has no election timeout that would tell it that its leader is gone.
+/// A learner has no election timeout that would reveal that its leader is gone.
 #[test]
 fn reads_end_when_no_answer_comes_for_an_election_timeout() {
     let mut node = follower();
@@ -341,8 +341,8 @@ fn questions_die_with_the_leadership_and_strangers_ask_in_vain() {
     assert_eq!(answers(&mut node, 9), []);
 }
 
-/// etcd #21375 (3.6.9): a question that was asked of one leader is not answered by what the next one
-/// knows before its own term has committed anything, nor by what the first one still says.
+/// etcd #21375 (3.6.9): a request sent to one leader is not answered by the next leader before it
+/// has committed in its own term, nor by a late reply from the first.
 #[test]
 fn etcd_21375_a_question_under_way_while_the_leader_changes_yields_no_old_index() {
     let mut cluster = Cluster::start(3);
@@ -367,8 +367,8 @@ fn etcd_21375_a_question_under_way_while_the_leader_changes_yields_no_old_index(
     cluster.assert_sound();
 }
 
-/// etcd #20418: a follower that was paused while others wrote, and a leader that was paused while
-/// another was elected, take up what they had asked, or were asked, before.
+/// etcd #20418: a follower is paused while others write, and a leader is paused while another is
+/// elected. Both resume a read-index request from before the pause.
 #[test]
 fn etcd_20418_a_question_asked_before_a_pause_yields_no_old_index_after_it() {
     let mut cluster = Cluster::start(3);
@@ -400,8 +400,8 @@ fn etcd_20418_a_question_asked_before_a_pause_yields_no_old_index_after_it() {
     cluster.assert_sound();
 }
 
-/// Every read at every node ends once, and none is stale, whatever is lost, doubled or late: the
-/// leader's answers come in any order.
+/// Every read at every node ends once, and none is stale, despite lost, duplicated and late
+/// messages. The leader's answers arrive in any order.
 #[test]
 fn reads_of_followers_are_fresh_under_any_order_of_messages() {
     let mut answered = 0;

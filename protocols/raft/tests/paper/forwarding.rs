@@ -12,7 +12,7 @@ use crate::driver::{
     matches, snapshot,
 };
 
-/// Node 1 leads three that forward.
+/// Node 1 leads three nodes that forward proposals.
 fn group<R: Rules>(rules: R) -> Cluster<R> {
     let mut cluster = Cluster::with_logs(0, &[&[][..]; 3], |id| {
         let mut config = config_with(id, 3, rules);
@@ -23,7 +23,7 @@ fn group<R: Rules>(rules: R) -> Cluster<R> {
     cluster
 }
 
-/// How this request of a node ended, as often as it did.
+/// All outcomes that a node reported for this request.
 fn endings<R: Rules>(node: &Node<R>, token: u64) -> Vec<String> {
     let token = Token(token);
     let ending = |event: &Event| match event {
@@ -38,7 +38,7 @@ fn endings<R: Rules>(node: &Node<R>, token: u64) -> Vec<String> {
     node.events.iter().filter_map(ending).collect()
 }
 
-/// How often a command is in a node's log, as far as its user was told.
+/// The number of times that a node reported this command as committed.
 fn effects<R: Rules>(node: &Node<R>, command: &str) -> usize {
     let is_it = |payload: &&Payload| matches!(payload, Payload::Command(it) if it == command);
     let of = |event: &Event| match event {
@@ -98,7 +98,7 @@ fn what_a_leader_refuses_is_refused_here() {
     assert_eq!(endings(&cluster.nodes[&2], 2), [""; 0], "who does not lead is not believed");
 }
 
-/// The rule `forwarded_once`: a message that the network doubles appends nothing twice.
+/// The rule `forwarded_once`: a duplicated message appends nothing twice.
 pub(crate) fn a_forward_is_doubled(rules: Without) -> Option<String> {
     let mut cluster = group(rules);
     cluster.at(2, |node| node.propose(7, "x"));
@@ -178,7 +178,8 @@ fn forwarder() -> (Node, u64) {
     (node, lane)
 }
 
-/// The leader commits for others meanwhile, and says so each time: that makes nothing old. Time does.
+/// The leader's commit notifications for other proposals do not age a forwarded proposal. Only time
+/// does.
 #[test]
 fn an_answer_is_taken_to_be_lost_after_a_time_and_not_after_so_many_messages() {
     let (mut node, lane) = forwarder();
@@ -202,8 +203,8 @@ fn an_answer_is_taken_to_be_lost_after_a_time_and_not_after_so_many_messages() {
     assert!(!deposed.timers.contains_key(&Timer::Forward), "its proposals have ended");
 }
 
-/// What a node appended while it led may be committed by the next leader: not even a copy of it that comes
-/// late is refused.
+/// The next leader may commit entries that a node appended as leader, so that node does not refuse
+/// even a late copy of their proposal.
 #[test]
 fn who_may_have_led_a_term_refuses_nothing_that_was_forwarded_in_it() {
     let mut config = config(1, 3);
@@ -226,7 +227,7 @@ fn who_may_have_led_a_term_refuses_nothing_that_was_forwarded_in_it() {
     assert!(matches!(refused[..], [Message::Forwarded { term: Epoch(2), .. }]), "it never led");
 }
 
-/// It takes another lane each time that it restarts, or campaigns in vain.
+/// A follower starts a new lane after each restart or failed campaign.
 #[test]
 fn a_follower_that_took_many_lanes_in_a_term_still_forwards() {
     let mut config = config(1, 3);
@@ -264,7 +265,7 @@ fn an_entry_that_a_snapshot_covers_leaves_its_proposal_unknown() {
     assert_eq!(endings(&node, 7), ["unknown"]);
 }
 
-/// One message there and one back for all that is proposed at once.
+/// Proposals made together take one message to the leader and one back.
 #[test]
 fn what_is_forwarded_together_is_answered_together() {
     let mut cluster = group(synod_engine::Sound);

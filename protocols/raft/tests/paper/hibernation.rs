@@ -1,4 +1,4 @@
-//! Idle groups fall quiet and wake. That is in no paper; what must hold is that nothing is lost by it.
+//! Idle groups hibernate and wake. No paper covers this. Hibernation must not lose anything.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::driver::{Node, append, config, entry, matches};
 const HOUR: Duration = Duration::from_secs(3600);
 const ELECTION: Duration = Duration::from_secs(2);
 
-/// Node 1 leads three that rest after ten idle heartbeats.
+/// Node 1 leads three nodes that hibernate after ten idle heartbeats.
 fn sleepy() -> Cluster {
     let logs = [&[][..]; 3];
     let mut cluster = Cluster::with_logs(0, &logs, |id| {
@@ -24,7 +24,7 @@ fn sleepy() -> Cluster {
     cluster
 }
 
-/// The same when all rest.
+/// A group of three, led by node 1, in which all nodes hibernate.
 fn asleep() -> Cluster {
     let mut cluster = sleepy();
     cluster.run(Duration::from_secs(1));
@@ -126,7 +126,7 @@ fn a_group_that_is_read_does_not_rest() {
     }
 }
 
-/// Who lacks something, or is not heard, keeps the group awake.
+/// A lagging or unresponsive member keeps the group awake.
 #[test]
 fn a_group_with_a_member_that_is_away_or_behind_does_not_rest() {
     let mut cluster = sleepy();
@@ -143,7 +143,7 @@ fn a_group_with_a_member_that_is_away_or_behind_does_not_rest() {
     assert!(!stalled.nodes[&1].timers.is_empty(), "3 has not written it");
 }
 
-/// The links tell that the leader died.
+/// Closed links reveal that the leader died.
 #[test]
 fn a_leader_that_dies_in_its_sleep_is_replaced() {
     let mut cluster = asleep();
@@ -156,8 +156,8 @@ fn a_leader_that_dies_in_its_sleep_is_replaced() {
     cluster.assert_sound();
 }
 
-/// No link tells: nobody notices, until somebody asks for something. Then the one who was asked wakes the
-/// others by campaigning, and they do not refuse it for ever.
+/// No link closes, so no node notices until a request arrives. The node that receives it wakes the
+/// others by campaigning, and they eventually stop refusing it.
 #[test]
 fn a_leader_that_stands_still_in_its_sleep_is_replaced_once_somebody_asks() {
     let mut cluster = asleep();
@@ -176,7 +176,7 @@ fn a_leader_that_stands_still_in_its_sleep_is_replaced_once_somebody_asks() {
     cluster.assert_sound();
 }
 
-/// A follower that was not told to rest campaigns in vain, and that wakes the leader.
+/// A follower that missed `Rest` starts a failing campaign, which wakes the leader.
 #[test]
 fn a_lost_call_to_rest_costs_no_leadership() {
     let mut cluster = sleepy();
@@ -191,7 +191,7 @@ fn a_lost_call_to_rest_costs_no_leadership() {
     assert_eq!((cluster.leader(), cluster.nodes[&3].view().term.0), (Some(1), 1));
 }
 
-/// Who restarts finds its leader, and disturbs nobody.
+/// A restarted node finds its leader without disrupting the group.
 #[test]
 fn a_follower_that_restarts_among_sleepers_is_brought_up_to_date() {
     let mut cluster = asleep();
@@ -202,7 +202,7 @@ fn a_follower_that_restarts_among_sleepers_is_brought_up_to_date() {
     assert!(rests(&cluster));
 }
 
-/// Who lacks an entry, or does not know that it is committed, does not rest whatever it is told.
+/// A follower that lacks an entry, or does not know that it is committed, ignores `Rest`.
 #[test]
 fn a_follower_rests_only_with_all_there_is() {
     let mut cluster = sleepy();
@@ -217,7 +217,8 @@ fn a_follower_rests_only_with_all_there_is() {
     assert!(cluster.nodes[&2].timers.contains_key(&Timer::Election), "a heartbeat wakes it");
 }
 
-/// Its answer may be lost, or its leader be another by now, so it rests only when nothing is under way.
+/// The answer may be lost, or the leader may have changed, so a follower hibernates only with no
+/// pending proposals.
 #[test]
 fn a_follower_whose_user_waits_for_its_leader_does_not_rest() {
     let mut config = config(2, 3);
@@ -234,7 +235,8 @@ fn a_follower_whose_user_waits_for_its_leader_does_not_rest() {
     assert!(!node.timers.contains_key(&Timer::Election));
 }
 
-/// An answer wakes nobody, but this one ends what the node rested for.
+/// A reply normally wakes no node, but one with a later term ends the leadership under which the
+/// node hibernated.
 #[test]
 fn a_follower_that_rests_and_hears_of_a_later_term_waits_for_a_leader() {
     let mut config = config(3, 3);

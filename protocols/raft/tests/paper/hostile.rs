@@ -1,5 +1,5 @@
-//! A message that decodes but that no correct node could have sent: it is ignored, whatever the role
-//! of who hears it. Nothing panics, and no log is harmed.
+//! Messages that decode but that no correct node could have sent are ignored in every role. They
+//! cause no panic and damage no log.
 
 use bytes::Bytes;
 use synod_consensus::{Epoch, Index, Refusal, Role, Snapshot};
@@ -13,8 +13,8 @@ use crate::driver::{
 
 const END: u64 = u64::MAX;
 
-/// Node 1 of three in term 5 with entries of terms 1 1 3 5 (2 of them committed) and the snapshot to
-/// none: a follower of node 2, a candidate, and a leader.
+/// Node 1 of three in term 5, with entries of terms 1 1 3 5 (2 of them committed) and no snapshot:
+/// as a follower of node 2, a candidate, and a leader.
 fn one_of_each() -> [Node; 3] {
     let mut follower = Node::with_log(1, 3, 5, &[1, 1, 3, 5]);
     follower.hear(2, append(5, entry(4, 5), &[], 2));
@@ -115,8 +115,8 @@ fn a_snapshot_without_voters_or_of_an_impossible_term_is_ignored() {
     assert_eq!(after.records, follower.records, "terms do not fall behind what is committed");
 }
 
-/// A stranger may be a member of whom a node has not read yet, so its requests are heard (thesis §4.1);
-/// what it answers counts for nothing.
+/// An unknown sender may be a member that the node's log does not list yet, so its requests are
+/// handled (thesis §4.1). Its replies are ignored.
 #[test]
 fn the_answers_of_strangers_count_for_nothing() {
     assert_ignored(&matches(5, 9), 4);
@@ -142,7 +142,7 @@ fn what_claims_to_come_from_oneself_but_only_a_peer_says_is_ignored() {
     assert_ignored(&conflict(5, 3, 1, (1, 1)), 1);
 }
 
-/// Whether a node of any role does anything at all when it hears this from node 2.
+/// Whether this message from node 2 has any effect on a node of any role.
 fn is_heard(message: &Message) -> bool {
     one_of_each().into_iter().any(|mut node| {
         node.happened.clear();
@@ -151,7 +151,8 @@ fn is_heard(message: &Message) -> bool {
     })
 }
 
-/// Of each bound that a message shows by itself, what is heard just within it and not beyond it.
+/// For each consistency limit of a message, a value just within it is handled, and one beyond it is
+/// ignored.
 #[test]
 fn what_contradicts_itself_is_not_even_heard() {
     let term = Epoch(5);
@@ -195,7 +196,8 @@ fn what_contradicts_itself_is_not_even_heard() {
     }
 }
 
-/// Whatever is thrown at it: the log stays a log, what is committed stays, and a restart reads it.
+/// After any invalid input the log stays valid, committed entries stay, and a restart can read the
+/// log.
 #[test]
 fn no_nonsense_breaks_a_node() {
     for seed in 0..3_000 {
@@ -221,7 +223,7 @@ fn no_nonsense_breaks_a_node() {
     }
 }
 
-/// A message of small and extreme numbers, more often nearly right than not.
+/// A random message with small and extreme numbers, usually nearly valid.
 fn nonsense(random: &mut Random) -> Message {
     let term = Epoch(number(random, 5));
     let last = entry(number(random, 4), number(random, 5));

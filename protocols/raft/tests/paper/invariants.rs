@@ -1,5 +1,5 @@
-//! The folds of figure 3 are shown what no engine does, and name it. Engines that do it, since a rule was
-//! taken out, are in [`crate::paper::rules`].
+//! The invariant checker is fed effects that no correct engine produces, and must name the
+//! violation. Engines that produce them because a rule is disabled are in [`crate::paper::rules`].
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::driver::{
     Node, RaftNode as _, Whole as _, batches, founders, matches, snapshot, vote_reply,
 };
 
-/// What the folds were shown so far.
+/// The checker and its coverage counters.
 #[derive(Default)]
 struct Watch {
     invariants: Invariants,
@@ -22,7 +22,7 @@ struct Watch {
 }
 
 impl Watch {
-    /// This node does this; the invariant that it breaks.
+    /// Feeds an effect of `node` to the checker. Returns the violated invariant, if any.
     fn sees(&mut self, node: &Node, effect: Effect<Raft<Sound>>) -> Option<&'static str> {
         let (effects, now) = ([effect], Instant::START);
         let step = Stepped { node: node.id(), now, effects: &effects, after: &node.engine };
@@ -35,7 +35,7 @@ impl Watch {
     }
 }
 
-/// These terms are written from entry `first` on.
+/// The effect of persisting entries of these terms from index `first` on.
 fn writes(first: u64, terms: &[u64]) -> Effect<Raft<Sound>> {
     Effect::Persist(Record::Entries(batches(first, terms).pop().expect("entries")))
 }
@@ -45,7 +45,7 @@ fn tells(first: u64, terms: &[u64]) -> Effect<Raft<Sound>> {
     Effect::Emit { event: Event::Committed { batch, own: Vec::new() }, when: When::Now }
 }
 
-/// Nothing that the folds look at.
+/// An effect that the checker ignores.
 fn nothing() -> Effect<Raft<Sound>> {
     Effect::Persist(Record::HardState(HardState::default()))
 }
@@ -150,7 +150,8 @@ fn a_committed_entry_that_is_lost_or_a_snapshot_of_what_is_not_committed_are_see
     assert_eq!(watch.sees(&two, checkpoint(3)), Some("State Machine Safety"));
 }
 
-/// Who was not counted may lose a committed entry, to a leader that was deposed and does not know it yet.
+/// A node that was not counted may lose a committed entry to a deposed leader that has not noticed
+/// yet.
 #[test]
 fn a_log_that_may_have_been_counted_keeps_what_is_committed() {
     let [one, two, mut three] = followers();
@@ -167,7 +168,7 @@ fn a_log_that_may_have_been_counted_keeps_what_is_committed() {
     assert_eq!(watch.sees(&one, writes(1, &[2])), Some("Committed Entries Stay"));
 }
 
-/// A vote that was told binds its voter's directory: across crashes, and not when that is wiped.
+/// A vote that was sent stays binding across crashes, but not after the voter's directory is wiped.
 #[test]
 fn a_second_vote_in_a_term_is_seen() {
     let mut invariants = Invariants::default();
@@ -185,7 +186,7 @@ fn a_second_vote_in_a_term_is_seen() {
     assert_eq!(votes(&mut invariants, 2, 1, true), None);
 }
 
-/// What a leader was told that a node has counts for that leader's commits.
+/// Acknowledged entries count towards that leader's commits.
 #[test]
 fn an_acknowledged_entry_that_is_replaced_or_lost_is_seen() {
     let one = Node::with_log(1, 3, 1, &[]);
@@ -203,7 +204,7 @@ fn an_acknowledged_entry_that_is_replaced_or_lost_is_seen() {
     assert_eq!(lost.unwrap_err().invariant, "Acknowledged Entries Stay");
 }
 
-/// The folds see what nodes do; that it is what they are is looked at now and then.
+/// The checker follows the nodes' effects, and periodically compares the result with their state.
 #[test]
 fn a_log_that_no_step_wrote_is_seen() {
     let node = Node::with_log(1, 3, 2, &[1, 1, 2]);
@@ -215,7 +216,8 @@ fn a_log_that_no_step_wrote_is_seen() {
     assert_eq!(watch.checkpoint(&node).unwrap().invariant, "Log Matching");
 }
 
-/// What a run came to is counted once, so that a run which never came to it can be told.
+/// Each coverage point is counted once when it happens, so that a run that never reaches it can be
+/// identified.
 #[test]
 fn what_happened_is_counted_when_it_happens() {
     let mut cluster = Cluster::with_one_behind();

@@ -14,10 +14,11 @@ use crate::driver::{
 use crate::paper::reads::ready;
 use crate::paper::rules::read_index;
 
-/// The shortest election timeout, in ms: for so long nobody votes who answered a heartbeat.
+/// The shortest election timeout, in ms. A node does not vote for this long after it answers a
+/// heartbeat.
 const PROMISE_MS: u64 = 300;
-/// How long a lease lasts by the leader's clock: 300 ms, less a tenth too slow here and a tenth too fast
-/// there.
+/// Duration of a lease by the leader's clock: 300 ms, reduced for a leader's clock that is 10 %
+/// slow and a follower's that is 10 % fast.
 const LEASE_MS: u64 = 245;
 
 fn ms(ms: u64) -> Duration {
@@ -39,21 +40,21 @@ fn group<R: Rules>(rules: R) -> Cluster<R> {
     cluster
 }
 
-/// A lease for node 1, from now on.
+/// Renews the lease of node 1.
 fn renew<R: Rules>(cluster: &mut Cluster<R>) {
     cluster.at(1, |node| node.fire(Timer::Heartbeat));
     cluster.settle();
 }
 
-/// The reads of node 1 that are ready, of one that is asked now and hears of nobody.
+/// Requests a read at node 1 without delivering any message. Returns the reads that are ready.
 fn read<R: Rules>(cluster: &mut Cluster<R>) -> Vec<(u64, Vec<u64>)> {
     ready(cluster.node(1));
     cluster.at(1, |node| node.read(7));
     ready(cluster.node(1))
 }
 
-/// Node 1 of three leads term 1 by lease since a heartbeat at its present time, with the answers that
-/// `promises` says.
+/// Node 1 of three leads term 1. It has just sent a heartbeat and received the replies in
+/// `promises`.
 fn leader(promises: &[(u64, u64)]) -> Node {
     let mut node = Node::recover(trusting(1, 3, Sound), []);
     node.win(&[2]);
@@ -144,7 +145,7 @@ fn no_lease_without_a_promise_or_by_one_that_is_shorter() {
     assert_eq!(ready(&mut node), [], "a stranger's");
 }
 
-/// §8 binds leases too.
+/// §8 applies to leases too.
 #[test]
 fn a_new_leader_reads_by_no_lease_before_it_committed_an_entry_of_its_term() {
     let mut node = Node::recover(trusting(1, 3, Sound), lived(3, 0, None, &[]));
@@ -158,7 +159,7 @@ fn a_new_leader_reads_by_no_lease_before_it_committed_an_entry_of_its_term() {
     assert_eq!(ready(&mut node), [(1, vec![7])]);
 }
 
-/// A pause of any length makes the lease end: it is looked at when the read is answered.
+/// A pause lets the lease expire, because the lease is checked when the read is answered.
 #[test]
 fn etcd_20418_a_leader_that_was_paused_reads_by_no_old_lease() {
     let mut node = leader(&[(2, PROMISE_MS), (3, PROMISE_MS)]);
@@ -178,8 +179,8 @@ fn a_question_of_a_follower_is_answered_by_lease_at_once() {
     assert!(matches!(answer[..], [Message::ReadIndexReply { .. }]));
 }
 
-/// "servers … deny their votes": whoever answered a heartbeat votes for nobody for an election timeout by
-/// its own clock, and campaigns no sooner.
+/// "servers … deny their votes": a node that answered a heartbeat neither votes nor campaigns for
+/// an election timeout by its own clock.
 #[test]
 fn a_follower_that_answered_votes_for_nobody_while_its_promise_lasts() {
     let mut node = bound();
@@ -196,7 +197,8 @@ fn a_follower_that_answered_votes_for_nobody_while_its_promise_lasts() {
     assert!(votes(&mut node, 3, vote(2, entry(9, 1))));
 }
 
-/// What was promised is not remembered; but it cannot have been for longer.
+/// A restarted node does not remember its promise, but no promise lasts longer than an election
+/// timeout.
 #[test]
 fn a_node_that_starts_again_votes_for_nobody_for_an_election_timeout() {
     let mut node = bound();
@@ -229,8 +231,8 @@ fn where_leases_are_off_nobody_promises_and_nobody_reads_by_them() {
     assert_eq!(ready(&mut node), []);
 }
 
-/// "the leader would need to expire its lease before transferring leadership": and never has one again
-/// in its term, since its successor may campaign at any time.
+/// "the leader would need to expire its lease before transferring leadership". It gets no new lease
+/// in that term, since its successor may campaign at any time.
 #[test]
 fn a_leader_that_wished_for_a_successor_holds_no_lease_any_more() {
     let mut cluster = group(Sound);
@@ -249,7 +251,7 @@ fn a_leader_that_wished_for_a_successor_holds_no_lease_any_more() {
     assert_eq!(ready(cluster.node(1)), [(1, vec![7])], "by a round");
 }
 
-/// A successor is voted for by those who promised: the leader released them.
+/// Nodes that promised still vote for the successor, because the leader released them.
 #[test]
 fn a_promise_does_not_keep_from_voting_for_whom_the_leader_wishes() {
     let mut cluster = group(Sound);
@@ -278,7 +280,7 @@ fn a_lease_ends_when_members_change() {
     cluster.assert_sound();
 }
 
-/// Time that passes changes what a node will do, so it changes its fingerprint.
+/// Elapsed time changes a node's behaviour, so it changes its fingerprint.
 #[test]
 fn the_age_of_a_lease_and_of_a_promise_is_in_the_fingerprint() {
     let fingerprint = |node: &Node| {
@@ -301,8 +303,8 @@ fn the_age_of_a_lease_and_of_a_promise_is_in_the_fingerprint() {
     }
 }
 
-/// Others elect node 2 as soon as they may, and commit a write; node 1 is cut off and is asked to read
-/// when its clock shows `shows` after `start`.
+/// The other nodes elect node 2 as soon as they may, and commit a write. Node 1 is cut off, and
+/// gets a read when its clock shows `shows` after `start`.
 fn stale_read(
     cluster: &mut Cluster<Without>,
     shows: Option<(synod_engine::Instant, Duration)>,
@@ -355,7 +357,7 @@ pub(crate) fn promises_arrive_late(rules: Without) -> Option<String> {
     stale_read(&mut cluster, None)
 }
 
-/// A clock that runs a tenth too slow, beside two that run a tenth too fast: when they show 300 ms, it
+/// The leader's clock is 10 % slow, and the other two are 10 % fast. When they show 300 ms, it
 /// shows 245.5.
 pub(crate) fn a_leader_has_a_slow_clock(rules: Without) -> Option<String> {
     let mut cluster = group(rules);

@@ -1,6 +1,6 @@
-//! Raft's messages may be lost, doubled and reordered (§5.1: "servers retry RPCs if they do not
-//! receive a response in a timely manner"): whatever is lost, the cluster gets on once the network
-//! does, without any link reporting an error.
+//! Raft's messages may be lost, duplicated and reordered (§5.1: "servers retry RPCs if they do not
+//! receive a response in a timely manner"). After any loss, the cluster makes progress once the
+//! network recovers, even if no link reports an error.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ fn to_or_from(id: u64) -> impl FnMut(&Envelope) -> bool {
     move |envelope| envelope.from == id || envelope.to == id
 }
 
-/// Tells a node that a snapshot to `index`, of `term`, was written.
+/// Reports to a node that a snapshot up to `index`, of `term`, was written.
 fn snapshot_done(node: &mut Node, index: u64, term: u64) {
     node.input(Input::Applied(index));
     let (id, _) = node.tasks.pop().expect("a snapshot is due");
@@ -78,7 +78,7 @@ fn a_follower_that_campaigned_in_vain_learns_the_commit_index() {
     cluster.assert_sound();
 }
 
-/// Loses every `n`th message of every kind in turn while things are proposed; then all is well again.
+/// Drops every `n`th message of each kind in turn during proposals, then stops dropping.
 #[test]
 fn whatever_is_lost_is_made_good_once_the_network_is() {
     for n in 1..=5 {

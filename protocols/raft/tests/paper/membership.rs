@@ -36,7 +36,7 @@ fn members<R: Rules>(cluster: &Cluster<R>, id: u64) -> String {
     cluster.nodes[&id].engine.status().members.to_string()
 }
 
-/// Why this request of a node was refused, if it was.
+/// The reason why a node refused this request, if it did.
 pub(crate) fn refusal<R: Rules>(node: &Node<R>, token: u64) -> Option<Refusal> {
     node.events.iter().find_map(|event| match event {
         Event::Refused { token: Token(refused), refusal } if *refused == token => Some(*refusal),
@@ -82,7 +82,7 @@ fn a_learner_that_lags_is_not_promoted() {
         cluster.at(1, |node| node.propose(token, "x"));
     }
     cluster.settle();
-    // For a moment it might be far away only.
+    // For a few heartbeats the learner might merely be far away.
     (0..4).for_each(|_| cluster.beat(1));
     cluster.at(1, |node| node.change(7, [promote(4)]));
     let lags = Refusal::NotCaughtUp { node: NodeId(4), behind: 10 };
@@ -131,7 +131,7 @@ fn a_change_that_could_not_be_committed_is_refused() {
     assert!(is_committed(&cluster.nodes[&1], 8), "who is down can be removed");
 }
 
-/// A retry of a change that took effect is told so, and changes nothing.
+/// A retry of a change that took effect is refused as unchanged.
 #[test]
 fn a_change_that_was_made_is_not_made_again() {
     let mut cluster = group(3, 1, Sound);
@@ -238,8 +238,8 @@ fn a_removed_node_disturbs_nobody() {
     assert_eq!(cluster.nodes[&1].view().term, term);
 }
 
-/// Who has no vote cannot find another leader, but must not name one that is silent: whoever asks it
-/// would be sent there again and again.
+/// A non-voter cannot find another leader, but must not keep naming a silent one. Its clients would
+/// be redirected there repeatedly.
 #[test]
 fn a_learner_and_a_removed_node_forget_a_leader_that_is_silent() {
     let mut cluster = group(3, 1, Sound);
@@ -257,8 +257,8 @@ fn a_learner_and_a_removed_node_forget_a_leader_that_is_silent() {
     cluster.assert_sound();
 }
 
-/// A node that lost its data is added again in one change with its removal: the leader knows nothing of
-/// what it has. Seed 1590 of the store's simulation probed for ever where the lost log had ended.
+/// A node that lost its data is removed and added again in one change, so the leader knows nothing
+/// about its log. Seed 1590 of the store's simulation probed forever where the lost log had ended.
 #[test]
 fn who_lost_its_data_is_sent_the_log_from_scratch() {
     let mut cluster = group(3, 0, Sound);
@@ -273,7 +273,8 @@ fn who_lost_its_data_is_sent_the_log_from_scratch() {
     assert_eq!(matched(3), Some(0));
 }
 
-/// A voter that is only cut off would decide with one of the others, and its new life with the leader.
+/// A voter that is only cut off could form a quorum with one other node, and its new incarnation
+/// one with the leader.
 #[test]
 fn a_voter_is_not_exchanged_for_another_life_in_one_step() {
     let mut cluster = group(3, 1, Sound);
@@ -289,8 +290,8 @@ fn a_voter_is_not_exchanged_for_another_life_in_one_step() {
     assert!(is_committed(&cluster.nodes[&1], 52), "it learns first, as anyone does");
 }
 
-/// A node that lost its data reads on its way about the member that it was; what that one was entitled
-/// to, it is not. Seed 1689 of the store's simulation had two leaders.
+/// A node that lost its data finds its old member entry while it catches up, but does not inherit
+/// its rights. Seed 1689 of the store's simulation had two leaders.
 #[test]
 fn who_lost_its_data_does_not_campaign_as_the_member_that_it_was() {
     let cluster = group(3, 0, Sound);
@@ -306,9 +307,9 @@ fn who_lost_its_data_does_not_campaign_as_the_member_that_it_was() {
     assert!(!campaigns(Some(Incarnation(99))));
 }
 
-/// Thesis §4.2.2: a node that is not in its newest membership may be the only one to have that entry, so
-/// that nobody else can be elected. Seed 75 of the store's simulation stood still like this, after a joint
-/// change.
+/// Thesis §4.2.2: a node that is not in its newest membership may be the only one with that entry,
+/// and so the only electable node. Seed 75 of the store's simulation stalled like this, after a
+/// joint change.
 #[test]
 fn who_is_removed_by_an_entry_that_only_it_has_can_still_be_elected() {
     let mut cluster = group(2, 0, Sound);
@@ -328,7 +329,7 @@ fn who_is_removed_by_an_entry_that_only_it_has_can_still_be_elected() {
     cluster.assert_sound();
 }
 
-/// A membership that is replaced before it is committed counts no more.
+/// A membership that is replaced before it is committed is reverted.
 #[test]
 fn a_change_that_is_overwritten_is_undone() {
     let mut cluster = group(3, 1, Sound);
@@ -343,7 +344,7 @@ fn a_change_that_is_overwritten_is_undone() {
     cluster.assert_sound();
 }
 
-/// Who belongs to the group survives a restart, from the log and from a checkpoint.
+/// The membership survives a restart, from the log and from a checkpoint.
 #[test]
 fn a_restart_knows_the_members() {
     let mut cluster = group(3, 1, Sound);
@@ -356,7 +357,8 @@ fn a_restart_knows_the_members() {
     cluster.assert_sound();
 }
 
-/// No section of the paper: an operator's last resort, between two lives. Whatever the survivor was.
+/// Forced recovery, which the paper does not cover: an operator's last resort on a stopped node. It
+/// works for any kind of member.
 #[test]
 fn a_survivor_that_is_forced_alone_keeps_its_log_and_leads_at_once() {
     use synod_consensus::ReplicatedLog as _;
@@ -392,7 +394,7 @@ fn a_node_of_no_group_cannot_be_forced_alone() {
     assert_eq!(forced_alone(config, vec![]), (Err(NothingToRecover::NoGroup), 0));
 }
 
-/// It would be a group that nobody leads.
+/// Forcing such a node would create a group that no node can lead.
 #[test]
 fn a_node_that_its_log_does_not_name_in_this_life_cannot_be_forced_alone() {
     let mut config = config_with(3, 3, Sound);
@@ -403,7 +405,7 @@ fn a_node_that_its_log_does_not_name_in_this_life_cannot_be_forced_alone() {
     assert_eq!(forced_alone(config, records).0, Ok(()), "where lives are not counted");
 }
 
-/// What comes of it, and how many effects.
+/// Forces a node alone. Returns the result and the number of effects.
 fn forced_alone(config: Config, records: Vec<Record>) -> (Result<(), NothingToRecover>, usize) {
     let mut raft = Raft::new(config);
     records.into_iter().for_each(|record| raft.replay(record).expect("a sound record"));
@@ -418,7 +420,7 @@ fn violated(cluster: &Cluster<Without>) -> Option<String> {
 }
 
 /// The bug of 2015 (raft-dev, "bug in single-server membership changes"): a new leader changes the
-/// members of a term before its own, and two majorities that do not meet decide.
+/// membership before it commits in its own term, and two disjoint majorities decide.
 pub(crate) fn the_single_server_bug_of_2015(rules: Without) -> Option<String> {
     let mut cluster = group(4, 1, rules);
     cluster.isolate(&[1, 5]);
@@ -433,14 +435,14 @@ pub(crate) fn the_single_server_bug_of_2015(rules: Without) -> Option<String> {
     cluster.beat(2);
     cluster.heal();
     cluster.isolate(&[2, 3]);
-    // It steps down, hears of the term that it missed, and wins the next.
+    // Node 1 steps down, learns the term that it missed, and wins the next.
     for _ in 0..4 {
         cluster.campaign(1);
     }
     violated(&cluster)
 }
 
-/// Two promotions in a row: the new majority and the old one do not meet.
+/// Two promotions in a row: the new majority and the old one do not overlap.
 pub(crate) fn two_changes_at_once(rules: Without) -> Option<String> {
     let mut cluster = group(3, 2, rules);
     cluster.isolate(&[1, 4, 5]);
@@ -454,7 +456,7 @@ pub(crate) fn two_changes_at_once(rules: Without) -> Option<String> {
     violated(&cluster)
 }
 
-/// A whole new majority, and the old one that was not asked.
+/// A completely new majority decides without the old one.
 pub(crate) fn the_old_majority_is_not_asked(rules: Without) -> Option<String> {
     let mut cluster = group(3, 2, rules);
     cluster.isolate(&[1, 4, 5]);

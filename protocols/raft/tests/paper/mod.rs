@@ -1,9 +1,9 @@
-//! The binding sentences of the Raft paper, and of the contract between an engine and its driver,
-//! each as a test that is named by what it demands.
+//! The requirements of the Raft paper, and of the contract between an engine and its driver. Each
+//! test is named after its requirement.
 //!
-//! [`driver`](crate::driver) runs one node by hand and [`cluster`](crate::cluster) several; the other modules go by concept and say
-//! which sections they stand for. "§" and "figure" are of the paper's extended version, "thesis" is
-//! Ongaro's.
+//! [`driver`](crate::driver) runs one node by hand and [`cluster`](crate::cluster) several. The
+//! other modules are organised by concept and name their sections. "§" and "figure" refer to the
+//! paper's extended version, "thesis" to Ongaro's.
 
 mod arbiters;
 mod catch_up;

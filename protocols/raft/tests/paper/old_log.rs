@@ -1,5 +1,5 @@
-//! The log leaves memory (decision 0007): what is evicted is known by its terms, and read back for who
-//! lacks it. §5.3 holds as if everything were in memory.
+//! Eviction of the log from memory (decision 0007). Evicted entries keep their terms, and are read
+//! back for followers that lack them. §5.3 holds as if everything were in memory.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use synod_stage::OldLog;
 use crate::cluster::{Cluster, RaftCluster as _};
 use crate::driver::{Disk, Node, RaftNode as _, append, batches, config, entry, lived, matches};
 
-/// Nothing that is applied stays in memory; everything stays on disk.
+/// Settings that evict all applied entries from memory and keep them on disk.
 fn forgetful(id: u64) -> Config {
     let mut config = config(id, 3);
     (
@@ -22,7 +22,8 @@ fn forgetful(id: u64) -> Config {
     config
 }
 
-/// A leader of term 3 with the entries 1 1 2 2 3, all but the last evicted, and reads that wait.
+/// A leader of term 3 with the entries 1 1 2 2 3, all but the last evicted. Its disk reads stay
+/// pending.
 fn leader() -> Node {
     let mut node = Node::recover(forgetful(1), lived(3, 2, None, &[1, 1, 2, 2]));
     node.win(&[2]);
@@ -57,7 +58,7 @@ fn reads(node: &Node) -> Vec<(TaskId, Task)> {
     node.tasks.iter().filter(is_read).copied().collect()
 }
 
-/// Ends the read that waits.
+/// Completes the pending disk read.
 fn read(node: &mut Node, output: impl FnOnce(&Node, Task) -> Output) {
     let [(id, task)] = reads(node)[..] else { panic!("one read waits: {:?}", node.tasks) };
     node.tasks.retain(|(other, _)| *other != id);
@@ -105,7 +106,7 @@ fn a_late_follower_is_asked_without_entries_and_sent_what_was_read() {
     assert_eq!(reads(&node).len(), 0);
 }
 
-/// What is read may be of records that were replaced: only what the log has is sent.
+/// A disk read may return replaced entries. Only those that the log still has are sent.
 #[test]
 fn only_entries_of_the_terms_that_the_log_has_are_sent() {
     let mut node = leader();
@@ -156,7 +157,7 @@ fn a_window_that_is_full_takes_no_more_than_it_has_room_for() {
     }
 }
 
-/// What is evicted and not yet durable is read once it is.
+/// Evicted entries that are not durable yet are read once they are.
 #[test]
 fn a_read_begins_once_all_that_was_evicted_is_durable() {
     let mut node = leader();
@@ -169,7 +170,7 @@ fn a_read_begins_once_all_that_was_evicted_is_durable() {
     assert_eq!(reads(&node).len(), 1);
 }
 
-/// A leader whose own disk stands still keeps in memory what its followers made committed.
+/// A leader whose own disk stalls keeps in memory the entries committed through its followers.
 #[test]
 fn a_leader_evicts_nothing_that_its_own_disk_lacks() {
     let mut node = leader();
@@ -206,7 +207,7 @@ fn what_the_state_machine_has_to_take_in_is_bounded_in_bytes() {
     assert_eq!([4, 5, 6].map(|token| busy(&mut node, token)), [false, false, true]);
 }
 
-/// The whole of it, over a lossy network: a follower that was away is served from disk, not by snapshot.
+/// End to end, over a lossy network: a follower that was away is served from disk, not by snapshot.
 #[test]
 fn a_follower_that_was_away_is_served_from_disk() {
     let mut cluster = Cluster::with_logs(0, &[&[], &[], &[]], forgetful);

@@ -1,6 +1,6 @@
-//! Figure 3, the five properties, each over random schedules of a small cluster. They are folds over
-//! what the nodes do ([`synod_raft::Invariants`]); beside them the users check what they are told
-//! ([`crate::paper::chaos`]).
+//! The five properties of figure 3, over random schedules of a small cluster.
+//! [`synod_raft::Invariants`] checks the nodes' steps, and the users check the events that they
+//! receive ([`crate::paper::chaos`]).
 
 use std::collections::BTreeMap;
 

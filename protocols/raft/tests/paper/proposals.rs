@@ -6,7 +6,7 @@ use synod_engine::{Input, Token};
 
 use crate::driver::{Disk, Node, RaftNode as _, config, heartbeat, matches};
 
-/// What is not yet durable on the leader counts against the bound, though others have committed it.
+/// Entries that are not durable on the leader count against the limit, even if they are committed.
 #[test]
 fn proposals_are_refused_when_too_much_waits_for_the_leaders_disk() {
     let mut config = config(1, 3);

@@ -25,7 +25,7 @@ pub(crate) fn confirmed(round: u64) -> Message {
     Message::HeartbeatReply { term: Epoch(1), round, promise_ms: 0 }
 }
 
-/// Takes out the reads that are ready: their index and tokens.
+/// Removes and returns the reads that are ready, as index and tokens.
 pub(crate) fn ready<R: Rules>(node: &mut Node<R>) -> Vec<(u64, Vec<u64>)> {
     let ready = |event| match event {
         Event::ReadReady { index, tokens } => {
@@ -44,7 +44,7 @@ pub(crate) fn refused<R: Rules>(node: &mut Node<R>) -> Vec<(Token, Refusal)> {
     node.events.drain(..).filter_map(refused).collect()
 }
 
-/// The round that the heartbeats among what was sent to `peer` ask for.
+/// The round requested by the heartbeats sent to `peer`.
 fn round_asked(node: &mut Node, peer: u64) -> Option<u64> {
     node.said_to(peer).into_iter().find_map(|message| match message {
         Message::Heartbeat { round, .. } => round,
@@ -190,7 +190,7 @@ fn a_cluster_of_one_confirms_itself() {
     assert_eq!(ready(&mut node), [(1, vec![7])]);
 }
 
-/// A follower confirms at once what it was asked, and only to the leader of its term.
+/// A follower confirms a round at once, and only to the leader of its term.
 #[test]
 fn a_follower_confirms_rounds_of_its_own_term_only() {
     let ask = |term| Message::Heartbeat {
@@ -250,7 +250,7 @@ fn no_more_reads_wait_than_the_bound_allows() {
 }
 
 /// §8, and etcd #20418: a leader that was paused while another was elected must not answer from its
-/// past.
+/// stale state.
 #[test]
 fn a_leader_that_slept_through_an_election_answers_no_read() {
     let mut cluster = Cluster::start(3);

@@ -1,4 +1,4 @@
-//! Recovery is replay: what a restart finds is what the node was, but for what it may forget.
+//! Recovery is replay: a restart restores the node's state, except for the volatile part.
 
 use core::hash::Hasher;
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use crate::driver::{
 };
 use crate::paper::chaos::Chaos;
 
-/// What a crash leaves is what the node was, but for what it may forget.
+/// The state after a crash equals the state before it, except for the volatile part.
 #[test]
 fn recovery_is_replay() {
     let (mut snapshots, mut nested) = (0, 0);
@@ -65,7 +65,8 @@ fn assert_same_durable_state(node: &Node, after: &Node) {
     assert!(now.commit <= before.commit, "it never claims more than before");
 }
 
-/// Of what is before the first record that is kept only the index is known, until the checkpoint names it.
+/// Only the index of the entry before the first kept record is known, until the checkpoint
+/// identifies it.
 #[test]
 fn a_log_that_is_kept_from_its_snapshot_on_begins_with_the_snapshots_last_entry() {
     for (keep_log_bytes, base) in [(0, entry(4, 2)), (20, entry(4, 2)), (30, entry(3, 1))] {
@@ -83,7 +84,7 @@ fn a_log_that_is_kept_from_its_snapshot_on_begins_with_the_snapshots_last_entry(
     }
 }
 
-/// What the configuration says of the voters counts once, for the first record.
+/// The configured voters are used once, for the first record.
 #[test]
 fn the_voters_of_the_records_count_and_not_those_of_the_configuration() {
     let node = Node::recover(config(1, 5), lived(3, 1, None, &[]));
@@ -128,8 +129,8 @@ fn records_that_no_node_could_have_written_are_corrupt() {
     assert!(raft.replay(checkpoint(&[1], 1)).is_err(), "what it keeps is missing");
 }
 
-/// The explorer takes two nodes for one if their fingerprints agree: what differs in what it will do
-/// must differ, and when it happened must not.
+/// The explorer treats nodes with equal fingerprints as equal. Different future behaviour must
+/// change the fingerprint, and absolute time must not.
 #[test]
 fn a_fingerprint_is_of_what_a_node_will_do_and_not_of_when_it_came_there() {
     let fingerprint = |node: &Node| {

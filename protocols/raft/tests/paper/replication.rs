@@ -22,7 +22,7 @@ fn conflict(term: u64, previous: u64, last: u64, hint: EntryId) -> Message {
     Message::AppendReply { term: Epoch(term), result }
 }
 
-/// The appends to `peer` among what was sent: the entry before, and first and last of the entries.
+/// The appends sent to `peer`: the previous entry, and the first and last new index.
 fn appends_to(node: &mut Node, peer: u64) -> Vec<(EntryId, Option<(u64, u64)>)> {
     let shape = |message| match message {
         Message::Append { previous, entries, .. } => {
@@ -119,7 +119,7 @@ fn the_commit_index_never_falls() {
     assert_eq!(node.committed(), [1, 2, 3], "and each index is told once");
 }
 
-/// What a follower knows to share with one leader says nothing of the next.
+/// A follower's agreement with one leader does not carry over to the next.
 #[test]
 fn what_is_shared_with_one_leader_is_not_taken_to_be_shared_with_the_next() {
     let mut node = follower();
@@ -162,7 +162,7 @@ fn a_leader_that_has_the_hinted_term_goes_to_its_last_entry_of_it() {
     assert_eq!(appends_to(&mut leader, 3), [(entry(2, 1), Some((3, 4)))], "its log is that short");
 }
 
-/// openraft cecb5de8 and 2af491fb: an answer that is about the past.
+/// openraft cecb5de8 and 2af491fb: a stale reply.
 #[test]
 fn a_conflict_that_is_older_than_an_acknowledgement_counts_for_nothing() {
     let mut leader = Node::with_log(1, 3, 1, &[1, 1, 1]);
@@ -231,7 +231,8 @@ fn a_follower_that_was_away_gets_everything_though_it_is_long_committed() {
     cluster.assert_sound();
 }
 
-/// §5.3: appends are pipelined, each resting on the one before (thesis §10.2.1), within the bounds.
+/// §5.3: appends are pipelined, each building on the one before (thesis §10.2.1), within the
+/// limits.
 #[test]
 fn a_window_of_appends_is_on_its_way_at_once_and_no_more() {
     let mut config = config(1, 3);
@@ -302,7 +303,8 @@ fn an_acknowledgement_tells_where_to_go_on_whatever_was_probed() {
     );
 }
 
-/// A leader that lost its link cannot know what arrived: it goes on from what was acknowledged.
+/// After a broken link, a leader cannot know what arrived. It resumes from the last
+/// acknowledgement.
 #[test]
 fn after_a_broken_link_everything_unacknowledged_is_sent_again() {
     let mut leader = Node::founder(1, 3);
@@ -320,7 +322,7 @@ fn after_a_broken_link_everything_unacknowledged_is_sent_again() {
     assert_eq!(appends_to(&mut leader, 2), [(entry(3, 1), Some((4, 4)))]);
 }
 
-/// What was lost without a trace is found out between two heartbeats.
+/// A silent loss is detected between two heartbeats.
 #[test]
 fn a_follower_that_does_not_get_on_is_asked_and_one_that_does_is_not() {
     let mut leader = Node::founder(1, 3);

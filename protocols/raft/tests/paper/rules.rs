@@ -1,5 +1,5 @@
-//! What each rule prevents: the same story is told with all rules kept and with one taken out. A
-//! planted fault that no story shows would be a rule that nobody needs, or a test that cannot fail.
+//! Shows what each rule prevents: the same scenario runs with all rules and with one disabled. An
+//! injected bug that no scenario detects would mean a needless rule, or a test that cannot fail.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, Envelope, RaftCluster as _};
 use crate::driver::{Disk, append, config_with, entry, matches, vote, vote_reply};
 use crate::paper::{arbiters, catch_up, forwarding, leases, membership};
 
-/// Returns what went wrong.
+/// A scenario. Returns the violation that it found, if any.
 type Story = fn(Without) -> Option<String>;
 
 const STORIES: [(&str, &str, Story); 22] = [

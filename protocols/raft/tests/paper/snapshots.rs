@@ -1,5 +1,5 @@
-//! Log compaction: §7, "InstallSnapshot RPC" of figure 13. The chunks are the driver's business: the
-//! message arrives once all bytes are durable.
+//! Log compaction: §7, "InstallSnapshot RPC" of figure 13. The driver handles the chunks, and
+//! delivers the message once all bytes are durable.
 
 use std::time::Duration;
 
@@ -45,8 +45,9 @@ fn compacted_leader(keep_log_bytes: usize) -> Node {
     node
 }
 
-/// §7: each server takes snapshots independently, "when the log reaches a fixed size"; and when its
-/// driver, whose disk all groups share, asks for one. One at a time, and none that would hold nothing new.
+/// §7: each server takes snapshots independently, "when the log reaches a fixed size". It also
+/// takes one when its driver, whose disk all groups share, asks. Only one runs at a time, and only
+/// if there are new entries.
 #[test]
 fn a_snapshot_that_is_asked_for_is_written_though_none_is_due() {
     let ask = |node: &mut Node| {
@@ -106,8 +107,8 @@ fn entries_that_follow_the_snapshot_in_a_log_that_agrees_are_kept() {
     assert_eq!((*taken, hard.term), (Some(snapshot(3, 2)), Epoch(3)));
 }
 
-/// §7: a snapshot of what is committed already, sent again or late, takes nothing away; openraft
-/// afd6508b: one at, below, or in conflict with the commit index.
+/// §7: a repeated or late snapshot of committed entries removes nothing. openraft afd6508b: a
+/// snapshot at, below, or in conflict with the commit index.
 #[test]
 fn a_snapshot_at_or_below_the_commit_index_changes_nothing() {
     for taken in [snapshot(2, 1), snapshot(1, 1), snapshot(2, 3), snapshot(0, 0)] {
@@ -194,7 +195,7 @@ fn a_follower_that_is_a_little_late_needs_no_snapshot() {
     assert!(matches!(&sent[0], Message::Append { previous, .. } if previous.index == Index(3)));
 }
 
-/// openraft 511f33c7: a log with nothing left in it is still a log that ends somewhere.
+/// openraft 511f33c7: a fully compacted log still has a last entry.
 #[test]
 fn a_fully_compacted_log_votes_follows_and_leads_by_its_last_entry() {
     let mut node = Node::with_log(1, 3, 3, &[]);
@@ -241,8 +242,8 @@ fn a_snapshot_is_due_after_so_many_applied_entries_and_one_at_a_time() {
     assert_eq!(node.tasks.len(), 0, "what is not committed is not applied, whatever is said");
 }
 
-/// It is also due after so many bytes, of which those count that are not applied yet: but while none is
-/// applied since the last one, another would hold nothing new.
+/// A snapshot is also due by bytes, including those of unapplied entries. It still needs at least
+/// one entry applied since the last snapshot.
 #[test]
 fn a_snapshot_is_due_after_so_many_bytes_once_something_new_is_applied() {
     let mut config = config(1, 3);
@@ -260,8 +261,8 @@ fn a_snapshot_is_due_after_so_many_bytes_once_something_new_is_applied() {
     assert_eq!(node.tasks.len(), 1);
 }
 
-/// What a follower has of a snapshot would be in vain if the leader wrote the next one meanwhile: that one
-/// waits until twice as many entries are applied.
+/// A new snapshot would waste a follower's partial transfer, so it waits until twice as many
+/// entries are applied.
 #[test]
 fn the_next_snapshot_waits_while_a_follower_installs_the_last_one() {
     let mut node = compacted_leader(0);
@@ -286,7 +287,7 @@ fn the_next_snapshot_waits_while_a_follower_installs_the_last_one() {
     assert_eq!(installed.tasks.len(), 1);
 }
 
-/// It takes a while to stream, so a heartbeat without an answer does not mean that it is lost; many do.
+/// Streaming takes time, so a snapshot counts as lost only after many heartbeats without an answer.
 #[test]
 fn a_snapshot_that_nobody_acknowledges_is_sent_again_after_20_heartbeats() {
     let mut node = compacted_leader(0);
@@ -359,7 +360,7 @@ fn proposals_are_refused_while_no_snapshot_can_be_written_and_memory_is_full() {
     assert!(!node.events.iter().any(is_refused));
 }
 
-/// Nothing more is proposed or applied then, by which the next one would come due.
+/// With a full log nothing more is proposed or applied, so no new entry would trigger the retry.
 #[test]
 fn a_snapshot_that_failed_is_tried_again_at_heartbeats_while_the_log_is_full() {
     let mut config = config(1, 1);
@@ -386,7 +387,7 @@ fn a_snapshot_that_failed_is_tried_again_at_heartbeats_while_the_log_is_full() {
     assert_eq!(node.tasks.len(), 1, "one at a time");
 }
 
-/// A late snapshot of another driver task, or one behind an installed one, is dropped.
+/// A late result from another task, or a snapshot older than an installed one, is dropped.
 #[test]
 fn a_snapshot_that_was_overtaken_by_an_installed_one_is_dropped() {
     let mut config = config(1, 3);

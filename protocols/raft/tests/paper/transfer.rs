@@ -1,4 +1,4 @@
-//! Leadership is handed over (thesis §3.10), and goes to where the priorities want it.
+//! Leadership transfer, on request (thesis §3.10) and by priority.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ fn transferred(token: u64) -> Event {
     Event::Transferred { token: Token(token) }
 }
 
-/// How a request of a node ended, each time that it did.
+/// All outcomes that a node reported for this request.
 fn endings(node: &Node, token: u64) -> Vec<Event> {
     let is_for = |event: &&Event| match event {
         Event::Refused { token: Token(ended), .. } | Event::Transferred { token: Token(ended) } => {
@@ -76,7 +76,7 @@ fn the_successor_is_told_to_campaign_once_its_log_is_the_leaders_and_durable() {
 }
 
 /// Thesis §3.10: it "starts a new election (incrementing its term and becoming a candidate)", and
-/// §4.2.3: those who hear the leader vote all the same.
+/// §4.2.3: nodes with a live leader vote anyway.
 #[test]
 fn who_is_told_campaigns_at_once_and_wins_although_the_leader_is_heard() {
     let mut cluster = Cluster::start(3);
@@ -95,7 +95,7 @@ fn who_is_told_campaigns_at_once_and_wins_although_the_leader_is_heard() {
     cluster.assert_sound();
 }
 
-/// It asks for votes as whom the leader wishes, and its term and vote are durable before it does.
+/// The successor marks its vote requests as a transfer, and persists its term and vote first.
 #[test]
 fn a_wished_campaign_begins_with_a_durable_vote_for_oneself() {
     let mut node = Node::with_log(2, 3, 1, &[1]);
@@ -148,7 +148,7 @@ fn a_leader_whose_successor_does_not_take_over_goes_on() {
     cluster.assert_sound();
 }
 
-/// What waits is bounded like everything that is not committed.
+/// Proposals that wait for a transfer count against the limit on uncommitted bytes.
 #[test]
 fn what_waits_for_a_transfer_is_bounded() {
     let mut config = crate::driver::config(1, 3);
@@ -163,7 +163,7 @@ fn what_waits_for_a_transfer_is_bounded() {
     assert!(busy.count() >= 6);
 }
 
-/// The message may be lost: it comes again with the next heartbeat.
+/// `TimeoutNow` may be lost, so it is resent with the next heartbeat.
 #[test]
 fn a_lost_call_is_repeated() {
     let mut cluster = Cluster::start(3);
@@ -192,7 +192,7 @@ fn reads_go_on_during_a_transfer_and_do_not_prolong_it() {
     assert_eq!(endings(&cluster.nodes[&1], 7), [refused(7, Refusal::NoSuccessor)]);
 }
 
-/// A successor that campaigns and loses: whoever leads then is named. At worst "an extra election".
+/// If the successor loses, the refusal names the actual winner. At worst "an extra election".
 #[test]
 fn a_transfer_that_another_node_wins_is_refused_with_its_name() {
     let mut node = leader();
@@ -235,7 +235,7 @@ fn a_cancelled_transfer_ends_once_and_the_leader_goes_on() {
     assert_eq!(endings(&late, 7), [refused(7, Refusal::Cancelled)]);
 }
 
-/// Neither a learner nor a stranger nor a node of priority 0 is a successor; oneself needs none.
+/// Learners, non-members and nodes of priority 0 are refused. A transfer to oneself is a no-op.
 #[test]
 fn leadership_goes_only_to_those_who_may_lead() {
     let mut cluster = group(3, 1, Sound);
@@ -256,7 +256,7 @@ fn leadership_goes_only_to_those_who_may_lead() {
     assert_eq!(endings(&cluster.nodes[&1], 35), [refused(35, Refusal::NoSuccessor)]);
 }
 
-/// Unnamed, it is the best of those that are heard: up to date, of high priority, with the longest log.
+/// The default successor is responsive, and best by being up to date, priority, then log length.
 #[test]
 fn the_best_successor_is_up_to_date_then_of_high_priority() {
     let mut cluster = group(5, 0, Sound);
@@ -320,8 +320,8 @@ fn a_stale_successor_does_not_campaign() {
     cluster.assert_sound();
 }
 
-/// raft-rs #234: a call that comes late, when the leader has given up and gone on, is void; one of an
-/// earlier term is answered with the later one.
+/// raft-rs #234: a `TimeoutNow` that arrives after the leader has given up and continued is
+/// ignored. One of an earlier term is answered with the later term.
 #[test]
 fn a_late_call_is_void() {
     let mut node = Node::with_log(2, 3, 1, &[1, 1]);
@@ -336,7 +336,7 @@ fn a_late_call_is_void() {
     assert_eq!(node.view(), before);
 }
 
-/// A doubled call starts no second election, and a leader obeys none.
+/// A duplicate `TimeoutNow` starts no second election, and a leader ignores it.
 #[test]
 fn a_doubled_call_is_obeyed_once() {
     let mut node = Node::with_log(2, 3, 1, &[1]);
@@ -415,7 +415,7 @@ fn of_two_that_come_back_the_higher_leads_and_leadership_moves_once() {
     assert_eq!((cluster.leader(), cluster.nodes[&2].view().term), (Some(2), Epoch(2)));
 }
 
-/// Stops writes once in 5, 15, 35, … seconds, not all the time.
+/// A failing takeover pauses writes after 5, 15, 35, … seconds, not all the time.
 #[test]
 fn an_heir_that_cannot_lead_is_tried_less_and_less() {
     let mut cluster = with_priorities([1, 1, 2]);
@@ -453,8 +453,8 @@ fn equal_priorities_move_nothing_and_no_knob_no_takeover() {
     assert_eq!((off.leader(), off.nodes[&1].view().term), (Some(1), Epoch(1)));
 }
 
-/// A voter of priority 0 votes, keeps the log, and never campaigns, not when it is called either; and it is
-/// never the only one that is left.
+/// A voter of priority 0 votes and keeps the log, but never campaigns, even on `TimeoutNow`. It is
+/// never left as the only voter.
 #[test]
 fn a_node_of_priority_0_never_campaigns() {
     let mut cluster = with_priorities([1, 0, 0]);
@@ -482,7 +482,7 @@ fn a_node_of_priority_0_never_campaigns() {
     assert_eq!(refusal(&cluster.nodes[&1], 23), Some(nobody), "nobody could lead any more");
 }
 
-/// Who gets a priority while no leader is heard any more must not wait for one.
+/// A node that gets a priority just before its leader is lost must not wait for a leader.
 #[test]
 fn a_priority_that_comes_with_the_last_entries_counts_at_once() {
     let mut cluster = with_priorities([1, 0, 0]);

@@ -46,9 +46,9 @@ fn slow_follower_after_compaction() {
     cluster.assert_sound();
 }
 
-/// etcd-io/raft#8 (async_storage_writes_append_aba_race.txt): an entry is written, replaced by another
-/// leader's before the write is down, and replaced again by itself. That the first write is down says
-/// nothing of the third.
+/// etcd-io/raft#8 (async_storage_writes_append_aba_race.txt): an entry is written, replaced by
+/// another leader's before the write is durable, and then written again. The completion of the
+/// first write must not count for the third.
 #[test]
 fn append_aba_race_with_async_storage() {
     let mut node = Node::with_log(1, 3, 1, &[]);
@@ -68,8 +68,8 @@ fn append_aba_race_with_async_storage() {
     assert!(said, "once it is down");
 }
 
-/// The same for a leader's own disk: it led, was deposed before its entries were down, lost them, and
-/// leads again. That the old entries are down must not count for the new ones.
+/// The ABA race on a leader's own disk: it was deposed before its entries were durable, lost them,
+/// and leads again. The completion of the old writes must not count for the new entries.
 #[test]
 fn append_aba_race_of_a_leader_that_leads_again() {
     let mut node = Node::with_log(1, 3, 0, &[]);
@@ -100,7 +100,8 @@ fn append_aba_race_of_a_leader_that_leads_again() {
     assert!(led && node.view().commit == Index(3), "{}", node.view());
 }
 
-/// etcd-io/raft#8, the vote: what is promised while the disk writes is promised once.
+/// etcd-io/raft#8, the vote: a vote that is still being written is not granted to another
+/// candidate.
 #[test]
 fn a_vote_that_is_being_written_is_not_given_again() {
     let mut node = Node::with_log(1, 3, 1, &[]);

@@ -1,7 +1,8 @@
-//! Defects that other implementations of Raft had, published with their scenarios: none of them may
-//! happen here. By project; each test names the issue that it is about.
+//! Published defects of other Raft implementations, with their scenarios, by project. None of them
+//! may occur here. Each test names its issue.
 //!
-//! The test bench is the paper tests': one node by hand in [`driver`](crate::driver), several in [`cluster`](crate::cluster).
+//! The harness is that of the paper tests: one node by hand in [`driver`](crate::driver), several
+//! in [`cluster`](crate::cluster).
 
 mod etcd_raft;
 mod openraft;
@@ -12,7 +13,7 @@ use synod_raft::Rules;
 
 use crate::driver::Node;
 
-/// How often this request ended, in whatever way.
+/// The number of outcomes reported for this request.
 fn endings<R: Rules>(node: &Node<R>, token: u64) -> usize {
     let ends = |event: &&Event| match event {
         Event::Committed { own, .. } => own.iter().any(|(_, own)| *own == Token(token)),

@@ -1,4 +1,4 @@
-//! What a leader believes of its followers, and of its own disk.
+//! Defects in a leader's tracking of its followers and its own disk.
 
 use synod_consensus::{Change, Epoch, Index, Output};
 use synod_engine::{Input, LinkState, NodeId, Random};
@@ -15,7 +15,7 @@ fn conflict(term: u64, previous: u64, last: u64, hint: EntryId) -> Message {
     Message::AppendReply { term: Epoch(term), result }
 }
 
-/// What a majority of the five has, counted the slow way.
+/// The last index that a majority of five holds, computed naively.
 fn quorum_index(matched: &[u64; 5]) -> u64 {
     let mut sorted = *matched;
     sorted.sort_unstable();
@@ -45,8 +45,9 @@ fn progress_vector_unsorted() {
     }
 }
 
-/// openraft#1823: acknowledgements that were under way when the follower's log was reverted counted for
-/// what the log no longer held. Here only another leader can revert a log, in a later term.
+/// openraft#1823: acknowledgements that were in flight when the follower's log was reverted counted
+/// for entries that the log no longer held. Here only another leader can revert a log, in a later
+/// term.
 #[test]
 fn stale_acks_after_log_revert() {
     let mut cluster = Cluster::start(5);

@@ -1,4 +1,4 @@
-//! Snapshots that are installed, due, or in the way.
+//! Defects in installing and scheduling snapshots.
 
 use std::sync::Arc;
 
@@ -98,8 +98,8 @@ fn lost_snapshot_trigger() {
     assert_ne!(again, id);
 }
 
-/// openraft#1761: a former leader's proposal was superseded by a snapshot that reached beyond its log;
-/// whoever had proposed it was never answered, and the node panicked when it went on.
+/// openraft#1761: a former leader's proposal was superseded by a snapshot that reached beyond its
+/// log. The client was never answered, and the node panicked when it continued.
 #[test]
 fn purge_strands_client_responder() {
     let mut node = Node::with_log(1, 3, 0, &[]);
