@@ -1,6 +1,6 @@
-//! Scenarios of Multi-Paxos, written by hand in `scripts/*.txt`; the vocabulary is in `testkit/script`. A
-//! ballot shows as `2.n1` in messages and records; users are told it as an epoch, 65,536 times its round
-//! and the node's number: 131,073.
+//! Scenarios of Multi-Paxos, written by hand in `scripts/*.txt`; the vocabulary is in
+//! `testkit/script`. A ballot appears as `2.n1` in messages and records. Users see it as an epoch,
+//! 65,536 times its round plus the node's number: 131,073.
 
 synod_script::scripts! {
     synod_paxos::multi::MultiPaxos:

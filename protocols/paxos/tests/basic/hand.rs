@@ -1,4 +1,4 @@
-//! One engine, stepped by hand.
+//! A harness for one engine, stepped by hand.
 
 use std::hash::{DefaultHasher, Hasher};
 
@@ -19,7 +19,7 @@ impl Hand {
         Self { engine: Paxos::new(config), random: Random::new(1) }
     }
 
-    /// A later life of a node that had made these records durable.
+    /// A node that restarts with these durable records.
     pub(crate) fn restarted(config: Config, records: impl IntoIterator<Item = Record>) -> Self {
         let mut hand = Self::new(config);
         records
@@ -48,7 +48,7 @@ impl Hand {
         self.step(Input::Timer(timer))
     }
 
-    /// What an explorer tells states apart by.
+    /// The hash by which the explorer distinguishes states.
     pub(crate) fn fingerprint(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.engine.fingerprint(Instant::START, &mut hasher);
@@ -64,7 +64,7 @@ impl Hand {
 pub(crate) struct Did(Vec<Effect<Paxos>>);
 
 impl Did {
-    /// To whom it sent what and when.
+    /// The sent messages, each with its receiver and whether it was held.
     pub(crate) fn sent(&self) -> Vec<(u64, Message, When)> {
         let sent = self.0.iter().filter_map(|effect| match effect {
             Effect::Send { to: To::Node(to), message, when } => {
@@ -75,7 +75,7 @@ impl Did {
         sent.collect()
     }
 
-    /// The message that it sent, the same to all of these, at that time, and nothing else.
+    /// Asserts that one message was sent to exactly `receivers` with `when`, and returns it.
     pub(crate) fn sent_all(&self, receivers: &[u64], when: When) -> Message {
         let sent = self.sent();
         let (_, message, _) = sent.first().expect("something was sent").clone();
@@ -84,7 +84,7 @@ impl Did {
         message
     }
 
-    /// The records, all of them before the first send and the first event.
+    /// Returns the records, and asserts that all precede the first send and the first event.
     pub(crate) fn records_first(&self) -> Vec<Record> {
         let is_record = |effect: &&Effect<_>| matches!(effect, Effect::Persist(_));
         let behind = self

@@ -8,7 +8,7 @@ use synod_paxos::basic::{Config, Event, Message, Paxos, Record, Request, Safety,
 
 use crate::hand::{accept, accepted, ballot, promise, proposal};
 
-/// What the fold sees of three nodes.
+/// The invariant checker for three nodes.
 struct Fold {
     safety: Safety,
     sometimes: Sometimes,
@@ -45,7 +45,7 @@ impl Fold {
         Self { safety: Safety::new(config().acceptors), sometimes: Sometimes::default() }
     }
 
-    /// In which a client has asked for these.
+    /// A checker that has seen clients request these values.
     fn asked(values: &[&'static str]) -> Self {
         let mut fold = Self::new();
         for value in values {
@@ -60,7 +60,7 @@ impl Fold {
         fold
     }
 
-    /// In which "a" is asked for and chosen in 1.1, by nodes 1 and 2; "b" is asked for too.
+    /// A checker that has seen "a" and "b" requested, and "a" chosen in 1.1 by nodes 1 and 2.
     fn chosen() -> Self {
         let mut fold = Self::asked(&["a", "b"]);
         assert_eq!(fold.stepped(1, sent(accept("a", 1, 1))), Ok(()));
@@ -84,7 +84,8 @@ impl Fold {
         judged(self.safety.performed(NodeId(node), effect))
     }
 
-    /// What the fold says of a node that comes back with these records; a checkpoint says the same.
+    /// The verdict on a node that restarts with these records. Asserts that a checkpoint gives the
+    /// same verdict.
     fn recovered(&mut self, node: u64, records: &[Record]) -> Judged {
         let engine = engine(records);
         let recovered = judged(self.safety.recovered(NodeId(node), &engine));
@@ -105,7 +106,7 @@ fn agreement() {
 #[test]
 fn validity() {
     let mut fold = Fold::new();
-    // A learner may send the value on; that is no client's wish.
+    // A learner may pass the value on, which is not a client's request.
     assert_eq!(fold.stepped(2, sent(Message::Request { value: "a".into() })), Ok(()));
     assert_eq!(fold.sometimes.count("a learner had a ballot issued"), 1);
     for node in [1, 2] {
@@ -139,7 +140,7 @@ fn chosen_once() {
     assert_eq!(fold.stepped(2, sent(accept("a", 2, 2))), Ok(()));
     assert_eq!(fold.stepped(3, sent(accept("b", 1, 0))), Ok(()), "a lower ballot may be late");
     assert_eq!(fold.stepped(3, sent(accept("b", 2, 3))), Err("Chosen once"));
-    // The same, where the other value was proposed before the first one was chosen.
+    // The violation is also found if the other value was proposed before the first was chosen.
     let mut fold = Fold::new();
     assert_eq!(fold.stepped(1, sent(accept("a", 1, 1))), Ok(()));
     assert_eq!(fold.stepped(3, sent(accept("b", 2, 3))), Ok(()));

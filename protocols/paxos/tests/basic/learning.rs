@@ -1,5 +1,5 @@
-//! The three ways of learning (§2.3): what they cost, what the loss of a distinguished learner costs,
-//! and the outcome that no learner can see.
+//! The three learning modes (§2.3): their cost, the cost of losing a distinguished learner, and an
+//! outcome that no learner can see.
 
 use std::time::Duration;
 
@@ -24,7 +24,8 @@ fn net(config: &Config) -> Net {
 
 #[test]
 fn each_way_tells_everybody_for_the_messages_that_the_paper_says() {
-    // Of 5 acceptors, each to 5 learners, not counting oneself; to one, who tells 4; to two, who tell 3.
+    // 5 acceptors notify 5 learners, one that notifies 4, or two that notify 3. Messages to oneself
+    // are not counted.
     for (learning, told) in ways().into_iter().zip([20, 4 + 4, 8 + 6]) {
         let mut net = net(&five(learning.clone()));
         net.ask(Duration::ZERO, 1, "v");

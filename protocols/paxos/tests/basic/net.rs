@@ -1,5 +1,5 @@
-//! A few engines on a network of fixed delays, with disks that take no time: what happens is decided by
-//! the engines alone, and by the draws that they are lent.
+//! A few engines on a network with fixed delays and instant disks. Only the engines and their
+//! random number generator determine a run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ pub(crate) struct Net {
     delay: fn(NodeId, NodeId) -> Duration,
     random: Random,
     now: Duration,
-    /// What is due, in order; what is due at the same time, in the order in which it came up.
+    /// Scheduled events by time. Simultaneous events keep the order in which they were scheduled.
     due: BTreeMap<(Duration, u64), (NodeId, Due)>,
     order: u64,
     timers: BTreeMap<(NodeId, Timer), (Duration, u64)>,
@@ -26,7 +26,7 @@ enum Due {
 }
 
 impl Net {
-    /// These nodes, started.
+    /// Starts these nodes.
     pub(crate) fn new(
         nodes: impl IntoIterator<Item = u64>,
         config: &Config,
@@ -36,7 +36,7 @@ impl Net {
         Self::restarted(nodes, config, delay, seed, |_| None)
     }
 
-    /// The same, in a later life; some had made a record durable.
+    /// Restarts these nodes, each with the durable record that `record` returns, if any.
     pub(crate) fn restarted(
         nodes: impl IntoIterator<Item = u64>,
         config: &Config,
@@ -72,7 +72,7 @@ impl Net {
         self.later(after, NodeId(node), Due::Input(Input::Request { token: Token(1), request }));
     }
 
-    /// The node is gone, and what is said to it is lost.
+    /// Removes a node. Messages to it are lost.
     pub(crate) fn lose(&mut self, node: u64) {
         self.nodes.remove(&NodeId(node));
     }
@@ -96,7 +96,7 @@ impl Net {
         self.now = end;
     }
 
-    /// How many messages were sent that `wanted` selects.
+    /// The number of sent messages that match `wanted`.
     pub(crate) fn count(&self, wanted: fn(&Message) -> bool) -> usize {
         self.sent.iter().filter(|message| wanted(message)).count()
     }

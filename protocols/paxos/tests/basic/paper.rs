@@ -22,7 +22,7 @@ fn net() -> Net {
     Net::new(1..=3, &three(1), |_, _| Duration::from_millis(1), 7)
 }
 
-/// Node 1, whose client wants "own", with its first ballot, 1.1, under way.
+/// Node 1, whose client proposes "own", with its first ballot, 1.1, in progress.
 fn proposer() -> Hand {
     let mut proposer = node(1);
     proposer.asked(1, "own");

@@ -1,5 +1,5 @@
-//! Paxos in the simulator: the invariants hold under every fault, somebody always learns in the end,
-//! and each rule that is taken out is missed. What a run is, is in `synod-trials`.
+//! Paxos in the simulator: the invariants hold under every fault, some node always learns
+//! eventually, and disabling any rule causes a violation. `synod-trials` defines a run.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn propose<R: Rules>(sim: &mut Cluster<R>, node: NodeId, number: u64) {
     sim.request(node, Token(number), Request::Propose(value));
 }
 
-/// Each rule, the mix that misses it, and a number of seeds that is enough.
+/// Each rule, the fault mix that exposes its absence, and a sufficient number of seeds.
 const MISSED: [(&str, Mix, u64); 13] = [
     ("ballot_is_durable", CRASHES, 10_000),
     ("one_ballot_per_proposer", DUELS, 10),

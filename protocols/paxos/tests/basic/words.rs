@@ -1,5 +1,5 @@
-//! How messages, records, events and nodes read: people see them in traces and in `synod paxos`. And what
-//! an explorer sees of a node.
+//! The display of messages, records, events and nodes, as seen in traces and in `synod paxos`. Also
+//! the fingerprint that the explorer uses.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What is bounded, what costs no message, and what nobody can have said.
+//! Limits, avoided messages, and messages that no correct node could have sent.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ fn weight(message: &Message) -> usize {
     }
 }
 
-/// This follower of three, led by 1, with nothing accepted.
+/// Node 2 of three, following node 1, with nothing accepted.
 fn follower(tune: impl Fn(&mut Config)) -> Node {
     let mut cluster = Cluster::with(3, tune);
     cluster.elect(1);
@@ -36,7 +36,7 @@ fn accept(first: u64, words: &[&'static str], chosen: u64) -> Message {
     Message::Accept { batch: values(first, ballot(1, 1), words), chosen: Index(chosen) }
 }
 
-/// 9 bytes a value: two of them and a bit.
+/// Each value has 9 bytes, so the limit is a little over two values.
 #[test]
 fn no_message_carries_more_values_than_it_may_by_much() {
     let mut cluster = Cluster::with(3, |config| config.bounds.max_append_bytes = 20);
@@ -155,7 +155,8 @@ fn who_has_everything_is_not_heard_of_beyond_the_answers_to_heartbeats() {
     assert!(said.iter().all(|it| matches!(it, Message::HeartbeatReply { .. })));
 }
 
-/// It lacks 2, and has 3 behind the gap: the leader means one that has what it has, and no more.
+/// A follower that lacks 2 and has 3 after the gap must not take over. It needs exactly the
+/// leader's values.
 #[test]
 fn a_call_to_take_over_is_for_one_that_has_exactly_what_the_leader_has() {
     let mut node = follower(|_| {});
@@ -185,7 +186,7 @@ fn a_lower_ballot_than_the_promised_one_is_refused_with_that() {
     assert_eq!(node.records.len(), records, "it is promised already");
 }
 
-/// What it learns it accepts in its own ballot, so it must have promised that before.
+/// A candidate accepts learned values in its own ballot, so it must promise that ballot first.
 #[test]
 fn a_candidate_learns_nothing_before_it_promised_its_own_ballot() {
     let mut cluster = Cluster::start(5);
@@ -238,7 +239,8 @@ fn who_may_not_lead_asks_around_as_long_as_it_has_a_part_in_it() {
     assert!(!asks(&mut changed(Change::Remove(NodeId(3)))), "nothing is left for it to find out");
 }
 
-/// It asked around, and is refused since another ballot is promised there: it promises that as well.
+/// A node asks a peer for missed values, and is refused because of a higher ballot. It then
+/// promises that ballot too.
 #[test]
 fn who_asks_around_promises_as_much_as_who_refuses_it_and_nothing_twice() {
     let mut cluster = Cluster::start(3);
@@ -252,7 +254,7 @@ fn who_asks_around_promises_as_much_as_who_refuses_it_and_nothing_twice() {
     assert_eq!((node.records.len(), node.view().ballot), (before + 1, ballot(3, 1)));
 }
 
-/// From whom, what, and what is wrong with it.
+/// Each case lists the sender, the message, and its defect.
 #[test]
 fn what_nobody_can_have_said_changes_nothing() {
     let far = Ballot { round: 1 << 60, proposer: NodeId(3) };
@@ -313,7 +315,8 @@ fn a_snapshot_is_sent_once_and_again_only_after_many_questions() {
     assert_eq!(asks(node), 0);
 }
 
-/// It would have to be sent again, and whoever takes long to install one would never have it.
+/// A newer snapshot would have to be sent again, and a slow follower would never finish installing
+/// one.
 #[test]
 fn while_a_follower_that_is_heard_installs_a_snapshot_the_next_one_waits() {
     let mut cluster = with_snapshot();
@@ -336,8 +339,8 @@ fn while_a_follower_that_is_heard_installs_a_snapshot_the_next_one_waits() {
     }
 }
 
-/// One record of 1 holds a, b and c; only a and b were chosen, and z in the place of c. 5, which was away,
-/// is told so from 1's disk.
+/// One record of node 1 holds a, b and c. Only a and b were chosen, and z instead of c. Node 5,
+/// which was away, is served from node 1's disk.
 #[test]
 fn what_was_replaced_on_disk_is_not_told() {
     let mut cluster = Cluster::with(5, |config| {

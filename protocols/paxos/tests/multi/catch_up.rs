@@ -1,5 +1,5 @@
-//! Who missed something gets it: from its leader's memory, its disk, or as a snapshot; and a candidate
-//! from whoever knows more.
+//! A node receives missed values from its leader's memory, its disk, or as a snapshot. A candidate
+//! gets them from any acceptor that knows more.
 
 use synod_consensus::{Event, Index, Role};
 use synod_paxos::multi::{Config, Message, Timer};
@@ -69,7 +69,8 @@ fn values_that_were_given_up_come_as_a_snapshot_and_the_rest_behind_it() {
     cluster.assert_sound();
 }
 
-/// Whatever its log: phase 1 tells it that more is chosen, and it learns that before it leads.
+/// Phase 1 shows a candidate with any log that more is chosen, and it learns those values before it
+/// leads.
 #[test]
 fn a_candidate_learns_what_others_know_to_be_chosen_before_it_leads() {
     for compacted in [false, true] {
@@ -93,7 +94,7 @@ fn a_candidate_learns_what_others_know_to_be_chosen_before_it_leads() {
     }
 }
 
-/// What an acceptor has accepted comes in pieces, and a lost one is asked for again.
+/// An acceptor's values arrive in pieces, and a lost piece is requested again.
 #[test]
 fn a_candidate_asks_for_every_piece_until_it_has_it() {
     let mut cluster = Cluster::with(3, |config| config.bounds.max_append_bytes = 20);

@@ -8,18 +8,18 @@ use synod_stage::Timers;
 
 use crate::driver::Node;
 
-/// A message on its way.
+/// A message in flight.
 pub(crate) type Envelope = synod_stage::Envelope<Message>;
 
-/// Nodes of Multi-Paxos, and what is between them.
+/// Multi-Paxos nodes and the network between them.
 pub(crate) type Cluster<R = Sound> = synod_stage::Cluster<MultiPaxos<R>, Invariants>;
 
 /// Clusters that keep all rules.
 pub(crate) trait Founded {
-    /// A new one of so many nodes.
+    /// Starts a new cluster of `nodes` nodes.
     fn start(nodes: u64) -> Self;
 
-    /// The same, configured like this.
+    /// Starts a new cluster whose settings `tune` adjusts.
     fn with(nodes: u64, tune: impl Fn(&mut Config)) -> Self;
 }
 
@@ -33,7 +33,7 @@ impl Founded for Cluster {
     }
 }
 
-/// What only clusters of Multi-Paxos do.
+/// Cluster helpers that are specific to Multi-Paxos.
 pub(crate) trait PaxosCluster<R: Rules> {
     /// A new cluster whose nodes keep these rules.
     fn keeping(rules: R, nodes: u64, tune: impl Fn(&mut Config<R>)) -> Self;

@@ -1,4 +1,4 @@
-//! One node of Multi-Paxos on a bench, and what tests say to it.
+//! A harness for one Multi-Paxos node, and constructors for the messages that tests send to it.
 //!
 //! Read on: [`synod_stage::Node`], [`crate::cluster`].
 
@@ -25,7 +25,7 @@ pub(crate) fn values(first: u64, ballot: Ballot, values: &[&'static str]) -> Bat
     Batch::new(Index(first), ballot.epoch(), payloads)
 }
 
-/// A leader of this ballot is there, and says up to where values are chosen.
+/// A heartbeat of this ballot's leader, with its chosen index.
 pub(crate) fn heartbeat(ballot: Ballot, chosen: u64) -> Message {
     let (prefix, last, round) = (Index::ZERO, None, None);
     Message::Heartbeat { ballot, chosen: Index(chosen), prefix, last, round }

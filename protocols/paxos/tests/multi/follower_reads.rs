@@ -24,7 +24,7 @@ fn follower<R: Rules>(rules: R) -> Node<R> {
     node
 }
 
-/// The questions among what was sent to node 1.
+/// The ids of the read-index requests sent to node 1.
 fn questions<R: Rules>(node: &mut Node<R>) -> Vec<ReadId> {
     let id = |message| match message {
         Message::ReadIndex { id, .. } => Some(id),
@@ -33,7 +33,7 @@ fn questions<R: Rules>(node: &mut Node<R>) -> Vec<ReadId> {
     node.said_to(1).into_iter().filter_map(id).collect()
 }
 
-/// The one question that was sent to node 1.
+/// The id of the only read-index request sent to node 1.
 fn question<R: Rules>(node: &mut Node<R>) -> ReadId {
     let questions = questions(node);
     assert_eq!(questions.len(), 1);
@@ -139,7 +139,8 @@ fn an_answer_counts_for_its_question_and_earlier_ones_only() {
     assert_eq!(ready(&mut node), []);
 }
 
-/// A late answer to a question that was asked before the read: what was chosen in between it does not know.
+/// Whether a read is served by a late answer to an earlier request, which misses values chosen in
+/// between.
 fn is_stale<R: Rules>(rules: R) -> bool {
     let mut node = follower(rules);
     node.read(7);
@@ -253,7 +254,7 @@ fn reads_end_when_the_leader_says_that_it_is_none_or_busy() {
     }
 }
 
-/// A learner has no election timeout that would tell it that its leader is gone.
+/// A learner has no election timeout that would reveal that its leader is gone.
 #[test]
 fn reads_end_when_no_answer_comes_for_an_election_timeout() {
     let mut node = follower(Sound);
@@ -283,8 +284,8 @@ fn a_cancelled_read_is_refused_once_and_never_ready() {
     assert_eq!(ready(&mut node), [(1, vec![8])]);
 }
 
-/// Every read at every node ends once, and none is stale, whatever is lost, doubled or late: the
-/// leader's answers come in any order.
+/// Every read at every node ends once, and none is stale, despite lost, duplicated and late
+/// messages. The leader's answers arrive in any order.
 #[test]
 fn reads_of_followers_are_fresh_under_any_order_of_messages() {
     let mut answered = 0;

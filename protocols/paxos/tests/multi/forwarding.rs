@@ -9,7 +9,7 @@ use synod_paxos::multi::{Config, Message, RULES, Rules, Timer};
 use crate::cluster::{Cluster, Envelope, Founded as _, PaxosCluster as _};
 use crate::driver::{Node, ballot, founders, heartbeat, snapshot, values};
 
-/// Node 1 leads three that forward.
+/// Node 1 leads three nodes that forward proposals.
 fn group<R: Rules>(rules: R, tune: impl Fn(&mut Config<R>)) -> Cluster<R> {
     let mut cluster = Cluster::keeping(rules, 3, |config| {
         config.forward_proposals = true;
@@ -19,7 +19,7 @@ fn group<R: Rules>(rules: R, tune: impl Fn(&mut Config<R>)) -> Cluster<R> {
     cluster
 }
 
-/// Three nodes that forward, led by 1; this one of them by itself.
+/// Node `id`, taken out of a group of three that forward and are led by node 1.
 fn alone(id: u64) -> Node {
     let mut cluster = group(Sound, |_| {});
     cluster.settle();
@@ -28,7 +28,7 @@ fn alone(id: u64) -> Node {
     node
 }
 
-/// How this request of a node ended, as often as it did.
+/// All outcomes that a node reported for this request.
 fn endings<R: Rules>(node: &Node<R>, token: u64) -> Vec<String> {
     let token = Token(token);
     let ending = |event: &Event| match event {
@@ -43,7 +43,7 @@ fn endings<R: Rules>(node: &Node<R>, token: u64) -> Vec<String> {
     node.events.iter().filter_map(ending).collect()
 }
 
-/// How often a node's user was told this command.
+/// The number of times that a node reported this command as chosen.
 fn effects<R: Rules>(node: &Node<R>, command: &str) -> usize {
     let is_it = |payload: &&Payload| matches!(payload, Payload::Command(it) if it == command);
     let of = |event: &Event| match event {
@@ -129,7 +129,7 @@ fn who_does_not_lead_refuses_and_is_not_believed() {
     assert_eq!(endings(&cluster.nodes[&2], 2), [""; 0], "3 does not lead");
 }
 
-/// Whether the network doubles a forward with an effect on the log.
+/// The number of times that a duplicated `Forward` takes effect.
 fn doubled(rules: Without) -> usize {
     let mut cluster = group(rules, |_| {});
     cluster.at(2, |node| node.propose(7, "x"));
@@ -215,7 +215,7 @@ fn forwarded(lane: u64, index: u64) -> Message {
     Message::Forwarded { ballot: ballot(1, 1), lane, first: 0, answers }
 }
 
-/// The leader gets values of others chosen meanwhile, and says so each time: that makes nothing old. Time
+/// The leader's notifications of other chosen values do not age a forwarded proposal. Only time
 /// does.
 #[test]
 fn an_answer_is_taken_to_be_lost_after_a_time_and_not_after_so_many_messages() {
@@ -261,8 +261,8 @@ fn a_value_that_a_snapshot_covers_leaves_its_proposal_unknown() {
     assert_eq!(endings(&node, 7), ["unknown"]);
 }
 
-/// What a node proposed while it led may be chosen by the next leader: not even a copy of it that comes
-/// late is refused.
+/// The next leader may get values chosen that a node proposed as leader, so that node does not
+/// refuse even a late copy of their proposal.
 #[test]
 fn who_may_have_led_a_ballot_refuses_nothing_that_was_forwarded_in_it() {
     let mut node = alone(1);
@@ -279,7 +279,7 @@ fn who_may_have_led_a_ballot_refuses_nothing_that_was_forwarded_in_it() {
     assert!(matches!(refused[..], [Message::Forwarded { .. }]), "it never led in that");
 }
 
-/// It takes another lane each time that it restarts, or campaigns in vain.
+/// A follower starts a new lane after each restart or failed campaign.
 #[test]
 fn a_follower_that_took_many_lanes_in_a_ballot_still_forwards() {
     let mut cluster = group(Sound, |_| {});
@@ -300,7 +300,7 @@ fn strangers_forward_nothing() {
     assert_eq!(node.view().last, Index(0));
 }
 
-/// One message there and one back for all that is proposed at once.
+/// Proposals made together take one message to the leader and one back.
 #[test]
 fn what_is_forwarded_together_is_answered_together() {
     let mut cluster = group(Sound, |_| {});

@@ -1,5 +1,5 @@
-//! Messages that decode but that no correct node could have sent: nothing panics, whatever the role of who
-//! hears them, and nothing is told that is not there.
+//! Messages that decode but that no correct node could have sent. In every role they cause no
+//! panic, and no report of a value that does not exist.
 
 use synod_consensus::{Index, Membership, Snapshot};
 use synod_engine::{Blob, NodeId, Random};

@@ -1,5 +1,5 @@
-//! Leases, and what each of their rules prevents: a leader that was overtaken answers a read by what it
-//! still believes. All clocks show the same time unless a story says otherwise.
+//! Leases, and the failure that each of their rules prevents: a deposed leader answers a read from
+//! stale state. All clocks show the same time unless a scenario states otherwise.
 
 use std::time::Duration;
 
@@ -39,7 +39,8 @@ fn answers_at<R: Rules>(cluster: &mut Cluster<R>, since: Instant, after: Duratio
         .any(|event| matches!(event, Event::ReadReady { tokens, .. } if *tokens == [Token(7)]))
 }
 
-/// 2 campaigns as soon as it wants to; whether it leads, and so may have chosen what 1 does not know of.
+/// Lets node 2 campaign. Returns whether it leads, and so may get values chosen that node 1 does
+/// not know.
 fn overtakes<R: Rules>(cluster: &mut Cluster<R>) -> bool {
     cluster.isolate(&[1]);
     cluster.input(2, Input::Timer(Timer::Election));
@@ -92,8 +93,8 @@ fn a_restart_frees_nobody_from_a_promise() {
     }
 }
 
-/// The answers to a heartbeat take 200 ms. Who counts from when they arrive believes in promises that are
-/// over.
+/// The answers to a heartbeat take 200 ms. A leader that counts from their arrival relies on
+/// expired promises.
 #[test]
 fn a_lease_counts_from_when_it_was_asked_for() {
     for (sound, rules) in [(true, Without::default()), (false, without("lease_counts_from_send"))] {
@@ -114,8 +115,8 @@ fn a_lease_counts_from_when_it_was_asked_for() {
     }
 }
 
-/// 1 is cut off from a majority, which follows 2 and is bound to it; but 1 still leads as far as it knows,
-/// and wishes for 5.
+/// Node 1 is cut off from a majority that follows node 2 and has promised it a lease. Node 1 still
+/// believes that it leads, and starts a transfer to node 5.
 #[test]
 fn who_was_overtaken_releases_nobody_from_a_promise_to_another() {
     let mut cluster = Cluster::with(5, |config| {

@@ -1,4 +1,4 @@
-//! Multi-Paxos: stories of a few nodes, and runs in the simulator.
+//! Multi-Paxos: scenarios with a few nodes, and runs in the simulator.
 
 mod bounds;
 mod catch_up;

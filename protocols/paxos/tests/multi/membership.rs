@@ -1,4 +1,4 @@
-//! Members change behind a closed window.
+//! Membership changes, after which the proposal window closes.
 
 use std::time::Duration;
 
@@ -72,7 +72,7 @@ fn a_learner_that_lacks_much_is_not_promoted_and_nonsense_is_refused() {
     assert_eq!(refusal(&cluster, 2, 5), Some(Refusal::NotLeader { leader: Some(NodeId(1)) }));
 }
 
-/// Nothing is proposed behind a change before the new members know of it; what waits meanwhile is proposed
+/// No value is proposed after a change until the new members know of it. Waiting proposals follow
 /// then.
 #[test]
 fn the_window_is_closed_behind_a_change_and_opens_again() {
@@ -94,9 +94,9 @@ fn the_window_is_closed_behind_a_change_and_opens_again() {
     cluster.assert_sound();
 }
 
-/// 1 makes a change known to 2 alone. 2 leads and gets a value chosen behind it with 3, who lacks the
-/// change. Then 3 leads with 1: neither knows that the change is chosen, so 3 decides on it by the old
-/// members, and must not forget what it accepted behind.
+/// 1 makes a change known to 2 alone. 2 leads and gets a later value chosen with 3, which lacks the
+/// change. Then 3 leads with 1. Neither knows that the change is chosen, so 3 decides on it with
+/// the old members, and must not forget the later value that it accepted.
 #[test]
 fn a_value_chosen_behind_a_change_by_who_knew_of_it_is_not_lost() {
     let broken = Without::named(RULES, &["values_behind_change_are_asked_for_again"]);
@@ -137,9 +137,9 @@ fn a_value_chosen_behind_a_change_by_who_knew_of_it_is_not_lost() {
     }
 }
 
-/// 1, cut off, is asked for a value, and behind it for the removal of 2. In the place of the value the others
-/// choose another change: 3 is removed. When 1 leads again, nothing may come of a change that was made from
-/// other members.
+/// 1, cut off, is asked for a value, and then for the removal of 2. Instead of the value, the
+/// others choose another change, which removes 3. When 1 leads again, its change must have no
+/// effect, because it was derived from another membership.
 #[test]
 fn a_change_behind_a_value_that_is_not_chosen_comes_to_nothing() {
     let broken = Without::named(RULES, &["change_follows_chosen"]).expect("a rule");
@@ -172,8 +172,8 @@ fn a_change_behind_a_value_that_is_not_chosen_comes_to_nothing() {
     }
 }
 
-/// 3 is dead and removed, so that 1 and 2 must both know. 1 loses its reign while it makes that known, and
-/// leads again in the same life.
+/// 3 is dead and removed, so 1 and 2 must both know of the change. 1 loses leadership while it
+/// announces the change, and leads again without a restart.
 #[test]
 fn a_change_is_finished_by_a_leader_that_began_it_in_an_earlier_reign() {
     let mut cluster = Cluster::start(3);
@@ -199,8 +199,8 @@ fn a_change_is_finished_by_a_leader_that_began_it_in_an_earlier_reign() {
     cluster.assert_sound();
 }
 
-/// Snapshots make nodes forget since when the members are what they are; and a leader that nobody asks for
-/// anything finds out all the same that they know.
+/// Snapshots erase the index at which the membership took effect. An idle leader must still find
+/// out that the members know it.
 #[test]
 fn members_are_settled_for_every_later_leader_though_nothing_happens() {
     let mut cluster = with_learner(Sound);
@@ -221,9 +221,9 @@ fn members_are_settled_for_every_later_leader_though_nothing_happens() {
     }
 }
 
-/// 4 decides alone from now on, and is the only one that does not know: it accepted both steps of the change,
-/// but heard of neither that it is chosen. 1, who did not hear either, campaigns, finds out, and then may
-/// not lead. By then the others have promised more than 4 has.
+/// 4 now decides alone, and is the only node that does not know this. It accepted both steps of the
+/// change, but learned of neither that it is chosen. 1, which did not learn it either, campaigns,
+/// finds out, and then may not lead. By then the others have promised a higher ballot than 4 has.
 #[test]
 fn the_one_who_may_lead_finds_out_from_those_who_may_not() {
     let mut cluster = with_learner(Sound);
@@ -256,7 +256,8 @@ fn the_one_who_may_lead_finds_out_from_those_who_may_not() {
     cluster.assert_sound();
 }
 
-/// Its user is told of its own removal once those who stay know of it: it may go for good.
+/// A leader reports its own removal once the remaining members know of it. It may then be shut down
+/// permanently.
 #[test]
 fn a_leader_removes_itself_and_the_other_goes_on_alone() {
     let broken = Without::named(RULES, &["new_majority_holds_prefix"]).expect("a rule");

@@ -1,4 +1,5 @@
-//! Each rule that is taken out is missed: by the simulator, or where that takes too long by a story.
+//! Disabling any rule causes a violation: in the simulator, or in a scenario where that would take
+//! too long.
 
 use synod_engine::Without;
 use synod_paxos::multi::RULES;
@@ -6,7 +7,7 @@ use synod_sim::{Mix, Report, Transport};
 
 use crate::simulation::{churn, run};
 
-/// How to run.
+/// The kind of run that exposes a disabled rule.
 #[derive(Clone, Copy)]
 enum Where {
     Lossy,
@@ -14,13 +15,13 @@ enum Where {
     Drifting,
     LossyChurn,
     CrashyChurn,
-    /// By a story: see `leases.rs` and `membership.rs`.
+    /// A hand-written scenario: see `leases.rs` and `membership.rs`.
     Told,
 }
 
 use Where::{Crashy, CrashyChurn, Drifting, Lossy, LossyChurn, Told};
 
-/// Each rule, in their order, where it is missed, and in which seed.
+/// Each rule, in order, with the kind of run and the seed that expose its absence.
 const MISSED: [(&str, Where, u64); 25] = [
     ("ballot_is_unique_across_restarts", CrashyChurn, 7),
     ("promise_is_durable", Crashy, 0),
@@ -61,7 +62,7 @@ fn trial(place: Where, seed: u64, rules: Without) -> Option<Report> {
     }
 }
 
-/// What the simulator draws may change; then the seeds before and after are tried as well.
+/// The simulator's random draws may change, so other seeds are tried as well.
 #[test]
 fn each_rule_taken_out_is_missed() {
     assert_eq!(MISSED.map(|(rule, ..)| rule), *RULES, "all rules, in their order");

@@ -1,5 +1,5 @@
-//! The partial partitions that stop protocols whose leaders must know the whole log, or that listen to
-//! whoever is most impatient (Omni-Paxos, figure 1). Five nodes; timers fire by themselves.
+//! Partial partitions that stall protocols in which a leader needs the whole log, or in which any
+//! timed-out node can take over (Omni-Paxos, figure 1). Five nodes; timers fire by themselves.
 
 use std::time::Duration;
 
@@ -14,14 +14,14 @@ fn only(pairs: &'static [(u64, u64)]) -> impl Fn(&Envelope) -> bool {
     move |it| !pairs.iter().any(|(a, b)| [(*a, *b), (*b, *a)].contains(&(it.from, it.to)))
 }
 
-/// So many nodes, whose timeouts are drawn from this seed.
+/// A cluster of `nodes` nodes whose timeouts are drawn from `seed`.
 fn drawn(nodes: u64, seed: u64) -> Cluster {
     let mut cluster = Cluster::start(nodes);
     cluster.nodes.values_mut().for_each(|node| node.reseed(seed));
     cluster
 }
 
-/// Who leads and has something chosen, of what is asked of each node now.
+/// Proposes at every node. Returns the leader, if it gets a value chosen.
 fn serves(cluster: &mut Cluster, lost: impl Fn(&Envelope) -> bool + Copy) -> Option<u64> {
     let before = cluster.commits().into_iter().max();
     for id in 1..=5 {
@@ -32,12 +32,12 @@ fn serves(cluster: &mut Cluster, lost: impl Fn(&Envelope) -> bool + Copy) -> Opt
     (Some(cluster.nodes[&leader].view().commit.0) > before).then_some(leader)
 }
 
-/// How often leaders were elected.
+/// The number of leaders elected so far.
 fn elections(cluster: &Cluster) -> u64 {
     cluster.sometimes.count("leader elected")
 }
 
-/// The leader loses its majority, but is heard by 3, the only one that all others hear.
+/// The leader loses its majority but still reaches 3, the only node that all others can reach.
 #[test]
 fn quorum_loss_the_hub_takes_over() {
     for seed in 0..50 {
@@ -53,7 +53,7 @@ fn quorum_loss_the_hub_takes_over() {
     }
 }
 
-/// The leader is gone. Who can be heard by a majority has less of the log than all others.
+/// The leader is gone. The only node that reaches a majority has the shortest log.
 #[test]
 fn constrained_election_the_hub_leads_whatever_it_has() {
     for seed in 0..50 {
@@ -74,7 +74,7 @@ fn constrained_election_the_hub_leads_whatever_it_has() {
     }
 }
 
-/// 1, 2, 3 stand in a row, and the leader stands at its end: 3 does not hear it, but 2 does.
+/// 1, 2 and 3 form a chain with the leader at one end. It reaches 2, but not 3.
 #[test]
 fn chained_the_leader_stays() {
     let mut cluster = Cluster::start(3);

@@ -1,4 +1,4 @@
-//! The two phases, told of three nodes (*Paxos Made Simple* §2.2, §3).
+//! The two phases, in scenarios of three nodes (*Paxos Made Simple* §2.2, §3).
 
 use synod_consensus::{Batch, Event, Index, Payload, Refusal, Role};
 use synod_engine::{Input, Token};
@@ -7,7 +7,7 @@ use synod_paxos::multi::{Message, Timer};
 use crate::cluster::{Cluster, Founded as _};
 use crate::driver::{Disk, Node, ballot, values};
 
-/// What each node was told, as words; a no-op is a dash.
+/// The values that a node reported as chosen, as text. A no-op is a dash.
 pub(crate) fn told(cluster: &Cluster, id: u64) -> Vec<String> {
     let events = cluster.nodes[&id].events.iter();
     let batches = events.filter_map(|event| match event {
@@ -89,7 +89,7 @@ fn a_new_leader_proposes_again_what_may_be_chosen_and_fills_gaps_with_no_ops() {
     for (token, word) in [(1, "a"), (2, "b"), (3, "c")] {
         cluster.at(1, |node| node.propose(token, word));
     }
-    // 2 and 3 lack the second; of the third 3 alone knows.
+    // 2 and 3 lack the second value, and only 3 receives the third.
     cluster.settle_but(|it| match &it.message {
         Message::Accept { batch, .. } => {
             batch.first() == Index(2) || batch.first() == Index(3) && it.to == 2
@@ -109,7 +109,7 @@ fn a_new_leader_proposes_again_what_may_be_chosen_and_fills_gaps_with_no_ops() {
     cluster.assert_sound();
 }
 
-/// 1 proposed x, 2 then y, and 3 can only win with what both tell.
+/// 1 proposed x, 2 then y, and 3 can only win with the reports of both.
 #[test]
 fn of_two_values_the_one_of_the_higher_ballot_is_adopted() {
     let mut cluster = Cluster::start(5);
@@ -132,7 +132,7 @@ fn of_two_values_the_one_of_the_higher_ballot_is_adopted() {
     cluster.assert_sound();
 }
 
-/// It accepted a value that lost: that the leader calls the instance chosen says nothing about it.
+/// A follower accepted a value that lost. The leader's chosen index does not apply to that value.
 #[test]
 fn a_follower_does_not_take_its_own_value_for_the_chosen_one() {
     let mut cluster = Cluster::start(3);
@@ -220,7 +220,7 @@ fn who_hears_a_leader_promises_nobody_else() {
     assert_eq!(cluster.node(3).view().leader.map(|it| it.0), Some(1), "no harm was done");
 }
 
-/// 3 hears nobody but 2, who hears nobody for a while and promises 3 a ballot with which it cannot win.
+/// 3 reaches only 2, which has lost its leader and promises 3 a ballot with which it cannot win.
 #[test]
 fn a_leader_that_a_member_refuses_takes_a_higher_ballot_at_once() {
     let mut cluster = Cluster::start(5);
@@ -264,7 +264,8 @@ fn a_bounded_leader_refuses_what_is_too_much_and_ends_every_proposal() {
     assert_eq!(told(&cluster, 1), [""; 0], "nobody else heard of it");
 }
 
-/// An acceptor with a damaged memory claims a value far beyond what can be open: nobody fills that gap.
+/// An acceptor with corrupt state reports a value far beyond any open instance. The gap is not
+/// filled.
 #[test]
 fn a_gap_that_no_leader_can_have_left_is_not_filled() {
     let mut cluster = Cluster::start(3);

@@ -1,5 +1,5 @@
-//! Reads at a leader: its own user's, and those that followers ask about. It confirms first that it leads,
-//! and knows what earlier leaders got chosen.
+//! Reads at a leader, from its local user and from followers. The leader first confirms its
+//! leadership, and must know the values that earlier leaders got chosen.
 
 use synod_consensus::{Event, Index, Refusal};
 use synod_engine::{NodeId, Sound, Token, Without};
@@ -9,7 +9,7 @@ use synod_paxos::multi::{Message, RULES, ReadResult, Rules, Timer};
 use crate::cluster::{Cluster, Founded as _, PaxosCluster as _};
 use crate::driver::{Node, ballot, heartbeat};
 
-/// What the user was told to be ready, and nobody took yet: at which index, and for whom.
+/// Removes and returns the reads that are ready, as index and tokens.
 pub(crate) fn ready<R: Rules>(node: &mut Node<R>) -> Vec<(u64, Vec<u64>)> {
     let is_ready = |event: &mut Event| matches!(event, Event::ReadReady { .. });
     let events = node.events.extract_if(.., is_ready);
@@ -22,7 +22,7 @@ pub(crate) fn ready<R: Rules>(node: &mut Node<R>) -> Vec<(u64, Vec<u64>)> {
     events.filter_map(ready).collect()
 }
 
-/// What the user was refused, and nobody took yet.
+/// Removes and returns the refused requests.
 pub(crate) fn refused<R: Rules>(node: &mut Node<R>) -> Vec<(Token, Refusal)> {
     let is_refused = |event: &mut Event| matches!(event, Event::Refused { .. });
     let events = node.events.extract_if(.., is_refused);
@@ -54,7 +54,7 @@ fn ask(proposer: u64, number: u64) -> Message {
     Message::ReadIndex { ballot: ballot(1, proposer), id: ReadId { life: 9, number } }
 }
 
-/// The answers among what was sent to `peer`: the number of the question, and what came of it.
+/// The read-index replies sent to `peer`: the number of each request, and its result.
 fn answers<R: Rules>(node: &mut Node<R>, peer: u64) -> Vec<(u64, ReadResult)> {
     let answer = |message| match message {
         Message::ReadIndexReply { id, result, .. } => Some((id.number, result)),
@@ -67,7 +67,7 @@ fn at(index: u64) -> ReadResult {
     ReadResult::Index(Index(index))
 }
 
-/// Whether a leader that nobody confirms answers a read.
+/// Whether a leader answers a read without any confirmation.
 fn answers_unconfirmed<R: Rules>(rules: R) -> bool {
     let mut node = leader(rules, 10);
     node.read(7);
@@ -101,7 +101,7 @@ fn a_question_joins_the_leaders_next_round() {
     assert_eq!(answers(&mut node, 3), [(1, at(1)), (2, at(1))]);
 }
 
-/// 3 leads, and a value that its predecessor may have got chosen is not known to be yet: whether it answers.
+/// Whether the new leader 3 answers a read before an adopted value is known to be chosen.
 fn answers_before_what_was_adopted_is_chosen<R: Rules>(rules: R) -> bool {
     let mut cluster = Cluster::keeping(rules, 3, |_| {});
     cluster.elect(1);
@@ -161,7 +161,7 @@ fn questions_die_with_the_leadership_and_strangers_ask_in_vain() {
     assert_eq!(answers(&mut node, 9), []);
 }
 
-/// What was asked of one leader is not answered by what it still says once another leads.
+/// A late reply from the old leader does not answer a request once another node leads.
 #[test]
 fn a_question_under_way_while_the_leader_changes_yields_no_old_index() {
     let mut cluster = Cluster::start(3);

@@ -1,4 +1,4 @@
-//! What a crash leaves, and what may not be started from.
+//! The state after a crash, and records from which a node must refuse to start.
 
 use synod_consensus::{Index, Membership, Snapshot};
 use synod_engine::{Blob, Engine, NodeId};
@@ -44,8 +44,8 @@ fn what_was_not_durable_was_not_told_and_may_be_forgotten() {
     cluster.assert_sound();
 }
 
-/// Each acceptance notes what was known to be chosen: after a restart of all, all but the last few values
-/// are told at once, and not proposed again.
+/// Each acceptance records the chosen index. After all nodes restart, all but the last few values
+/// are reported at once, and not proposed again.
 #[test]
 fn a_restart_of_all_does_not_propose_the_log_again() {
     let mut cluster = Cluster::start(3);

@@ -1,6 +1,7 @@
-//! What each rule of the two phases prevents: a story that goes well, and breaks an invariant where the rule
-//! is taken out. The rules of reads are told in `reads.rs` and `follower_reads.rs`, those of leases in
-//! `leases.rs`, those of members in `membership.rs`; `missed.rs` has the simulator miss all.
+//! Shows what each rule of the two phases prevents: a scenario passes with the rule, and breaks an
+//! invariant without it. The rules for reads are in `reads.rs` and `follower_reads.rs`, for leases
+//! in `leases.rs`, and for members in `membership.rs`. `missed.rs` disables each rule in the
+//! simulator.
 
 use synod_consensus::{Index, Role};
 use synod_engine::Without;
@@ -9,7 +10,7 @@ use synod_paxos::multi::{Message, RULES, Timer};
 use crate::cluster::{Cluster, Envelope, PaxosCluster as _};
 use crate::driver::{Disk, ballot};
 
-/// Tells a story with all rules, and without this one: which invariant breaks.
+/// Runs a scenario with all rules, and without `rule`. Returns the invariant that breaks.
 fn without(rule: &str, story: impl Fn(&mut Cluster<Without>)) -> Option<&'static str> {
     let broken = |missing: &[&str]| {
         let rules = Without::named(RULES, missing).expect("a rule");
@@ -56,7 +57,7 @@ fn majority_promises_without_it_a_leader_has_not_heard_of_what_is_chosen() {
     assert_eq!(broken, Some("Chosen once"));
 }
 
-/// 2 promised 3 an early ballot, and what it told then comes late: after it accepted what 1 proposed.
+/// 2 promised 3 an early ballot. That promise arrives late, after 2 accepted a proposal of 1.
 #[test]
 fn own_ballot_only_without_it_a_late_promise_makes_a_majority_that_never_was() {
     let broken = without("own_ballot_only", |cluster| {
@@ -80,7 +81,8 @@ fn own_ballot_only_without_it_a_late_promise_makes_a_majority_that_never_was() {
     assert_eq!(broken, Some("Chosen once"));
 }
 
-/// x was accepted by 1 alone, y by 2 and 3 in a higher ballot: y is chosen, though nobody was told.
+/// x was accepted by 1 alone, y by 2 and 3 in a higher ballot. y is chosen, though no node has
+/// learned that.
 #[test]
 fn highest_accepted_is_adopted_without_it_a_value_that_lost_is_proposed_again() {
     let broken = without("highest_accepted_is_adopted", |cluster| {
@@ -99,7 +101,7 @@ fn highest_accepted_is_adopted_without_it_a_value_that_lost_is_proposed_again() 
     assert_eq!(broken, Some("Chosen once"));
 }
 
-/// Of a, b, c only a and c reached 3. The next leader must leave the place of b alone.
+/// Of a, b, c only a and c reached 3. The next leader must not move c into the instance of b.
 #[test]
 fn gaps_are_noops_without_it_values_move_down_into_the_gap() {
     let broken = without("gaps_are_noops", |cluster| {
@@ -164,7 +166,7 @@ fn accept_is_durable_without_it_what_is_told_may_be_lost() {
     assert_eq!(broken, Some("Only what is chosen is told"));
 }
 
-/// It lost the promise of its own ballot, so that nothing tells it that it has led in that.
+/// The leader lost the promise of its own ballot, so it has no record of having led in it.
 #[test]
 fn ballot_is_unique_across_restarts_without_it_a_leader_leads_its_ballot_again() {
     let broken = without("ballot_is_unique_across_restarts", |cluster| {

@@ -15,7 +15,7 @@ use synod_sim::{Mix, Plan, Report, Span, Transport};
 
 pub(crate) type Cluster<R = Sound> = synod_load::Cluster<MultiPaxos<R>, Invariants>;
 
-/// Three or five nodes.
+/// Runs a simulation of three or five nodes.
 pub(crate) fn run<R: Rules>(seed: u64, mix: Mix, transport: Transport, rules: R) -> Report {
     let ids = voters(seed);
     let lease = (mix == Mix::DRIFTING).then_some(Lease { max_drift_percent: 10 });
@@ -45,7 +45,7 @@ pub(crate) fn churn<R: Rules>(seed: u64, mix: Mix, transport: Transport, rules: 
     to_the_end(cluster(plan, engines, Load::with_operator(3)))
 }
 
-/// Runs, and sees that all members agree in the end.
+/// Runs a simulation, and checks that all members agree in the end.
 fn to_the_end<R: Rules>(mut sim: Cluster<R>) -> Report {
     sim.run_events();
     sim.recover(Duration::from_secs(60), missing);
@@ -53,7 +53,7 @@ fn to_the_end<R: Rules>(mut sim: Cluster<R>) -> Report {
     sim.report()
 }
 
-/// Who does not follow the leader closely, if there is one.
+/// Describes a missing leader or a lagging member, if there is one.
 fn missing<R: Rules>(sim: &Cluster<R>) -> Option<String> {
     let leads = |(_, engine): &(NodeId, &MultiPaxos<R>)| engine.status().role == Role::Leader;
     let leaders = sim.engines().filter(leads).map(|(_, engine)| engine.status());
@@ -107,7 +107,7 @@ fn reads_by_lease_are_current_although_clocks_drift() {
     assert!(reached.count("read answered by lease") > 1000);
 }
 
-/// What every batch must have met.
+/// Coverage points that every batch of runs must reach.
 const POINTS: [&str; 9] = [
     "leader elected",
     "values adopted",
@@ -139,8 +139,7 @@ fn a_disk_that_never_syncs_makes_no_leader_and_acknowledges_nothing() {
     calm().disks_that_never_sync_promise_nothing();
 }
 
-/// Of proposers whose phase 1 takes longer than the others leave them alone each would overtake the last, again
-/// and again.
+/// If phase 1 takes longer than the election timeout, proposers could preempt each other forever.
 #[test]
 fn of_five_proposers_with_slow_disks_one_comes_to_lead() {
     let mix = Mix { sync: Span::millis(200, 250), ..Mix::CALM };

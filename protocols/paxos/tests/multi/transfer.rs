@@ -1,4 +1,4 @@
-//! Leadership is handed over, and goes to the highest priority.
+//! Leadership transfer, on request and by priority.
 
 use std::time::Duration;
 
