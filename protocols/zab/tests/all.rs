@@ -1,5 +1,5 @@
-//! All tests of ZAB, in one program: they share its instances in [`cluster`], several nodes moved by hand, and
-//! [`driver`], one.
+//! All tests of ZAB, in one program. They share the harnesses [`cluster`], for several nodes
+//! stepped by hand, and [`driver`], for one node.
 
 mod cluster;
 mod driver;

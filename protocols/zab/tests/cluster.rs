@@ -11,15 +11,15 @@ use synod_zab::{Config, Invariants, Message, Phase, Rules, Timer, Zab};
 use crate::driver::{config_with, recover};
 use crate::words::{Past, add, lived};
 
-/// A message on its way.
+/// A message in flight.
 pub(crate) type Envelope = synod_stage::Envelope<Message>;
 
-/// Nodes of ZAB, and what is between them.
+/// ZAB nodes and the network between them.
 pub(crate) type Cluster<R = Sound> = synod_stage::Cluster<Zab<R>, Invariants>;
 
 /// Clusters that keep all rules.
 pub(crate) trait Founded {
-    /// A new one of so many nodes.
+    /// Starts a new cluster of `nodes` nodes.
     fn start(nodes: u64) -> Self;
 }
 
@@ -29,18 +29,18 @@ impl Founded for Cluster {
     }
 }
 
-/// What only ZAB's clusters do.
+/// Cluster helpers that are specific to ZAB.
 pub(crate) trait ZabCluster<R: Rules> {
-    /// Nodes that have lived through this.
+    /// Starts nodes with the durable states in `pasts`.
     fn with(pasts: &[Past<'_>], config: impl Fn(u64) -> Config<R>) -> Self;
 
-    /// The same with these rules.
+    /// Starts nodes with the durable states in `pasts` and these rules.
     fn keeping(rules: R, pasts: &[Past<'_>]) -> Self;
 
     /// Starts an empty node that waits to be added to the group, and adds it.
     fn join(&mut self, id: u64, config: Config<R>);
 
-    /// Runs until there is an established leader whom all that are up and not cut off serve.
+    /// Runs until a leader is established and all running, reachable nodes serve under it.
     fn establish(&mut self) -> u64;
 
     /// Proposes this at the leader and lets a second pass.

@@ -1,4 +1,4 @@
-//! One node of ZAB on a bench, and how it comes to be where a story begins.
+//! A harness for one ZAB node, and helpers that bring it to the start of a scenario.
 //!
 //! Read on: [`synod_stage::Node`], [`crate::words`], [`crate::cluster`].
 
@@ -13,7 +13,7 @@ use crate::words::{Past, ack_epoch, ack_new_leader, follower_info, lived, new_ep
 /// A node of ZAB and its driver.
 pub(crate) type Node<R = Sound> = synod_stage::Node<Zab<R>>;
 
-/// A node that finds these records, started.
+/// Starts a node from these records.
 pub(crate) fn recover<R: Rules>(
     config: Config<R>,
     records: impl IntoIterator<Item = Record>,
@@ -25,7 +25,7 @@ pub(crate) fn recover<R: Rules>(
 
 /// Nodes that keep all rules.
 pub(crate) trait Whole {
-    /// Node `id` of so many voters, which has lived through this.
+    /// Node `id` of `voters`, with the durable state `past`.
     fn lived(id: u64, voters: u64, past: &Past<'_>) -> Self;
 }
 
@@ -35,27 +35,27 @@ impl Whole for Node {
     }
 }
 
-/// What only ZAB's nodes do.
+/// Node helpers that are specific to ZAB.
 pub(crate) trait ZabNode<R: Rules> {
-    /// The same with these rules.
+    /// Node `id` of `voters`, with the durable state `past` and these rules.
     fn lived_with(id: u64, voters: u64, past: &Past<'_>, rules: R) -> Self;
 
-    /// The epochs of all its entries, from the first that it keeps on.
+    /// The epochs of all entries in the node's log.
     fn history(&self) -> Vec<u64>;
 
-    /// It looks, and these vote for it.
+    /// Makes the node win an election with the votes of `voters`.
     fn wins(&mut self, voters: &[u64]);
 
     /// The index at which this read was declared ready, if it was.
     fn ready_at(&self, token: u64) -> Option<u64>;
 
-    /// Its state machine applies what is committed, and writes the snapshot that is due, if one is.
+    /// Applies the committed entries, and writes a snapshot if one is due.
     fn catch_up(&mut self);
 
-    /// An established leader of `epoch` calls it: it follows that one.
+    /// Delivers a ping from an established leader of `epoch`, which the node then follows.
     fn called_by(&mut self, leader: u64, epoch: u64);
 
-    /// Its election comes to this leader, whom all others follow.
+    /// Ends the node's election with `leader`, which all other nodes follow.
     fn follow(&mut self, leader: u64);
 }
 
@@ -118,7 +118,7 @@ impl<R: Rules> ZabNode<R> for Node<R> {
     }
 }
 
-/// Node `id` of so many voters, which has lived through this and was elected by the others.
+/// Node `id` of `voters`, with the durable state `past`, elected by the others.
 pub(crate) fn elected(id: u64, voters: u64, past: &Past<'_>) -> Node {
     elected_with(id, voters, past, Sound)
 }
@@ -132,8 +132,8 @@ pub(crate) fn elected_with<R: Rules>(id: u64, voters: u64, past: &Past<'_>, rule
     node
 }
 
-/// Node 1 of three, which has lived through this and was elected, and whose epoch 2 has accepted, with a
-/// history of these epochs: it leads the epoch that it has chosen, but is not established.
+/// Node 1 of three, with the durable state `past`, leading its epoch but not established. Node 2
+/// has accepted the epoch, with entries of the epochs in `history`.
 pub(crate) fn leading(past: &Past<'_>, history: &[u64]) -> Node {
     let mut node = elected(1, 3, past);
     let current = history.last().copied().unwrap_or(0);
@@ -163,7 +163,7 @@ pub(crate) fn called() -> Node {
     node
 }
 
-/// Elections and heartbeats.
+/// Whether the message belongs to an election or is a heartbeat.
 pub(crate) fn is_background(message: &Message) -> bool {
     matches!(message, Message::Election(_) | Message::Ping { .. } | Message::Pong { .. })
 }

@@ -1,8 +1,8 @@
-//! What was said and written by a released version is understood, and said and written the same, for
-//! as long as that version is spoken.
+//! Messages and records of a released version must decode and encode identically for as long as
+//! that version is supported.
 //!
-//! The bytes never change. Whoever changes [`Message`] or [`Record`] gives the protocol between nodes, or
-//! the log, another version, keeps the old type to convert from and to, and freezes the new bytes here.
+//! The bytes never change. To change [`Message`] or [`Record`], give the peer protocol or the log a
+//! new version, keep the old type for conversion in both directions, and freeze the new bytes here.
 
 #![allow(clippy::unwrap_used, reason = "what cannot be read has changed")]
 

@@ -63,7 +63,7 @@ fn the_specification_holds_over_datagrams() {
     assert_reached(&reached, &POINTS);
 }
 
-/// What every batch must have met.
+/// Coverage points that every batch of runs must reach.
 const POINTS: [&str; 12] = [
     "leader elected",
     "election under load",
@@ -87,7 +87,8 @@ fn calm_by(seed: u64) -> Calm<Zab, Invariants> {
     Calm::new(seed, |node| Config::new(node, NODES))
 }
 
-/// The end of the link tells its followers, and each waits a quarter of `sync_limit_ms` at most for it.
+/// The closed link alerts the followers, and each waits at most a quarter of `sync_limit_ms` for
+/// the leader.
 #[test]
 fn a_leader_that_dies_has_a_successor_within_half_a_second() {
     for seed in 0..20 {

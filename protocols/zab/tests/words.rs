@@ -1,4 +1,4 @@
-//! What tests say to nodes: entries, pasts, messages, each spelled as short as it can be.
+//! Short constructors for the entries, durable states and messages that tests give to nodes.
 
 use std::iter;
 
@@ -17,20 +17,20 @@ pub(crate) fn remove(node: u64) -> Change {
     Change::Remove(NodeId(node))
 }
 
-/// What a node has lived through.
+/// The durable state that an earlier run of a node left.
 #[derive(Clone, Default)]
 pub(crate) struct Past<'a> {
     pub(crate) accepted: u64,
     pub(crate) current: u64,
     pub(crate) snapshot: Option<Snapshot>,
-    /// The last entry before those of the epoch of the snapshot's last.
+    /// The last index before the epoch of the snapshot's last entry.
     pub(crate) began: u64,
-    /// The epochs of its entries.
+    /// The epochs of the node's entries.
     pub(crate) history: &'a [u64],
 }
 
 impl Past<'_> {
-    /// Whether it is a founder of a new cluster.
+    /// Whether the state is empty, as on a founding member of a new cluster.
     pub(crate) fn is_none(&self) -> bool {
         self.accepted == 0 && self.snapshot.is_none() && self.history.is_empty()
     }
@@ -42,7 +42,7 @@ pub(crate) fn took_part(history: &[u64]) -> Past<'_> {
     Past { accepted: newest, current: newest, snapshot: None, began: 0, history }
 }
 
-/// The records of a node that has lived, one for each entry.
+/// The records for the durable state `past`, one for each entry.
 pub(crate) fn lived(voters: u64, past: &Past<'_>) -> Vec<Record> {
     let Past { accepted, current, snapshot, began, history } = past;
     let first = snapshot.map_or(1, |snapshot| snapshot.index.0 + 1);
@@ -72,7 +72,7 @@ pub(crate) fn new_epoch(epoch: u64) -> Message {
     Message::NewEpoch { epoch: Epoch(epoch) }
 }
 
-/// A yes to this epoch, of a node that holds entries of these epochs and took part in `current`.
+/// An `AckEpoch` from a node with entries of these epochs and the current epoch `current`.
 pub(crate) fn ack_epoch(epoch: u64, current: u64, history: &[u64]) -> Message {
     let mut runs = Vec::new();
     for (place, pair) in (1..).zip(history) {
@@ -86,7 +86,7 @@ pub(crate) fn ack_epoch(epoch: u64, current: u64, history: &[u64]) -> Message {
     Message::AckEpoch { epoch: Epoch(epoch), counts: true, summary }
 }
 
-/// The same, of a node that has accepted the epoch of another leader.
+/// Turns an `AckEpoch` into one from a node that accepted the epoch from another leader.
 pub(crate) fn not_counting(answer: Message) -> Message {
     let Message::AckEpoch { epoch, summary, .. } = answer else { panic!("{answer}") };
     Message::AckEpoch { epoch, counts: false, summary }
@@ -128,7 +128,7 @@ pub(crate) fn commit(epoch: u64, index: u64) -> Message {
     Message::Commit { epoch: Epoch(epoch), index: Index(index) }
 }
 
-/// A word of an election.
+/// An election message.
 pub(crate) fn says(state: State, vote: Vote) -> Message {
     Message::Election(Notification {
         state,

@@ -175,8 +175,8 @@ fn f_3_3_a_commit_delivers_all_before_it_in_order_and_nothing_that_is_not_there(
     assert_eq!(node.committed(), [], "each once");
 }
 
-/// Section III: a new primary's first proposal comes behind all that earlier ones broadcast and that is
-/// delivered; its epoch is higher.
+/// Section III: a new primary's first proposal follows all delivered proposals of earlier
+/// primaries, and has a higher epoch.
 #[test]
 fn a_new_leader_goes_on_behind_what_the_old_one_committed() {
     let mut cluster = Cluster::start(3);

@@ -1,5 +1,5 @@
-//! What may happen to a few nodes: they crash at any moment, disks sync when they like, links part, messages
-//! come in any order, twice or never. The invariants are checked after every step.
+//! Random faults on a few nodes: crashes at any moment, slow disks, partitions, and reordered,
+//! duplicated or lost messages. The invariants are checked after every step.
 
 use synod_engine::Random;
 use synod_zab::{Rules, Timer};
@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, ZabCluster as _};
 use crate::driver::{Disk, Node, ZabNode as _, config_with};
 use crate::words::Past;
 
-/// Nodes to which so much has happened.
+/// A cluster after `steps` random actions.
 pub(crate) fn chaos<R: Rules>(seed: u64, steps: u32, rules: R) -> Cluster<R> {
     let mut random = Random::new(seed);
     let nodes = random.between(1, 4);
@@ -34,7 +34,7 @@ pub(crate) fn chaos<R: Rules>(seed: u64, steps: u32, rules: R) -> Cluster<R> {
     cluster
 }
 
-/// All is well from here on.
+/// Stops all faults.
 pub(crate) fn calm<R: Rules>(cluster: &mut Cluster<R>) {
     cluster.heal();
     for id in cluster.nodes.keys().copied().collect::<Vec<_>>() {
@@ -47,7 +47,7 @@ pub(crate) fn calm<R: Rules>(cluster: &mut Cluster<R>) {
     }
 }
 
-/// One thing that happens by chance.
+/// Performs one random action.
 fn happen<R: Rules>(cluster: &mut Cluster<R>, random: &mut Random, token: &mut u64) {
     let nodes = cluster.nodes.len() as u64;
     let id = random.between(1, nodes);
@@ -78,7 +78,7 @@ fn happen<R: Rules>(cluster: &mut Cluster<R>, random: &mut Random, token: &mut u
             }
         }
         draw => {
-            // The oldest mostly, so that something gets done.
+            // Mostly the oldest message is delivered, so that the cluster makes progress.
             let under_way = cluster.network.len() as u64;
             if under_way == 0 {
                 let due = cluster.nodes.iter().filter(|(_, node)| node.is_up);

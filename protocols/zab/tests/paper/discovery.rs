@@ -1,4 +1,4 @@
-//! Phase 1: a quorum accepts a new epoch of whoever was elected, and says what it knows.
+//! Phase 1: a quorum accepts a new epoch from the elected node, and reports its histories.
 
 use synod_consensus::Epoch;
 use synod_engine::Engine as _;
@@ -133,8 +133,8 @@ fn l_1_2_an_answer_for_another_epoch_does_not_count() {
     assert_eq!(node.view().phase, Phase::Synchronisation);
 }
 
-/// The paper's leader takes over the newest history of its quorum. ZooKeeper's, and this one, leads with its
-/// own; so it may lead only if that is the newest.
+/// The paper's leader adopts the newest history of its quorum. In ZooKeeper and here, a leader
+/// keeps its own history, so it may lead only if that is the newest.
 #[test]
 fn l_1_2_who_knows_less_than_one_of_its_quorum_does_not_lead() {
     let mine = [1, 1, 2];
@@ -155,7 +155,7 @@ fn l_1_2_who_knows_less_than_one_of_its_quorum_does_not_lead() {
     }
 }
 
-/// Of two who both got votes of a quorum at most one gets its promises.
+/// If two nodes both get a quorum of votes, at most one gets a quorum of promises.
 #[test]
 fn two_leaders_that_choose_the_same_epoch_do_not_both_lead_it() {
     let mut voter = Node::lived(3, 3, &Past::default());

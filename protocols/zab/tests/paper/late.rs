@@ -1,4 +1,4 @@
-//! What comes late, twice, or from a node that has no say: it changes nothing.
+//! Messages that are late, duplicated, or from a node without a vote change nothing.
 
 use synod_consensus::{Batch, Epoch, Event, Index, Payload};
 use synod_zab::{Message, Phase};
@@ -84,7 +84,8 @@ fn what_would_follow_another_end_of_a_snapshot_is_not_taken() {
     assert_eq!(node.history(), [2]);
 }
 
-/// Who accepted just this epoch is told of it once more; who accepted a later one needs a later one.
+/// A node that accepted this very epoch is sent it again. A node that accepted a later one needs a
+/// still later epoch.
 #[test]
 fn a_candidate_chooses_another_epoch_only_for_who_accepted_a_later_one() {
     let mut node = elected(1, 3, &Past::default());
@@ -152,7 +153,7 @@ fn no_more_is_under_way_to_a_follower_than_it_may_be() {
     assert!(proposals(&mut node) > 0, "room again");
 }
 
-/// The entry that a follower holds already is told to nobody twice.
+/// An entry that a follower already holds is not written again.
 #[test]
 fn a_proposal_that_comes_twice_writes_nothing_twice() {
     let mut node = following(&[1]);

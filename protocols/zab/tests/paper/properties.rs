@@ -1,5 +1,5 @@
-//! Section III: what holds of every execution, whatever happens. Then all is well, and what was promised must
-//! come.
+//! Section III: the properties of every execution, under any faults. Once the faults stop, all
+//! nodes must agree.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! What a node may be started from, what of it is told to a leader, and when a snapshot is written.
+//! The records from which a node may start, the summary that it sends a leader, and when a snapshot
+//! is written.
 
 use std::hash::{DefaultHasher, Hasher as _};
 
@@ -9,7 +10,7 @@ use synod_zab::{Epochs, Message, Record, Zab};
 use crate::driver::{Node, Whole as _, config, established};
 use crate::words::{Past, batches, lived, new_epoch, snapshot, took_part};
 
-/// Whether a node can be rebuilt from what this past left, and then these records.
+/// Whether a node can replay the records of `past`, followed by `records`.
 fn replays(past: &Past<'_>, records: impl IntoIterator<Item = Record>) -> bool {
     let mut engine = Zab::new(config(1, 3));
     lived(3, past).into_iter().chain(records).all(|record| engine.replay(record).is_ok())
@@ -50,7 +51,8 @@ fn records_that_contradict_each_other_stop_the_node() {
     }
 }
 
-/// The epochs of its history, newest first; a leader would take more than 256 for nonsense.
+/// A summary lists the history's epochs, newest first. A leader would reject more than 256 as
+/// invalid.
 #[test]
 fn a_history_of_many_epochs_is_told_as_far_as_a_message_may_tell() {
     let history: Vec<u64> = (1..=300).collect();
@@ -66,7 +68,7 @@ fn a_history_of_many_epochs_is_told_as_far_as_a_message_may_tell() {
 }
 
 trait Asked {
-    /// An established leader of this epoch calls it, and has it accept that.
+    /// Delivers a ping and a `NewEpoch` from an established leader of `epoch`.
     fn called_by_and_asked(&mut self, leader: u64, epoch: u64);
 }
 
@@ -84,7 +86,7 @@ fn fingerprint(node: &Node) -> u64 {
     hasher.finish()
 }
 
-/// They stand for the same in an election, and are not the same.
+/// Such nodes are equal in an election, but are different states.
 #[test]
 fn nodes_that_keep_more_or_less_of_a_history_have_other_fingerprints() {
     let whole = Node::lived(1, 3, &took_part(&[1, 1]));
@@ -94,8 +96,8 @@ fn nodes_that_keep_more_or_less_of_a_history_have_other_fingerprints() {
     assert_ne!(fingerprint(&whole), fingerprint(&part));
 }
 
-/// The disk is short of room: what is asked for is written although it is not due, if there is anything new;
-/// if there is not, what is kept for late followers is given up all the same.
+/// When disk space is low, a requested snapshot is written early if there are new entries.
+/// Otherwise the entries kept for lagging followers are still dropped.
 #[test]
 fn a_snapshot_that_is_asked_for_is_written_if_it_holds_more_than_the_last() {
     let mut node = established();

@@ -1,4 +1,4 @@
-//! What becomes of what users ask: each proposal and each read ends once, whoever is asked and whoever leads.
+//! User requests: each proposal and each read ends once, at any node and under any leader.
 
 use bytes::Bytes;
 use synod_consensus::{Epoch, Event, Index, Refusal, Request};
@@ -26,7 +26,7 @@ fn ask(node: &mut Node, token: u64, request: Request) {
     node.input(Input::Flush);
 }
 
-/// How requests ended since the last time.
+/// The outcomes of requests since the last call.
 fn ends(node: &mut Node) -> Vec<(u64, &'static str)> {
     let end = |event: Event| match event {
         Event::Refused { token, refusal } => Some((
@@ -80,8 +80,8 @@ fn a_follower_forwards_and_ends_a_proposal_by_what_it_sees_committed() {
     assert_eq!(ends(&mut node), [(1, "committed")]);
 }
 
-/// The leader led another epoch in between, in which the same place may hold something else (seed 24657 of
-/// the simulation: it was told as committed).
+/// The leader led another epoch in between, in which the same index may hold another entry. Seed
+/// 24657 of the simulation reported the proposal as committed.
 #[test]
 fn what_was_placed_in_an_epoch_that_is_over_is_unknown() {
     let mut node = serving();
@@ -213,7 +213,7 @@ fn a_follower_reads_once_it_has_what_its_leader_names() {
     assert_eq!(ends(&mut node), [(2, "busy"), (3, "no leader")]);
 }
 
-/// A question that was lost is asked again, under another name; for so long as a leader may be silent.
+/// A lost read-index request is resent, for as long as a leader may be silent.
 #[test]
 fn a_read_that_nobody_answers_is_asked_again_and_refused_in_the_end() {
     let mut node = serving();
@@ -234,7 +234,8 @@ fn a_read_that_nobody_answers_is_asked_again_and_refused_in_the_end() {
     assert_eq!(beats, Some(6), "8 heartbeats of 50 ms");
 }
 
-/// Who may have led and appended them says nothing, so that the follower does not take them for refused.
+/// A node that may have led and appended the proposals does not answer, so that the follower does
+/// not consider them refused.
 #[test]
 fn who_never_led_refuses_what_is_forwarded_and_who_may_have_led_is_silent() {
     let request = |epoch| Message::Request {
@@ -257,7 +258,8 @@ fn who_never_led_refuses_what_is_forwarded_and_who_may_have_led_is_silent() {
     assert!(!refuses(&mut leader, 1), "it led that");
 }
 
-/// From a directory of another cluster, or a damaged peer: whoever leads goes on without it.
+/// Such a history comes from another cluster's directory, or a corrupt peer. The leader continues
+/// without that node.
 #[test]
 fn a_history_that_has_nothing_in_common_with_the_leaders_is_not_synchronised() {
     let mut node = established();

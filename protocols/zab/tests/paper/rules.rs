@@ -1,8 +1,7 @@
-//! What each rule prevents: the same happens with all rules kept and with one taken out. A planted fault that
-//! nothing shows would be a rule that nobody needs, or a test that cannot fail.
+//! Shows what each rule prevents: the same run happens with all rules and with one disabled. An
+//! injected bug that nothing detects would mean a needless rule, or a test that cannot fail.
 //!
-//! Most of them are missed by [chaos] within a few seeds; for those that need more than chance a story is
-//! told.
+//! [chaos] exposes most disabled rules within a few seeds. The others have a hand-written scenario.
 
 use std::time::Duration;
 
@@ -17,17 +16,17 @@ use crate::words::{Past, promote, remove, says};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Some three hundred are enough at the time of writing, for most rules twenty.
+/// The number of seeds to try. About 300 are enough at the time of writing, and 20 for most rules.
 const SEEDS: u64 = 1000;
 
-/// Returns what went wrong.
+/// A scenario. Returns the violation that it found, if any.
 type Story = fn(Without) -> Option<String>;
 
-/// How it is shown what a rule prevents.
+/// The way in which a disabled rule is exposed.
 enum Shown {
-    /// By what happens by chance.
+    /// By random faults.
     Chaos,
-    /// By a story, at the end of which this is found.
+    /// By a scenario that ends in this violation.
     Story(&'static str, Story),
 }
 
@@ -89,16 +88,16 @@ fn depose(cluster: &mut Cluster<Without>) {
     cluster.settle();
 }
 
-/// Two nodes are elected, each by its own, and both hear first of an epoch 0.
+/// Two nodes are elected separately, and both first receive an accepted epoch of 0.
 fn two_leaders_choose_the_same_epoch(rules: Without) -> Option<String> {
     let mut voter = Node::lived_with(3, 3, &Past::default(), rules);
     let mut epochs = Vec::new();
     for id in [1, 2] {
         let mut rival = elected_with(id, 3, &Past::default(), rules);
-        // It has asked before the voter accepted the epoch of the first.
+        // The `FollowerInfo` dates from before the voter accepted the first rival's epoch.
         rival.hear(3, Message::FollowerInfo { accepted: synod_consensus::Epoch(0) });
         voter.follow(id);
-        // Phase 1 only: whoever takes over a history would not follow the second.
+        // Phase 1 only: a node that adopts a history would not follow the second rival.
         let asks = |rival: &mut Node<Without>| {
             let mut asked = rival.said_to(3).into_iter();
             asked.rfind(|message| matches!(message, Message::NewEpoch { .. }))
@@ -114,8 +113,8 @@ fn two_leaders_choose_the_same_epoch(rules: Without) -> Option<String> {
     (epochs[0] == epochs[1]).then(|| format!("two lead epoch {}", epochs[0]))
 }
 
-/// Every vote is counted for node 3, which lacks what the others have committed. The election is a
-/// suggestion; discovery turns it down, and in the end the right one leads.
+/// Every vote is counted for node 3, which lacks entries that the others have committed. The
+/// election is only a hint: discovery rejects it, and eventually the right node leads.
 fn one_who_missed_it_all_is_elected(rules: Without) -> Option<String> {
     let mut cluster = cluster(3, rules);
     cluster.isolate(&[3]);
@@ -133,8 +132,8 @@ fn one_who_missed_it_all_is_elected(rules: Without) -> Option<String> {
     cluster.found()
 }
 
-/// What an old leader proposed arrives at a follower that has a new one, and is taken for an acknowledgement
-/// of what that one proposed.
+/// An old leader's proposal arrives at a follower that has a new leader. The new leader mistakes
+/// the reply for an acknowledgement of its own proposal.
 fn an_old_leaders_proposal_comes_late(rules: Without) -> Option<String> {
     let mut cluster = cluster(3, rules);
     assert_eq!(cluster.establish(), 3);
@@ -148,7 +147,7 @@ fn an_old_leaders_proposal_comes_late(rules: Without) -> Option<String> {
     cluster.network.clear();
     cluster.network.extend(late);
     cluster.settle();
-    // The new leader dies before its own proposal reached anybody.
+    // The new leader dies before its own proposal reaches any node.
     cluster.crash(2);
     cluster.heal();
     cluster.establish();
@@ -156,7 +155,7 @@ fn an_old_leaders_proposal_comes_late(rules: Without) -> Option<String> {
     cluster.found()
 }
 
-/// A leader that sleeps does not know that another leads by now.
+/// A paused leader does not know that another node leads by now.
 fn a_deposed_leader_is_asked(rules: Without) -> Option<String> {
     let mut cluster = cluster(3, rules);
     assert_eq!(cluster.establish(), 3);
@@ -169,7 +168,7 @@ fn a_deposed_leader_is_asked(rules: Without) -> Option<String> {
     cluster.nodes[&3].ready_at(3).map(|index| format!("a stale read at {index}"))
 }
 
-/// An answer to an earlier question comes again, after a later write.
+/// An answer to an earlier read-index request arrives again, after a later write.
 fn an_answer_comes_late(rules: Without) -> Option<String> {
     let mut cluster = cluster(3, rules);
     assert_eq!(cluster.establish(), 3);
@@ -193,7 +192,7 @@ fn an_answer_comes_late(rules: Without) -> Option<String> {
     cluster.nodes[&1].ready_at(4).map(|index| format!("a stale read at {index}"))
 }
 
-/// The last of so many voters leads, and so many observers more have all that it has.
+/// A group of `voters`, led by the last one, with `observers` that have caught up.
 fn group(voters: u64, observers: u64, rules: Without) -> Cluster<Without> {
     let mut cluster = cluster(voters, rules);
     assert_eq!(cluster.establish(), voters);
@@ -205,8 +204,8 @@ fn group(voters: u64, observers: u64, rules: Without) -> Cluster<Without> {
     cluster
 }
 
-/// Ongaro's bug of 2015, for ZAB: a change of a leader that came to nothing, and one of the next in the
-/// middle of its synchronisation. The majorities of the two do not meet.
+/// Ongaro's bug of 2015, for ZAB: one leader's change is never committed, and the next leader makes
+/// a change during its synchronisation. The two majorities do not overlap.
 fn members_change_in_the_middle_of_a_synchronisation(rules: Without) -> Option<String> {
     let mut cluster = group(4, 1, rules);
     cluster.isolate(&[4, 5]);
@@ -238,7 +237,7 @@ fn members_change_in_the_middle_of_a_synchronisation(rules: Without) -> Option<S
     cluster.found()
 }
 
-/// Two promotions in a row: the new majority and the old one do not meet.
+/// Two promotions in a row: the new majority and the old one do not overlap.
 fn two_changes_at_once(rules: Without) -> Option<String> {
     let mut cluster = group(3, 2, rules);
     cluster.isolate(&[3, 4, 5]);
@@ -251,7 +250,7 @@ fn two_changes_at_once(rules: Without) -> Option<String> {
     cluster.found()
 }
 
-/// A whole new majority, and the old one that was not asked.
+/// A completely new majority decides without the old one.
 fn the_old_majority_is_not_asked(rules: Without) -> Option<String> {
     let mut cluster = group(3, 2, rules);
     cluster.isolate(&[3, 4, 5]);

@@ -1,5 +1,6 @@
-//! Members come and go while messages are lost and nodes crash; then some nodes die for good. As long as those
-//! who are left are a quorum of every membership that may count, one of them comes to lead.
+//! Members come and go while messages are lost and nodes crash. Then some nodes die permanently. If
+//! the survivors are a quorum of every membership that may be in effect, one of them becomes
+//! leader.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::cluster::{Cluster, Founded as _, ZabCluster as _};
 use crate::driver::config;
 use crate::words::{add, promote, remove};
 
-/// A group whose members change, by whoever leads, while much is lost.
+/// A group whose current leader changes the membership while many messages are lost.
 fn turmoil(random: &mut Random) -> Cluster {
     let founders = random.between(2, 4);
     let mut cluster = Cluster::start(founders);
@@ -45,7 +46,7 @@ fn turmoil(random: &mut Random) -> Cluster {
     cluster
 }
 
-/// Anything that an operator might want of one of so many nodes.
+/// A random membership change for one of `nodes` nodes.
 fn wish(random: &mut Random, nodes: u64) -> Change {
     let node = random.between(1, nodes);
     match random.below(6) {
@@ -57,7 +58,7 @@ fn wish(random: &mut Random, nodes: u64) -> Change {
     }
 }
 
-/// Who may die for good: without them there is a quorum of each membership that a node has.
+/// Nodes that may die permanently: without them, every node's membership still has a quorum.
 fn expendable(cluster: &Cluster, random: &mut Random) -> Vec<u64> {
     let memberships: Vec<_> = cluster
         .nodes
@@ -81,7 +82,7 @@ fn expendable(cluster: &Cluster, random: &mut Random) -> Vec<u64> {
 #[test]
 fn who_is_left_of_a_group_whose_members_changed_goes_on() {
     let mut dead = 0;
-    // Those beyond the first sixty found what regressions/elections.rs tells of.
+    // The seeds beyond the first sixty found the defects in regressions/elections.rs.
     for seed in (0..60).chain(740..760).chain(900..920).chain(1340..1350).chain(12930..12940) {
         let mut random = Random::new(seed);
         let mut cluster = turmoil(&mut random);

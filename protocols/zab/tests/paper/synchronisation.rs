@@ -1,4 +1,4 @@
-//! Phase 2: the leader's history becomes everyone's.
+//! Phase 2: all nodes adopt the leader's history.
 
 use synod_consensus::{Epoch, Event, Refusal};
 use synod_engine::Engine as _;
@@ -10,8 +10,8 @@ use crate::words::{
     snapshot, took_part, trunc, up_to_date,
 };
 
-/// What node 1, with `mine`, sends node 2, with `theirs`, once that has accepted its epoch 5: each message by
-/// its name and what matters.
+/// The messages that node 1, with the history `mine`, sends to node 2, with `theirs`, once node 2
+/// has accepted epoch 5.
 fn sent_to(mine: &[u64], theirs: &[u64]) -> Vec<Message> {
     let past = Past { accepted: 4, ..took_part(mine) };
     let mut node = leading(&past, theirs);
@@ -133,7 +133,7 @@ fn f_2_1_what_departs_from_the_leaders_history_goes() {
     assert_eq!(node.history(), [1, 4, 4]);
 }
 
-/// A TRUNC that is late, for a history that is another by now, cuts nothing.
+/// A late TRUNC, for a history that has changed since, truncates nothing.
 #[test]
 fn a_trunc_is_for_the_history_that_it_names() {
     let past = Past { accepted: 3, current: 3, snapshot: None, began: 0, history: &[1, 3] };
@@ -196,7 +196,7 @@ fn nothing_is_proposed_before_the_leader_is_established() {
     assert_eq!(node.history(), [1, 1, 2]);
 }
 
-/// What a follower has acknowledged before NEWLEADER is not yet of this epoch: it may still lose against
+/// Entries acknowledged before NEWLEADER are not yet part of this epoch, and may still lose against
 /// another history.
 #[test]
 fn acknowledgements_before_newleader_commit_nothing() {

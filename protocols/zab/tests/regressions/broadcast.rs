@@ -1,6 +1,6 @@
-//! What is proposed while a late follower joins. Issues 1 to 3 of the published specification
-//! (`protocol-spec/issues.md`): three ways in which the paper's wording loses a commit, or calls what is right
-//! an error.
+//! Proposals made while a late follower joins. Issues 1 to 3 of the published specification
+//! (`protocol-spec/issues.md`): three ways in which the paper's wording loses a commit, or treats
+//! correct behaviour as an error.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::words::{ack, diff, entry, new_leader, propose};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Node 1 has got NEWLEADER of 3 and not acknowledged it yet, for its disk is slow; 3 leads with 2.
+/// Node 3 leads with node 2. Node 1 has received NEWLEADER, but has not acknowledged it because its
+/// disk is slow.
 fn joining() -> Cluster {
     let mut cluster = Cluster::start(3);
     cluster.isolate(&[1]);
@@ -27,8 +28,8 @@ fn joining() -> Cluster {
     cluster
 }
 
-/// Issue 1: what is proposed and committed between NEWLEADER and its acknowledgement is lost to the
-/// follower, if proposals go to those only who have acknowledged.
+/// Issue 1: if proposals go only to nodes that acknowledged NEWLEADER, a follower misses those
+/// committed between NEWLEADER and its acknowledgement.
 #[test]
 fn what_is_proposed_and_committed_before_newleader_is_acknowledged_reaches_the_late_follower() {
     let mut cluster = joining();
@@ -46,7 +47,7 @@ fn what_is_proposed_and_committed_before_newleader_is_acknowledged_reaches_the_l
     cluster.assert_sound();
 }
 
-/// The same where the proposals of that time are lost on the way.
+/// Issue 1 again, with the proposals of that interval lost in the network.
 #[test]
 fn what_was_lost_before_newleader_was_acknowledged_is_sent_again() {
     let mut cluster = joining();
@@ -82,8 +83,8 @@ fn uptodate_names_what_is_committed_not_what_was_acknowledged() {
     cluster.assert_sound();
 }
 
-/// Issue 2: a proposal that comes twice, with the synchronisation and by itself, is no error; it has one
-/// place, and is acknowledged again.
+/// Issue 2: a proposal that arrives twice, with the synchronisation and by itself, is not an error.
+/// It has one index, and is acknowledged again.
 #[test]
 fn a_proposal_that_comes_twice_has_one_place() {
     let mut node = called();
@@ -101,7 +102,7 @@ fn a_proposal_that_comes_twice_has_one_place() {
     assert_eq!(node.history(), [1, 1, 2]);
 }
 
-/// Every message arrives twice, as on a network that doubles them.
+/// The network duplicates every message.
 #[test]
 fn nothing_happens_twice_where_every_message_comes_twice() {
     let mut cluster = Cluster::start(3);

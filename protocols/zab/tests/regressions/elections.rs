@@ -1,4 +1,4 @@
-//! Elections that choose someone who cannot lead.
+//! Elections that choose a node that cannot lead.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use crate::words::{Past, new_epoch, promote, remove, says, snapshot, took_part};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Found here, by reading: of a snapshot that came from a leader which then died, a node made a zxid that
-/// was lower than that of a node with less. The one with less was elected, found that the other had more,
-/// gave up, and was elected again, for ever.
+/// Found by review. A node installed a snapshot from a leader that then died, and computed a lower
+/// zxid than a node with a shorter history. That node was elected, found the longer history, gave
+/// up, and was elected again, forever.
 #[test]
 fn a_history_that_came_as_a_snapshot_has_its_true_zxid() {
     let by_snapshot =
@@ -29,10 +29,11 @@ fn a_history_that_came_as_a_snapshot_has_its_true_zxid() {
     assert_eq!(cluster.leader(), Some(1));
 }
 
-/// Found by the simulator (the store's seeds 1268, 1576 and 2970, and 456 with many crashes): a voter takes
-/// its own vote away, and one of those who remain gets the entry before it dies. Both are needed by it and
-/// equally new; the higher id is the one that left. The other did not vote for it, since it knew of no such
-/// voter, and the third voted for nobody else: nobody led, though all were up again.
+/// Found by the simulator (the store's seeds 1268, 1576 and 2970, and 456 with many crashes). A
+/// voter gives up its own vote, and one remaining voter receives the entry before the first dies.
+/// Both are needed and have equally new histories, and the one that left has the higher id. The
+/// other did not vote for it, since it knew no such voter, and the third voted only for it. No node
+/// led, though all were up again.
 #[test]
 fn a_voter_that_left_and_one_that_remains_with_equal_histories_agree_on_who_leads() {
     for leave in [Change::Demote(NodeId(3)), remove(3)] {
@@ -51,9 +52,10 @@ fn a_voter_that_left_and_one_that_remains_with_equal_histories_agree_on_who_lead
     }
 }
 
-/// Found by the paper tests' survivors (seeds 748 and 1342): a voter lags behind two changes of members, and
-/// elects in a high round one who leaves by the second; who has both does not know that one any more, and begins
-/// in a low round. It took no round of whoever voted for a stranger, and its votes counted for nobody.
+/// Found by the paper tests' survivors (seeds 748 and 1342). A voter that missed two membership
+/// changes votes, in a high round, for a node that the second change removes. A node with both
+/// changes no longer knows that candidate, and starts in a low round. It ignored the rounds of
+/// votes for unknown nodes, so its own votes never counted.
 #[test]
 fn who_votes_in_a_lower_round_than_those_who_lag_behind_a_change_of_members_catches_up() {
     let mut cluster = Cluster::start(2);
@@ -79,8 +81,9 @@ fn who_votes_in_a_lower_round_than_those_who_lag_behind_a_change_of_members_catc
     cluster.assert_sound();
 }
 
-/// Found by the paper tests' survivors (seed 906): a voter elects, again and again, one who has not the newest
-/// members, and is heard by who has them and needs its vote for those moments only in which it looks.
+/// Found by the paper tests' survivors (seed 906). A voter repeatedly elects a node that lacks the
+/// newest membership. The node that has it needs this vote, but reaches the voter only during its
+/// brief elections.
 #[test]
 fn who_hears_of_a_better_stranger_before_the_elected_answers_looks_again_and_tells_its_round() {
     let looks = |node: u64| {
@@ -103,9 +106,10 @@ fn who_hears_of_a_better_stranger_before_the_elected_answers_looks_again_and_tel
     assert_eq!(said, Some((State::Looking, 2)));
 }
 
-/// Found by the simulator (the store's seeds 20123 with `drifting` and 20777 with `bad-clocks`, 6,000 events
-/// each): a leader gives up its epoch, a follower does not hear of it, and the leader is elected again and
-/// needs just this follower. It called, was answered, and each took the other for what it should be.
+/// Found by the simulator (the store's seeds 20123 with `drifting` and 20777 with `bad-clocks`,
+/// 6,000 events each). A leader gives up its epoch, and a follower misses that. The leader is
+/// elected again and needs this very follower. Its pings were answered, but neither node noticed
+/// that the other was in a different phase.
 #[test]
 fn a_follower_of_an_epoch_that_was_given_up_follows_who_is_elected_again() {
     let past = Past { accepted: 2, ..took_part(&[1]) };
@@ -114,9 +118,10 @@ fn a_follower_of_an_epoch_that_was_given_up_follows_who_is_elected_again() {
     assert_eq!(answer, [new_epoch(3)]);
 }
 
-/// Found by the paper tests' survivors (seed 12937): one who was elected by others calls a voter that votes for
-/// it so far, and can never lead; the voter's own poll comes to a better one. It stayed with the first until its
-/// patience was over, and the better one looked and called in the meantime.
+/// Found by the paper tests' survivors (seed 12937). A node that others elected, but that can never
+/// lead, pings a voter that votes for it so far. The voter's own election then finds a better node.
+/// The voter stayed with the first until its timeout, and missed the better node's election and
+/// pings.
 #[test]
 fn who_follows_a_call_leaves_when_its_own_poll_comes_to_a_better_one() {
     let votes = |node: u64, epoch: u32| {

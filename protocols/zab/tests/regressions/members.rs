@@ -1,4 +1,4 @@
-//! Changes of members, and of who should lead. All of these were found here, by reading.
+//! Changes of members and of priorities. All these defects were found by review.
 
 use std::time::Duration;
 
@@ -24,8 +24,8 @@ fn led_by_3() -> Cluster {
     cluster
 }
 
-/// It follows all the while and has nothing to say that it is not asked; the leader took it for one that is
-/// away, and waited for a word.
+/// The member keeps following and sends nothing unless asked. The leader considered it away, and
+/// waited for a message from it.
 #[test]
 fn a_member_that_is_removed_and_added_again_while_it_follows_gets_what_is_proposed() {
     for steps in [vec![vec![remove(1)], vec![add(1)]], vec![vec![remove(1), add(1)]]] {
@@ -45,7 +45,8 @@ fn a_member_that_is_removed_and_added_again_while_it_follows_gets_what_is_propos
     }
 }
 
-/// Node 3 leads three, and should not any more; 1 should not either, and 2 lacks the entry that says so.
+/// Node 3 leads three nodes. Nodes 3 and 1 have priority 0, and node 2 lacks the entry that changed
+/// node 3's priority.
 fn led_by_a_caretaker() -> Cluster {
     let mut cluster = led_by_3();
     cluster.at(3, |node| node.change(1, [prioritise(1, 0)]));
@@ -57,8 +58,8 @@ fn led_by_a_caretaker() -> Cluster {
     cluster
 }
 
-/// A leader that tried to hand over for its priority appended nothing more for the rest of its epoch, and
-/// took proposals all the same once it had a priority again.
+/// A leader that attempted a transfer because of its priority appended nothing for the rest of its
+/// epoch. It still accepted proposals once it had a priority again.
 #[test]
 fn a_leader_that_may_lead_again_appends_what_it_takes() {
     let mut cluster = led_by_a_caretaker();
@@ -72,8 +73,8 @@ fn a_leader_that_may_lead_again_appends_what_it_takes() {
     cluster.assert_sound();
 }
 
-/// While its successor is heard and does not catch up, the transfer begins again and again: an operator
-/// could never give it its priority back.
+/// While the successor responds but does not catch up, the transfer restarts repeatedly. An
+/// operator could never restore the leader's priority.
 #[test]
 fn a_leader_that_finds_no_successor_can_be_made_one_that_may_lead() {
     let mut cluster = led_by_a_caretaker();
@@ -86,7 +87,7 @@ fn a_leader_that_finds_no_successor_can_be_made_one_that_may_lead() {
     cluster.assert_sound();
 }
 
-/// What its name is entitled to is what it was before it lost all that it had.
+/// The rights of a node's id belong to the incarnation from before it lost its data.
 #[test]
 fn another_life_of_a_voter_elects_nobody_and_is_not_elected() {
     let mut config = config(1, 3);
@@ -108,8 +109,8 @@ fn another_life_of_a_voter_elects_nobody_and_is_not_elected() {
     assert!(!node.sent.is_empty() && !node.sent.iter().any(votes), "it only asks");
 }
 
-/// The successor, which does not know of it yet, took such a follower for one that had elected it by itself
-/// and sent it looking.
+/// The successor, which has not received `HandOver` yet, assumed that such a follower had elected
+/// it on its own, and sent it `Look`.
 #[test]
 fn a_follower_that_hears_of_a_handover_before_the_successor_does_not_look() {
     let mut cluster = led_by_3();

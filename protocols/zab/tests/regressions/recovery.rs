@@ -1,4 +1,4 @@
-//! What a node finds on its disk after a crash at a bad moment.
+//! Recovery from crashes at critical moments.
 
 use synod_engine::{Corrupt, Engine as _};
 use synod_zab::{Message, Phase, Record, Zab};
@@ -7,8 +7,8 @@ use crate::cluster::{Cluster, Envelope, ZabCluster as _};
 use crate::driver::{Disk, Node, config, history};
 use crate::words::{Past, batches, lived, snapshot, took_part};
 
-/// Crashes node 1 after each of the records that it writes while it synchronises, restarts it, and lets the
-/// cluster go on: there are so many entries then.
+/// Crashes node 1 after each record that it writes while it synchronises, restarts it, and lets the
+/// cluster continue. `entries` is the expected number of entries.
 fn crash_after_each_record(mut cluster: Cluster, entries: u64) {
     let synchronises =
         |cluster: &mut Cluster| cluster.nodes[&1].view().phase == Phase::Synchronisation;
@@ -24,7 +24,7 @@ fn crash_after_each_record(mut cluster: Cluster, entries: u64) {
         crashed.establish();
         crashed.write(100, "y");
         assert_eq!(crashed.commits(), [entries; 3], "after {records} records");
-        // Nor may it spoil anything where the leader does not come back.
+        // The crash must also be harmless if the leader does not come back.
         crashed.crash(3);
         crashed.establish();
         crashed.write(101, "z");
@@ -43,8 +43,8 @@ fn crash_after_each_record(mut cluster: Cluster, entries: u64) {
     assert_eq!(cluster.nodes[&1].view().phase, Phase::Broadcast);
 }
 
-/// ZOOKEEPER-2307, 2354 and pull request 1109: a node crashes between writing what its leader gave it and
-/// writing the epoch, and will not start: its epoch is older than its last zxid.
+/// ZOOKEEPER-2307, 2354 and pull request 1109: a node crashes between writing its leader's entries
+/// and writing the epoch. It then refuses to start, because its epoch is older than its last zxid.
 #[test]
 fn an_epoch_that_is_older_than_the_last_zxid_keeps_no_node_from_starting() {
     let pasts = [
@@ -60,7 +60,7 @@ fn an_epoch_that_is_older_than_the_last_zxid_keeps_no_node_from_starting() {
     crash_after_each_record(cluster, 4);
 }
 
-/// The same with a snapshot in place of the proposals.
+/// The crash comes between writing a snapshot and writing the epoch.
 #[test]
 fn an_epoch_that_is_older_than_the_snapshot_keeps_no_node_from_starting() {
     let mut cluster = Cluster::with(&[Past::default(), Past::default(), Past::default()], |id| {
@@ -84,10 +84,9 @@ fn replayed(records: impl IntoIterator<Item = Record>) -> Result<Zab, Corrupt> {
     Ok(zab)
 }
 
-/// ZOOKEEPER-2325 (pull request 117): the snapshots are gone or empty, the logs are there, and the node
-/// starts as if the logs were all that there ever was. (That the first of the records is there at all, and
-/// the snapshot that it names, is for the driver to find out: `drivers/runtime/tests/one_node.rs`, "a missing
-/// log or snapshot is refused".)
+/// ZOOKEEPER-2325 (pull request 117): the snapshots are missing or empty, and the node starts as if
+/// its logs were the whole history. (The driver checks that the first record and the snapshot that
+/// it names exist: `drivers/runtime/tests/one_node.rs`, "a missing log or snapshot is refused".)
 #[test]
 fn what_lies_behind_a_snapshot_is_nothing_without_it() {
     let past = Past { snapshot: Some(snapshot(5, 1)), ..took_part(&[1, 1]) };
@@ -102,7 +101,7 @@ fn what_lies_behind_a_snapshot_is_nothing_without_it() {
     assert!(replayed(kept).is_err(), "the records that a checkpoint keeps are not there");
 }
 
-/// A TRUNC and what follows it, cut off after each record.
+/// A TRUNC and the entries that follow it, with a crash after each record.
 #[test]
 fn a_history_that_is_cut_and_grown_again_may_crash_in_between() {
     let pasts = [

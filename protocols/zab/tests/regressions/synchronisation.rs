@@ -1,4 +1,4 @@
-//! What happens to a follower while it takes over its leader's history.
+//! Faults while a follower adopts its leader's history.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use crate::words::{Past, ack_new_leader, diff, entry, new_leader, propose, took_
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// ZOOKEEPER-3911, 4785 (pull requests 1445, 2111): a follower acknowledges NEWLEADER while the proposals
-/// of the DIFF before it are still on their way to its disk. Were it to crash, what the leader takes for
-/// committed would be gone.
+/// ZOOKEEPER-3911, 4785 (pull requests 1445, 2111): a follower acknowledges NEWLEADER before the
+/// proposals of the preceding DIFF are durable. A crash would lose entries that the leader
+/// considers committed.
 #[test]
 fn newleader_is_not_acknowledged_before_the_diff_is_durable() {
     let mut node = called();
@@ -35,7 +35,8 @@ fn newleader_is_not_acknowledged_before_the_diff_is_durable() {
     assert!(said, "once it is durable");
 }
 
-/// The same as a story of three: the leader counts on what a follower then loses.
+/// The early acknowledgement of NEWLEADER, with three nodes: the leader relies on entries that a
+/// follower then loses.
 #[test]
 fn what_a_leader_established_on_is_not_lost_with_a_follower() {
     fn story(rules: Without) -> Option<String> {
@@ -81,9 +82,9 @@ fn is_snap(envelope: &Envelope) -> bool {
     matches!(envelope.message, Message::Snap { .. })
 }
 
-/// ZOOKEEPER-3642: a follower takes a SNAP, which is not on its disk yet, and its leader dies before
-/// NEWLEADER. The next leader finds that a DIFF will do. The follower acknowledges, restarts, and lacks
-/// what the snapshot held.
+/// ZOOKEEPER-3642: a follower accepts a SNAP, which is not on its disk yet, and its leader dies
+/// before NEWLEADER. The next leader finds that a DIFF is enough. The follower acknowledges,
+/// restarts, and lacks the snapshot's entries.
 #[test]
 fn a_snapshot_of_a_leader_that_died_is_there_after_a_diff_of_the_next_and_a_restart() {
     let mut cluster = one_behind(12, 10);
@@ -119,8 +120,8 @@ fn a_snapshot_of_a_leader_that_died_is_there_after_a_diff_of_the_next_and_a_rest
     cluster.assert_sound();
 }
 
-/// ZOOKEEPER-4925 (pull request 2254): one proposal of a synchronisation is missing in what a follower
-/// keeps of it in memory. It becomes the leader and hands the hole on.
+/// ZOOKEEPER-4925 (pull request 2254): one proposal of a synchronisation is missing from a
+/// follower's memory. The follower becomes leader and passes the gap on.
 #[test]
 fn a_lost_proposal_leaves_no_hole_that_a_new_leader_could_hand_on() {
     fn story(rules: Without, lose: usize) -> Option<String> {
@@ -141,7 +142,7 @@ fn a_lost_proposal_leaves_no_hole_that_a_new_leader_could_hand_on() {
             it.leader() == Some(3) && it.nodes[&2].view().phase == Phase::Broadcast
         };
         cluster.run_until_but(is_lost, done);
-        // The one with the hole, if it has one, leads next.
+        // The node with the gap, if there is one, leads next.
         cluster.crash(3);
         cluster.heal();
         cluster.run(10 * SECOND);
@@ -161,9 +162,9 @@ fn a_lost_proposal_leaves_no_hole_that_a_new_leader_could_hand_on() {
     assert!(missed > 0, "nobody misses the rule");
 }
 
-/// ZOOKEEPER-2846, 2418 and their like (pull requests 314, 972, 1745): the leader sends a DIFF of what it
-/// has on disk although its oldest entry there is not the one after the follower's last; and where it has
-/// everything from the first on, it takes the 0 of that for "nothing".
+/// ZOOKEEPER-2846, 2418 and similar (pull requests 314, 972, 1745): the leader sends a DIFF from
+/// its disk, although its oldest entry there does not follow the follower's last. If it has
+/// everything from the first entry on, it mistakes that 0 for "nothing".
 #[test]
 fn a_diff_begins_right_behind_the_followers_last_entry_wherever_that_is() {
     for (kept, oldest) in [(0, 8), (60, 3), (600, 0)] {
@@ -219,7 +220,7 @@ fn a_diff_begins_right_behind_the_followers_last_entry_wherever_that_is() {
     }
 }
 
-/// The same where what is on disk cannot be read: nothing is skipped, and the follower gets it later.
+/// If the old entries on disk cannot be read, none is skipped, and the follower gets them later.
 #[test]
 fn where_old_entries_cannot_be_read_nothing_is_skipped() {
     let pasts = [Past::default(), took_part(&[1; 12]), took_part(&[1; 12])];
@@ -241,9 +242,9 @@ fn where_old_entries_cannot_be_read_nothing_is_skipped() {
     cluster.assert_sound();
 }
 
-/// Found here, by seed 474 of the paper tests' properties: a follower that has followed before is synchronised
-/// again, and NEWLEADER is lost. The leader took the first acknowledgement for one of the second, and the
-/// follower waited for ever.
+/// Found by seed 474 of the paper tests' properties. A follower is synchronised a second time, and
+/// NEWLEADER is lost. The leader counted the first acknowledgement for the second synchronisation,
+/// and the follower waited forever.
 #[test]
 fn newleader_that_is_lost_the_second_time_comes_again() {
     let mut cluster = Cluster::start(3);
@@ -263,9 +264,9 @@ fn newleader_that_is_lost_the_second_time_comes_again() {
     cluster.assert_sound();
 }
 
-/// Found here, by reading: over links that double and lose. DIFF comes again behind NEWLEADER, and takes the
-/// follower back; it says how its history ends, that is lost, and the leader holds it for one that follows and
-/// has everything. Neither said anything more, and the follower never served.
+/// Found by review, for links that duplicate and lose messages. A duplicate DIFF arrives after
+/// NEWLEADER and restarts the follower's synchronisation. Its summary is lost, and the leader
+/// considers it synchronised. Neither sent anything more, and the follower never served.
 #[test]
 fn a_synchronisation_that_begins_again_unasked_comes_to_an_end() {
     let mut cluster = Cluster::start(3);
