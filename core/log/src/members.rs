@@ -64,8 +64,8 @@ impl Members {
         self.current().member(node).map_or(0, |member| member.priority)
     }
 
-    /// The members that may succeed `leader`: voters that are not leaving and have a priority above
-    /// 0. `standing` gives the progress of each.
+    /// The members that may succeed `leader`: voters that are not leaving and have a non-zero
+    /// priority. `standing` gives the progress of each.
     pub fn successors(
         &self,
         leader: NodeId,

@@ -181,8 +181,8 @@ impl Invariants {
         Err(violation("One Vote Per Term")(detail))
     }
 
-    /// Checks appended entries: 2. Leader Append-Only, 3. Log Matching, 7. Committed Entries Stay,
-    /// 10. Acknowledged Entries Stay.
+    /// Checks appended entries: 2. Leader Append-Only, 3. Log Matching,
+    /// and also 7. Committed Entries Stay, 10. Acknowledged Entries Stay.
     fn wrote<R: Rules>(
         &mut self,
         id: NodeId,

@@ -23,7 +23,7 @@ fn run(seed: u64, mix: Mix, transport: Transport) -> Report {
     cluster::<Zab, Invariants>(plan, engines, Load::new(4)).run()
 }
 
-/// Seven nodes, of whom three or five found the group; members come and go.
+/// Seven nodes, three or five of them founding members. Members come and go.
 fn churn<R: Rules>(seed: u64, mix: Mix, transport: Transport, rules: R) -> Report {
     let engines = (1..=7).map(NodeId).map(|id| {
         let mut config = Config::with_rules(id, voters(seed), rules);

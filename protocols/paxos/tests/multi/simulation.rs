@@ -33,7 +33,7 @@ pub(crate) fn run<R: Rules>(seed: u64, mix: Mix, transport: Transport, rules: R)
     to_the_end(cluster(plan, engines, Load::new(4)))
 }
 
-/// Seven nodes, of whom three or five found the group; members come and go.
+/// Seven nodes, three or five of them founding members. Members come and go.
 pub(crate) fn churn<R: Rules>(seed: u64, mix: Mix, transport: Transport, rules: R) -> Report {
     let engines = (1..=7).map(NodeId).map(|id| {
         let mut config = Config::with_rules(id, voters(seed), rules);

@@ -220,7 +220,7 @@ fn a_removed_leader_steps_down_when_its_removal_is_committed() {
     cluster.assert_sound();
 }
 
-/// Thesis §4.2.3: a removed node that does not know disturbs nobody.
+/// Thesis §4.2.3: a node that is unaware of its removal does not disrupt the group.
 #[test]
 fn a_removed_node_disturbs_nobody() {
     let mut cluster = group(3, 0, Sound);
