@@ -1,17 +1,17 @@
-//! Causal consistency of registers: what a client asks for may depend on all that it found and asked for
-//! before, and on what those depend on in turn; nobody finds less than that.
+//! Causal consistency of registers. An operation may depend on the earlier reads and writes of its
+//! client, and transitively on their causes. A read must reflect all of its causes.
 //!
-//! Where no value is written twice, a history is consistent if and only if it shows none of a few *bad
-//! patterns*, which can be looked for in polynomial time (Bouajjani, Enea, Guerraoui and Hamza, *On
-//! verifying causal consistency*, 2017). Three levels are told apart:
+//! If no value is written twice, a history is consistent if and only if it contains none of a few
+//! *bad patterns*. These can be found in polynomial time (Bouajjani, Enea, Guerraoui and Hamza, *On
+//! verifying causal consistency*, 2017). There are three levels:
 //!
-//! | level | what it asks | bad patterns |
+//! | level | requirement | bad patterns |
 //! |---|---|---|
-//! | [`Level::Weak`] | each answer can be explained by an order of its causes | causes in a circle; a value from nowhere; an overwritten value, or none, in spite of a cause |
-//! | [`Level::Convergent`] | all clients agree on which of two concurrent writes is the later one | the same, and a circle of causes and of such agreements |
-//! | [`Level::Memory`] | each client can explain all its answers by one order of all causes | the same as the first, by what happens before in that client's eyes |
+//! | [`Level::Weak`] | an order of its causes explains each response | a cycle of causes; a value that was never written; reading a value, or the initial state, that a cause overwrote |
+//! | [`Level::Convergent`] | all clients agree on which of two concurrent writes is later | those of `Weak`, and a cycle of causes and such write orders |
+//! | [`Level::Memory`] | for each client, one order of all causes explains all its responses | those of `Weak`, under the happens-before relation of that client |
 //!
-//! A compare-and-swap counts as a read and a write at once; one that failed tells nothing.
+//! A compare-and-swap counts as both a read and a write. A failed one gives no information.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -21,7 +21,7 @@ use crate::relations::{Clocks, Relations, circle};
 use crate::versions::{Change, Version};
 use crate::{Model, Operation, Verdict};
 
-/// How much is asked.
+/// The variant of causal consistency to check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Level {
     /// Causal consistency, CC in the paper.
@@ -36,7 +36,7 @@ const CAUSE: &str = "it is a cause of the next";
 const OVERWRITTEN: &str = "it found what was there before the next overwrote it";
 const CHOSEN: &str = "who knew both found the next to be the later one";
 
-/// Whether `history` is causally consistent.
+/// Checks whether `history` is causally consistent.
 pub fn check<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
@@ -101,7 +101,7 @@ fn memory(relations: &Relations) -> Result<(), Circle> {
     let (graph, clocks) = weak(relations)?;
     for own in &relations.sessions {
         let Some(&last) = own.last() else { continue };
-        // What this client may know of.
+        // The causal past of this client.
         let is_known = |place: usize| {
             let (session, number) = relations.at[place];
             session != usize::MAX && clocks.before(last, session) > number

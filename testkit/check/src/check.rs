@@ -1,4 +1,4 @@
-//! From a history to a verdict: each key alone.
+//! The linearizability checker, which checks each key separately.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -8,27 +8,28 @@ use crate::unknown::Order;
 use crate::verdict::Evidence;
 use crate::{Counterexample, Model, Operation, Verdict, eras, unknown};
 
-/// Steps that one search may take by default: some seconds, and some hundred MB, at worst.
+/// Default step limit of one search. The worst case costs a few seconds and a few hundred MB.
 pub const DEFAULT_MAX_STEPS: u64 = 5_000_000;
 
-/// Steps for each operation of a key that are taken before other keys have had as many, and how many times more
-/// are taken next.
+/// Step budget per operation of a key in the first round. Each later round multiplies it by
+/// `IMPATIENCE`.
 const PATIENCE: u64 = 40;
 const IMPATIENCE: u64 = 16;
 
-/// How far a judge is.
+/// The progress of a check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Progress {
-    /// All keys.
+    /// Total number of keys.
     pub keys: usize,
-    /// Those that are decided.
+    /// Number of keys decided so far.
     pub decided: usize,
 }
 
-/// Whether `history` is linearizable: judges each key by `model`, where the values tell the order
-/// without a search. A search takes at most `max_steps` steps of the model; there is one for each key,
-/// and four more for a key with operations of unknown fate. The order of the operations in `history`
-/// does not matter.
+/// Checks whether `history` is linearizable, key by key, against `model`.
+///
+/// No search is needed where the values determine the order. A search takes at most `max_steps`
+/// steps of the model. There is one search per key, and four more for a key that has operations
+/// with an unknown outcome. The order of the operations in `history` does not matter.
 pub fn check<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
@@ -37,10 +38,10 @@ pub fn check<M: Model>(
     check_with(model, history, max_steps, &mut |_| ())
 }
 
-/// The same, and tells how far it is.
+/// Like `check`, but also reports progress.
 ///
-/// Every key gets few steps before one gets many, so that a violation that is easy to see does not wait for a
-/// key that is hard to judge.
+/// Every key gets a small step budget before any key gets a large one, so a hard key does not delay
+/// an obvious violation.
 pub fn check_with<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
@@ -84,7 +85,7 @@ fn about(key: &impl Debug) -> String {
     format!("key {key:?}")
 }
 
-/// What stopped a search through the operations at these places of a history.
+/// Converts a failed search into evidence. `places` maps the search's indices to history indices.
 pub(crate) fn evidence(stuck: Stuck, places: &[usize]) -> Evidence {
     let in_history = |own: Vec<usize>| own.iter().map(|n| places[*n]).collect();
     Evidence::Stuck {
@@ -94,7 +95,7 @@ pub(crate) fn evidence(stuck: Stuck, places: &[usize]) -> Evidence {
     }
 }
 
-/// The places of each key's operations, without those that are no evidence: reads without an answer.
+/// Groups operation indices by key. Skips reads without a response, which prove nothing.
 pub(crate) fn by_key<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
@@ -108,7 +109,7 @@ pub(crate) fn by_key<M: Model>(
     keys
 }
 
-/// Judges one key: by its values where they tell enough, else by a search.
+/// Checks one key: from its values if they suffice, otherwise by a search.
 pub(crate) fn judge<M: Model>(
     model: &M,
     operations: &[&Operation<M::Input, M::Output>],

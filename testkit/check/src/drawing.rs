@@ -1,37 +1,38 @@
-//! A violation, drawn: who asked what and when, how far an order explains it, and where that ends.
+//! Draws a violation as an SVG timeline.
 //!
-//! One lane for each client, time from left to right; not to scale, but each begin and each end has a place of its
-//! own. What is in the longest order that was found bears its number in it; what would have to come next, and
-//! cannot, is red. Only the end of the history of one key is drawn.
+//! Each client has one lane, and time runs from left to right. The time axis is not to scale: each
+//! distinct start or end time gets its own column. Operations in the longest valid order are
+//! numbered. Operations that would have to come next, but cannot, are red. Only the end of one
+//! key's history is drawn.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write};
 
 use crate::{Counterexample, Evidence, Operation};
 
-/// How many operations are drawn at the most: those at the end of the order.
+/// Maximum number of ordered operations drawn, counted from the end of the order.
 const SHOWN: usize = 60;
 
-/// Width of a lane's name, in pixels like the others.
+/// Width of a lane's label, in pixels.
 const NAME: usize = 90;
-/// Width of a moment.
+/// Width of one time column, in pixels.
 const MOMENT: usize = 64;
-/// Height of a lane.
+/// Height of a lane, in pixels.
 const LANE: usize = 36;
 
-/// An SVG of why `history` is not linearizable.
+/// Returns an SVG that shows why `history` is not linearizable.
 pub fn draw<I: Display, O: Display>(found: &Counterexample, history: &[Operation<I, O>]) -> String {
     let key = found.about.replacen("key", "", 1);
     draw_as(found, history, &|place| {
         let operation = &history[place];
         let answer = operation.output().map(|output| format!(" → {output}")).unwrap_or_default();
-        // All are about one key.
+        // All operations have the same key, so omit it.
         let asked = operation.input.to_string().replacen(&key, "", 1);
         (format!("{asked}{answer}"), operation.to_string())
     })
 }
 
-/// The same, with the words that stand in an operation, and the longer ones that appear when it is pointed at.
+/// Like `draw`, but `words` supplies the label and the tooltip of each operation.
 pub(crate) fn draw_as<I, O>(
     found: &Counterexample,
     history: &[Operation<I, O>],
@@ -66,7 +67,7 @@ pub(crate) fn draw_as<I, O>(
     svg
 }
 
-/// Where everything stands.
+/// The layout: the row of each client and the column of each time.
 struct Picture {
     lanes: BTreeMap<u64, usize>,
     moments: BTreeMap<u64, usize>,
@@ -93,7 +94,7 @@ impl Picture {
         NAME + self.moments.get(&time).copied().unwrap_or_default() * MOMENT
     }
 
-    /// The lanes, and the words above and below.
+    /// Draws the caption and the lanes.
     fn frame(&self, svg: &mut String, above: &str) {
         let (width, height) = (self.width(), (self.lanes.len() + 3) * LANE);
         put(
@@ -119,7 +120,7 @@ impl Picture {
         }
     }
 
-    /// One operation: open to the right if it was never answered.
+    /// Draws one operation. Without a response, its bar extends to the right edge.
     fn operation<I, O>(
         &self,
         svg: &mut String,
@@ -158,7 +159,7 @@ fn put(svg: &mut String, line: fmt::Arguments<'_>) {
     writeln!(svg, "{line}").expect("a string takes everything");
 }
 
-/// Text within XML.
+/// Text that is escaped for XML when displayed.
 struct Escaped<'a>(&'a str);
 
 impl Display for Escaped<'_> {

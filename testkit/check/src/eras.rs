@@ -1,13 +1,13 @@
-//! The order without a search, where the values tell.
+//! Finds an order without a search when written values are unique.
 //!
-//! If no value is written twice, all that found one version of a key stand together in any order,
-//! after the write that made it; and versions that are known to follow each other directly (what was
-//! appended, what was swapped) stand together as one *era*. One era comes before another if one of its
-//! operations ended before one of the other began. So it is enough to order eras by the first end of
-//! each and the last begin of each, in O(n log n) (Gibbons and Korach, 1997).
+//! If no value is written twice, all reads of one version are adjacent in any valid order and
+//! follow the write of that version. Versions known to follow each other directly (through appends
+//! or swaps) form one *era*. An era precedes another if one of its operations ended before an
+//! operation of the other began. It is therefore enough to order the eras by their earliest end and
+//! latest start, in O(n log n) (Gibbons and Korach, 1997).
 //!
-//! Neither answer is taken on trust: an order that is found is run through the model, and of a
-//! contradiction the operations that take part in it are searched like any history.
+//! Both results are verified. An order is replayed on the model. The operations of a contradiction
+//! are searched like any other history.
 //!
 //! The paper: P. B. Gibbons, E. Korach, *Testing shared memories* (1997).
 
@@ -18,22 +18,22 @@ use crate::unknown::{Order, lanes};
 use crate::versions::{Seen, Unclear, Version, Versions};
 use crate::{Model, Operation};
 
-/// What the values tell.
+/// The conclusion drawn from the values alone.
 pub(crate) enum Guess {
-    /// There is an order.
+    /// A valid order exists.
     Explained,
-    /// These operations alone seem to have none.
+    /// These operations alone appear to have no valid order.
     Guilty(Vec<usize>),
-    /// Nothing.
+    /// The values are inconclusive.
     Nothing,
 }
 
-/// Versions that follow each other directly, with all that found them.
+/// Versions that follow each other directly, together with their reads.
 #[derive(Default)]
 struct Era {
-    /// In an order that may be theirs.
+    /// The era's operations, in a candidate order.
     operations: Vec<usize>,
-    /// The first end; nothing is before what was there at the beginning.
+    /// The earliest end time and its operation. `None` for the initial era, so that it sorts first.
     first_end: Option<(u64, usize)>,
     last_begin: Option<(u64, usize)>,
 }
@@ -55,7 +55,7 @@ pub(crate) fn guess<M: Model>(model: &M, operations: &[Asked<'_, M>]) -> Guess {
     }
 }
 
-/// An order of those that found or made a version, which keeps that of time or of clients.
+/// An order of the operations that read or wrote a version. Respects real time or client order.
 pub(crate) struct Ordered {
     seen: Vec<Seen>,
     pub(crate) ordered: Vec<usize>,
@@ -66,7 +66,7 @@ fn is_bound(seen: &Seen) -> bool {
     seen.reads.is_some() || seen.writes
 }
 
-/// Orders what the values tell of one key's operations.
+/// Orders one key's operations using only their values.
 pub(crate) fn order<M: Model>(
     model: &M,
     operations: &[Asked<'_, M>],
@@ -91,7 +91,7 @@ pub(crate) fn order<M: Model>(
         return Err(Guess::Guilty(guilty));
     }
     if ordered.len() < seen.iter().filter(|seen| is_bound(seen)).count() {
-        // Some follow each other in a circle.
+        // Some versions follow each other in a cycle.
         let ordered: BTreeSet<_> = ordered.into_iter().collect();
         let is_left = |n: &usize| is_bound(&seen[*n]) && !ordered.contains(n);
         let circle: Vec<_> = (0..seen.len()).filter(is_left).collect();
@@ -100,7 +100,7 @@ pub(crate) fn order<M: Model>(
     Ok(Ordered { seen, ordered, times })
 }
 
-/// When the operations began and ended.
+/// Start and end times of the operations.
 struct Times {
     begins: Vec<u64>,
     ends: Vec<u64>,
@@ -115,7 +115,7 @@ impl Times {
         }
     }
 
-    /// Whether nothing comes after what began after its end; else the two that do not agree.
+    /// Checks that `order` respects these times. Returns a violating pair otherwise.
     fn agree(&self, order: &[usize]) -> Result<(), (usize, usize)> {
         let mut first_end = (u64::MAX, usize::MAX);
         for &operation in order.iter().rev() {
@@ -128,7 +128,7 @@ impl Times {
     }
 }
 
-/// The eras; the first is what was there at the beginning, with what is known to follow it.
+/// Builds the eras. The first holds the initial version and the versions known to follow it.
 fn eras(seen: &[Seen], times: &Times) -> Vec<Era> {
     let mut next = vec![None; seen.len()];
     let mut first = None;
@@ -174,8 +174,7 @@ fn eras(seen: &[Seen], times: &Times) -> Vec<Era> {
     eras
 }
 
-/// An order of eras in which none comes before one that it must follow; else two that must each come
-/// before the other.
+/// Sorts the eras consistently with time. Fails with two eras that must each precede the other.
 fn in_order(eras: &[Era]) -> Result<Vec<usize>, (usize, usize)> {
     let end = |era: usize| eras[era].first_end.map(|(time, _)| time);
     let begin = |era: usize| eras[era].last_begin.map(|(time, _)| time);
@@ -184,7 +183,8 @@ fn in_order(eras: &[Era]) -> Result<Vec<usize>, (usize, usize)> {
     let mut order = Vec::new();
     while let Some(&(first_end, first)) = by_end.first() {
         let mut next = first;
-        // Whatever begins before all ends may be next; else only that which ends first.
+        // An era that begins before every end may be next. Otherwise only the one that ends first
+        // may.
         if let Some(&(least, era)) = by_begin.first()
             && least <= first_end
         {
@@ -201,7 +201,7 @@ fn in_order(eras: &[Era]) -> Result<Vec<usize>, (usize, usize)> {
     Ok(order)
 }
 
-/// Those who contradict each other, and the writes behind what they found.
+/// Collects the contradicting operations and the writes that they read from.
 fn guilty(seen: &[Seen], eras: &[Era], of: &[usize], operations: &[usize]) -> Vec<usize> {
     let extremes = of.iter().flat_map(|era| [eras[*era].first_end, eras[*era].last_begin]);
     let mut left: Vec<usize> = extremes.flatten().map(|(_, operation)| operation).collect();
@@ -220,8 +220,8 @@ fn guilty(seen: &[Seen], eras: &[Era], of: &[usize], operations: &[usize]) -> Ve
     guilty.into_iter().collect()
 }
 
-/// Whether the model answers in this order as it was recorded, with those `floating` that are bound to
-/// no version put in where they fit first.
+/// Whether replaying `order` on the model gives the recorded responses. The `floating` operations
+/// are tied to no version and are inserted at the first position where they fit.
 fn replays<M: Model>(
     model: &M,
     operations: &[Asked<'_, M>],

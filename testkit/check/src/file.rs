@@ -1,4 +1,4 @@
-//! Histories as lines of JSON, so that they outlive the program that recorded them.
+//! Reads and writes histories as JSON lines.
 //!
 //! ```text
 //! {"history":"synod","version":1}
@@ -6,9 +6,10 @@
 //! {"client":2,"invoked":12,"input":{"cas":{"key":"a","expect":null,"value":{"hex":"ff00"}}}}
 //! ```
 //!
-//! The first line says what this is; it may be missing. Each further line is one [`Operation`]: without
-//! `returned` its fate is unknown. Bytes that are not text are written in hexadecimal. Lines stand in any
-//! order. Where a line ends makes no difference: one array of all, and objects over many lines, are read too.
+//! The first line is an optional header. Each further line is one [`Operation`]. Without
+//! `returned`, its outcome is unknown. Bytes that are not text are written in hexadecimal.
+//! Operations may appear in any order. Line breaks do not matter: a single array of all operations
+//! and multi-line objects are also accepted.
 
 use std::fmt;
 use std::io::{self, BufRead, Write};
@@ -22,7 +23,7 @@ use crate::form::{Form, Forms, Notation};
 use crate::recording::Place;
 use crate::source::Source;
 
-/// The version written; the only one read.
+/// The format version. No other version is written or read.
 pub const VERSION: u32 = 1;
 
 /// Longest line in bytes.
@@ -38,7 +39,7 @@ const NAME: &str = "synod";
 struct Header {
     history: String,
     version: u32,
-    /// What the operations are; those of a key-value store if nothing is said.
+    /// Name of the model. Defaults to the key-value store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     model: Option<String>,
 }
@@ -47,18 +48,18 @@ struct Header {
 pub struct Writer<W: Write>(W);
 
 impl<W: Write> Writer<W> {
-    /// Begins a history. Give it a buffered writer: each operation is one small write.
+    /// Starts a history. `out` should be buffered, because each operation is a small write.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Any I/O error of `out`.
     pub fn new(out: W) -> io::Result<Self> {
         Self::with_header(out, None)
     }
 
-    /// The same, of another model.
+    /// Starts a history whose header names `model`.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Any I/O error of `out`.
     pub fn of_model(out: W, model: &str) -> io::Result<Self> {
         Self::with_header(out, Some(model.into()))
     }
@@ -69,18 +70,18 @@ impl<W: Write> Writer<W> {
         Ok(writer)
     }
 
-    /// Adds an operation, or whatever else a line of such a history is.
+    /// Appends one line: an operation, or another record type that the model uses.
     ///
     /// # Errors
-    /// Those of the writer beneath; the file may then end in the middle of a line.
+    /// Any error of the underlying writer. The file may then end in the middle of a line.
     pub fn write(&mut self, line: &impl Serialize) -> io::Result<()> {
         self.line(line)
     }
 
-    /// Flushes, and gives the writer beneath back.
+    /// Flushes and returns the underlying writer.
     ///
     /// # Errors
-    /// Those of the writer beneath.
+    /// Any error of the underlying writer.
     pub fn finish(mut self) -> io::Result<W> {
         self.0.flush()?;
         Ok(self.0)
@@ -102,34 +103,34 @@ pub fn read<I: DeserializeOwned, O: DeserializeOwned>(
     Reader::new(from)?.operations_of(|_| Ok(()))
 }
 
-/// A history of which the first line has been read.
+/// A reader of a history whose header has been parsed.
 pub struct Reader<R> {
     source: Source,
     model: Option<String>,
-    /// What it came from, all of which has been read.
+    /// The type of the input, which has already been read to its end.
     from: PhantomData<R>,
 }
 
 impl<R: BufRead> Reader<R> {
-    /// Reads the first line.
+    /// Reads the input and parses the header.
     ///
     /// # Errors
-    /// [`ReadError`] if it does not begin a history.
+    /// [`ReadError`] if the input does not start like a history.
     pub fn new(from: R) -> Result<Self, ReadError> {
         let source = Source::read(from)?;
         let model = model(&source)?;
         Ok(Self { source, model, from: PhantomData })
     }
 
-    /// What the first line calls the model, if it does.
+    /// The model named in the header, if any.
     pub fn model(&self) -> Option<&str> {
         self.model.as_deref()
     }
 
-    /// Reads all operations, each of which must pass.
+    /// Parses all operations and validates each with `pass`.
     ///
     /// # Errors
-    /// [`ReadError`], with the number of the line.
+    /// [`ReadError`], with the line number.
     pub fn operations_of<I, O>(
         self,
         pass: impl Fn(&Operation<I, O>) -> Result<(), String>,
@@ -141,10 +142,10 @@ impl<R: BufRead> Reader<R> {
         Ok(operations(&self.source, pass)?.0)
     }
 
-    /// Reads all lines, each of which must pass.
+    /// Parses all lines and validates each with `pass`.
     ///
     /// # Errors
-    /// [`ReadError`], with the number of the line.
+    /// [`ReadError`], with the line number.
     pub fn lines<T: DeserializeOwned>(
         self,
         pass: impl Fn(&T) -> Result<(), String>,
@@ -153,12 +154,12 @@ impl<R: BufRead> Reader<R> {
     }
 }
 
-/// What the first line calls the model.
+/// Returns the model named in the header, if any.
 pub(crate) fn model(source: &Source) -> Result<Option<String>, ReadError> {
     Ok(begin(source)?.1)
 }
 
-/// What follows the first line, and what that calls the model. Who leaves it out begins with an operation.
+/// Parses the optional header. Returns the remaining values and the model name.
 fn begin(source: &Source) -> Result<(Forms<'_>, Option<String>), ReadError> {
     let mut forms = Forms::new(source, Notation::Json)?;
     let Some(place) = forms.next_place()? else { return Err(ReadError::empty()) };
@@ -179,10 +180,10 @@ fn is_operation(form: &Form<'_>) -> bool {
     ["input", "does"].iter().any(|name| form.field(name).is_some())
 }
 
-/// What was read, and where each of it stands.
+/// Parsed items and their positions in the text.
 pub(crate) type Placed<T> = (Vec<T>, Vec<Place>);
 
-/// Reads all operations, each of which must pass, and where they stand.
+/// Parses all operations with their positions, and validates each with `pass`.
 pub(crate) fn operations<I: DeserializeOwned, O: DeserializeOwned>(
     source: &Source,
     pass: impl Fn(&Operation<I, O>) -> Result<(), String>,
@@ -196,7 +197,7 @@ pub(crate) fn operations<I: DeserializeOwned, O: DeserializeOwned>(
     })
 }
 
-/// Reads all but the first line, each of which must pass, and where they stand.
+/// Parses all lines after the header with their positions, and validates each with `pass`.
 pub(crate) fn lines<T: DeserializeOwned>(
     source: &Source,
     pass: impl Fn(&T) -> Result<(), String>,
@@ -212,12 +213,12 @@ pub(crate) fn lines<T: DeserializeOwned>(
     Ok((lines, places))
 }
 
-/// A file that is not, or not wholly, a history.
+/// An error in reading or parsing a history.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReadError {
-    /// The line, from 1 on.
+    /// The line number, starting at 1.
     pub line: u64,
-    /// What is wrong with it.
+    /// Description of the problem.
     pub why: String,
 }
 

@@ -1,5 +1,5 @@
-//! Models that this crate does not know: a service brings its own, and a recorded history of it is read, judged, told and
-//! drawn like any other.
+//! Models defined outside this crate. A service supplies its own model, and its recorded histories
+//! are then read, checked, explained and drawn like any other.
 
 use std::fmt::{Debug, Display};
 
@@ -11,7 +11,7 @@ use crate::recording::Place;
 use crate::source::Source;
 use crate::{Model, Operation, Progress};
 
-/// Such a model, and what its histories call it.
+/// An external model and the name that identifies it in history files.
 #[derive(Clone, Copy)]
 pub struct Foreign {
     name: &'static str,
@@ -19,17 +19,17 @@ pub struct Foreign {
     read: fn(&Source) -> Result<Read, ReadError>,
 }
 
-/// What was read, and where each operation stands.
+/// A parsed history and the position of each operation in the text.
 pub(crate) type Read = (Box<dyn Judged>, Vec<Place>);
 
-/// A history of a model that nobody here knows.
+/// A type-erased history of an external model.
 pub(crate) trait Judged {
     fn size(&self) -> Size;
     fn find(&self, ask: &Ask<'_>, progress: &mut dyn FnMut(Progress)) -> (Report, Vec<usize>);
 }
 
 impl Foreign {
-    /// The model `M`, under this name, and what it is in a few words.
+    /// Describes the model `M` with a name and a short description.
     #[must_use]
     pub const fn new<M>(name: &'static str, about: &'static str) -> Self
     where
@@ -44,13 +44,13 @@ impl Foreign {
         Self { name, about, read }
     }
 
-    /// What its histories call it.
+    /// The model's name in history files.
     #[must_use]
     pub fn name(&self) -> &'static str {
         self.name
     }
 
-    /// What it is.
+    /// A short description of the model.
     #[must_use]
     pub fn about(&self) -> &'static str {
         self.about

@@ -1,6 +1,7 @@
-//! Values as people write them down, in EDN or in JSON, one after the other or in one list.
+//! Parses EDN or JSON values, either consecutive or inside one list.
 //!
-//! The libraries read single values; here is what stands between them, and one shape for both notations.
+//! The libraries parse single values. This module handles the text between values and gives both
+//! notations one representation.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -12,7 +13,7 @@ use serde::de::{Deserialize, DeserializeOwned, Deserializer, MapAccess, SeqAcces
 use crate::file::ReadError;
 use crate::source::Source;
 
-/// Most brackets that are open at once: what holds values is taken apart by recursion.
+/// Maximum nesting depth. Limited because nested values are parsed recursively.
 const MAX_DEPTH: usize = 100;
 const TOO_DEEP: &str = "more than 100 brackets are open at once";
 
@@ -20,7 +21,7 @@ const TOO_DEEP: &str = "more than 100 brackets are open at once";
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Form<'a> {
     Nil,
-    /// A number, a truth value, a character: what is no text, in one spelling.
+    /// A number, boolean or character, in a canonical spelling.
     Plain(String),
     Text(Cow<'a, str>),
     /// A keyword, without its colon.
@@ -30,7 +31,7 @@ pub(crate) enum Form<'a> {
     Map(Vec<(Self, Self)>),
 }
 
-/// How a text is written.
+/// The syntax of a history file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Notation {
     Json,
@@ -40,7 +41,7 @@ pub(crate) enum Notation {
 }
 
 impl Notation {
-    /// That of a text, as its first value looks; nothing, if there is none.
+    /// Detects the notation from the first value. Returns `None` if the text has no value.
     pub(crate) fn of(text: &str) -> Option<Self> {
         let first = skip(text);
         let inner = skip(first.trim_start_matches(['[', '(']));
@@ -50,7 +51,7 @@ impl Notation {
         if !first.starts_with(['[', '(', '{', '#']) || !inner.starts_with(['{', '#']) {
             return Some(Self::Lines);
         }
-        // EDN has text for a key too, but no colon after it.
+        // EDN also allows string keys, but without a following colon.
         let key = skip(&inner[1..]).strip_prefix('"');
         let is_json = key.is_some_and(|key| {
             key.split_once('"').is_some_and(|(_, after)| skip(after).starts_with(':'))
@@ -59,7 +60,7 @@ impl Notation {
     }
 }
 
-/// The text behind blanks, commas and comments.
+/// Skips leading whitespace, commas and comments.
 fn skip(mut text: &str) -> &str {
     loop {
         text = text.trim_start_matches(|it: char| it.is_whitespace() || it == ',');
@@ -68,13 +69,13 @@ fn skip(mut text: &str) -> &str {
     }
 }
 
-/// The values of a text, one after the other: all, or those of the one list that it is.
+/// A cursor over the top-level values of a text, or over its elements if the text is one list.
 #[derive(Clone)]
 pub(crate) struct Forms<'a> {
     source: &'a Source,
     notation: Notation,
     rest: &'a str,
-    /// What ends the list.
+    /// The closing bracket of the enclosing list, if any.
     end: Option<char>,
 }
 
@@ -92,7 +93,7 @@ impl<'a> Forms<'a> {
         Ok(Self { source, notation, rest: &rest[usize::from(end.is_some())..], end })
     }
 
-    /// Where the next value begins, if there is one.
+    /// Returns the byte offset of the next value, if any.
     pub(crate) fn next_place(&mut self) -> Result<Option<usize>, ReadError> {
         self.rest = skip(self.rest);
         if let Some(end) = self.end
@@ -122,7 +123,7 @@ impl<'a> Forms<'a> {
         ReadError::at(self.source.line(self.place()), why)
     }
 
-    /// The next value, as this type.
+    /// Deserializes the next JSON value as `T`.
     pub(crate) fn typed<T: DeserializeOwned>(&mut self) -> Result<T, ReadError> {
         let mut values = serde_json::Deserializer::from_str(self.rest).into_iter::<T>();
         let value = values.next();
@@ -158,7 +159,7 @@ impl<'a> Forms<'a> {
         }
         let why = error.to_string();
         let why = why.rsplit_once(" at line ").map_or(&why[..], |(why, _)| why);
-        // A value that is of no use says so itself.
+        // Quote the input only for syntax errors. Data errors already name the value.
         let line =
             self.rest.split('\n').nth(error.line().saturating_sub(1)).filter(|_| error.is_syntax());
         let found = line.and_then(|line| line.get(error.column().saturating_sub(1)..));
@@ -172,7 +173,7 @@ impl<'a> Forms<'a> {
         self.refuse_below(line, &in_words(&error.code))
     }
 
-    /// What is wrong is on this line of the value that begins here.
+    /// Creates an error at `line`, counted from the start of the current value.
     fn refuse_below(&self, line: usize, why: &str) -> ReadError {
         let ReadError { line: begin, why } = self.refuse(why);
         ReadError { line: begin + (line as u64).saturating_sub(1), why }
@@ -181,7 +182,7 @@ impl<'a> Forms<'a> {
 
 const CUT_OFF: &str = "the file ends within this operation: is it cut off?";
 
-/// The begin of what was found, for people.
+/// Quotes the start of `found` for an error message.
 pub(crate) fn shown(found: &str) -> String {
     const SHOWN: usize = 40;
     let begin: String = found.trim().chars().take(SHOWN).collect();
@@ -189,7 +190,7 @@ pub(crate) fn shown(found: &str) -> String {
     format!("`{begin}{more}`")
 }
 
-/// The first value of a line in EDN, and what follows it.
+/// Parses the first EDN value of a line. Returns it with the rest of the line.
 pub(crate) fn first(line: &str) -> Result<(Form<'_>, &str), String> {
     if too_deep(line, Notation::Edn).is_some() {
         return Err(TOO_DEEP.into());
@@ -198,7 +199,7 @@ pub(crate) fn first(line: &str) -> Result<(Form<'_>, &str), String> {
     Ok((Form::of(&value), rest))
 }
 
-/// What is wrong with a value in EDN.
+/// Describes an EDN parse error.
 fn in_words(code: &Code) -> String {
     match code {
         Code::UnexpectedEOF => CUT_OFF.into(),
@@ -210,7 +211,7 @@ fn in_words(code: &Code) -> String {
     }
 }
 
-/// Where more brackets are open at once than values have.
+/// Returns the byte offset at which nesting exceeds `MAX_DEPTH`, if it does.
 fn too_deep(text: &str, notation: Notation) -> Option<usize> {
     let mut depth = 0usize;
     let mut bytes = text.bytes().enumerate();
@@ -239,7 +240,7 @@ fn too_deep(text: &str, notation: Notation) -> Option<usize> {
 }
 
 impl<'a> Form<'a> {
-    /// The same value, in one shape for both notations.
+    /// Converts an EDN value.
     pub(crate) fn of(edn: &Edn<'a>) -> Self {
         let all = |parts: &[Edn<'a>]| parts.iter().map(Self::of).collect();
         match edn {
@@ -251,27 +252,27 @@ impl<'a> Form<'a> {
             Edn::Map(fields) => {
                 Self::Map(fields.iter().map(|(key, it)| (Self::of(key), Self::of(it))).collect())
             }
-            // A record says what it is, and then the same as a map.
+            // A record is a tag followed by a map. The tag is ignored.
             Edn::Tagged(_, value) => Self::of(value),
             Edn::Double(number) => Self::number(number.into_inner()),
             other => Self::Plain(other.to_string()),
         }
     }
 
-    /// Numbers that are equal are written alike.
+    /// Formats a number so that equal numbers get the same spelling.
     fn number(number: f64) -> Self {
         const EXACT: f64 = (1u64 << 53) as f64;
         let is_whole = number.fract() == 0.0 && number.abs() <= EXACT;
         Self::Plain(if is_whole { (number as i64).to_string() } else { number.to_string() })
     }
 
-    /// The field of a map that bears this name.
+    /// Looks up a field of a map by name.
     pub(crate) fn field(&self, name: &str) -> Option<&Self> {
         let Self::Map(fields) = self else { return None };
         fields.iter().find(|(key, _)| key.word() == Some(name)).map(|(_, value)| value)
     }
 
-    /// What is said by a keyword in EDN, and by text in JSON.
+    /// The text of an EDN keyword or of a string.
     pub(crate) fn word(&self) -> Option<&str> {
         match self {
             Self::Word(word) => Some(word),
@@ -280,7 +281,7 @@ impl<'a> Form<'a> {
         }
     }
 
-    /// The two of a pair.
+    /// The elements of a two-element list.
     pub(crate) fn pair(&self) -> Option<(&Self, &Self)> {
         match self {
             Self::List(parts) => match &parts[..] {
@@ -314,7 +315,7 @@ fn unescaped(text: &str) -> Cow<'_, str> {
     plain.into()
 }
 
-/// As it is written in EDN.
+/// Formats the value as EDN.
 impl fmt::Display for Form<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let list = |f: &mut fmt::Formatter<'_>, parts: &[Self]| {

@@ -1,8 +1,8 @@
-//! What must come before what; an order of it, or a circle.
+//! A precedence graph, with topological sorting and cycle detection.
 
 use std::collections::VecDeque;
 
-/// Nodes are numbered from 0.
+/// A directed graph whose nodes are numbered from 0.
 #[derive(Clone)]
 pub(crate) struct Graph {
     next: Vec<Vec<Edge>>,
@@ -14,12 +14,12 @@ struct Edge {
     why: Why,
 }
 
-/// Why one comes before the other.
+/// The reason for an edge.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Why {
-    /// What is true of the first with regard to the next.
+    /// Describes how the source relates to the target.
     pub(crate) text: &'static str,
-    /// The operation that shows it, if it is neither.
+    /// A third operation that proves the edge, if any.
     pub(crate) by: Option<usize>,
 }
 
@@ -28,7 +28,7 @@ impl Graph {
         Self { next: vec![Vec::new(); nodes] }
     }
 
-    /// One more node; its number.
+    /// Adds a node and returns its number.
     pub(crate) fn node(&mut self) -> usize {
         self.next.push(Vec::new());
         self.next.len() - 1
@@ -46,7 +46,7 @@ impl Graph {
         self.next[node].iter().map(|edge| edge.to)
     }
 
-    /// Only what is said of nodes that are `known`, and nothing of others.
+    /// Returns a copy that has only the edges between `known` nodes.
     pub(crate) fn within(&self, known: impl Fn(usize) -> bool) -> Self {
         let kept = |(node, edges): (usize, &Vec<Edge>)| match known(node) {
             true => edges.iter().copied().filter(|edge| known(edge.to)).collect(),
@@ -55,15 +55,14 @@ impl Graph {
         Self { next: self.next.iter().enumerate().map(kept).collect() }
     }
 
-    /// How many come directly before each node.
+    /// Returns the in-degree of each node.
     pub(crate) fn before(&self) -> Vec<usize> {
         let mut before = vec![0; self.next.len()];
         self.next.iter().flatten().for_each(|edge| before[edge.to] += 1);
         before
     }
 
-    /// All nodes, each after those that must come before it; else a circle, each with why it comes
-    /// before the next.
+    /// Sorts the nodes topologically. Fails with a cycle, giving the reason for each edge.
     pub(crate) fn sort(&self) -> Result<Vec<usize>, Vec<(usize, Why)>> {
         let mut before = self.before();
         let mut order: Vec<_> = (0..before.len()).filter(|node| before[*node] == 0).collect();
@@ -80,7 +79,7 @@ impl Graph {
         if order.len() == before.len() { Ok(order) } else { Err(self.circle(&before)) }
     }
 
-    /// A circle among the nodes that still have some before them.
+    /// Finds a cycle among the nodes that still have predecessors.
     fn circle(&self, before: &[usize]) -> Vec<(usize, Why)> {
         const TRIED: usize = 32;
         let is_left = |node: &usize| before[*node] > 0;
@@ -91,14 +90,14 @@ impl Graph {
                 previous[next] = node;
             }
         }
-        // Whoever goes back long enough goes in a circle.
+        // Following predecessors for long enough always ends on a cycle.
         let on_circle = |start: usize| (0..left.len()).fold(start, |node, _| previous[node]);
         let starts = left.iter().step_by((left.len() / TRIED).max(1)).map(|node| on_circle(*node));
         let circles = starts.filter_map(|start| self.shortest(start, &is_left));
         circles.min_by_key(Vec::len).unwrap_or_default()
     }
 
-    /// The shortest way from `start` back to it.
+    /// Finds the shortest cycle through `start`.
     fn shortest(
         &self,
         start: usize,

@@ -1,19 +1,21 @@
-//! Histories as Jepsen, Knossos, Porcupine and elle-cli write them, and those who write like them.
+//! Reads histories in the formats of Jepsen, Knossos, Porcupine, elle-cli and compatible tools.
 //!
-//! Each operation is two events, its begin and its end, in any of several notations (`events`). The order of the
-//! events is taken for time, or their `:index` where all have one. `:info`, and an end that never comes, leave
-//! the fate of an operation unknown; what failed had no effect and is left out. What was asked tells the model:
+//! Each operation is two events, an invocation and a completion, in one of several notations
+//! (`events`). The order of the events serves as time, or their `:index` if all have one. After
+//! `:info` or a missing completion, the outcome is unknown. Failed operations had no effect and are
+//! dropped. The operation names select the model:
 //!
 //! | operations | model |
 //! |---|---|
 //! | `:read`, `:write`, `:cas`; also `:get`, `:put`, `:delete`, and `:append` of text | registers |
 //! | `:append`, `:read` of lists | lists |
-//! | `:acquire`, `:release` | a mutex: a register that holds something or nothing |
-//! | `:enqueue`, `:dequeue`, `:drain` | queues, if the caller says that they are first in, first out |
+//! | `:acquire`, `:release` | a mutex: a register that is either set or empty |
+//! | `:enqueue`, `:dequeue`, `:drain` | queues, if the caller declares them first in, first out |
 //! | `:txn` with `[:append :x 1]`, `[:w :x 1]`, `[:r :x nil]` | transactions |
 //! | `:add`, `:read` | sets |
 //!
-//! A key is a field `:key`, or the first of each pair that is a value (`jepsen.independent`); else there is one.
+//! The key is the field `:key`, or the first element of a pair value (`jepsen.independent`).
+//! Otherwise the history has a single key.
 
 mod calls;
 mod events;
@@ -47,7 +49,7 @@ pub fn read(from: impl Read) -> Result<Vec<Operation<Input, Output>>, ReadError>
     }
 }
 
-/// Reads a history of any model, where its operations stand, and whether they name keys.
+/// Reads a history of any model. Also returns the operations' positions and whether they name keys.
 pub(crate) fn history(
     source: &Source,
     notation: Notation,

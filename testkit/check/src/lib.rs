@@ -1,42 +1,44 @@
-//! Judges recorded histories: is there one order of all operations that explains every answer?
+//! Consistency checkers for recorded histories: does one order of all operations explain every
+//! response?
 //!
 //! A history is *linearizable* (Herlihy and Wing, 1990) if each operation can be given one instant
-//! between its invocation and its return, such that the operations in the order of these instants are
-//! a run of the [`Model`]. [`check()`] looks for such an order, or shows how far it came.
+//! between its invocation and its return, such that the operations in the order of these instants
+//! are a run of the [`Model`]. [`check()`] looks for such an order, or reports the longest valid
+//! prefix.
 //!
-//! | part | what it is |
+//! | part | purpose |
 //! |---|---|
-//! | [`Operation`] | who asked what and when, and what came back |
-//! | [`Model`] | what a correct service would answer |
+//! | [`Operation`] | a client's request and response, with their times |
+//! | [`Model`] | the sequential specification of a service |
 //! | [`registers`], [`maps`], [`lists`], [`queues`] | the models |
 //! | [`Verdict`] | legal, illegal with the evidence, or undecided |
-//! | `search` | Wing and Gong's search with Lowe's memory of where it has been |
-//! | `unknown` | where to look first for operations of unknown fate |
-//! | `timeline` | what may come next |
-//! | [`sequential`], [`causal`], [`sessions`] | weaker questions |
-//! | [`versions`], `eras` | what the values tell without a search |
-//! | `source`, `form` | files as text, and values in JSON or EDN |
-//! | [`mod@file`], [`jepsen`], [`recorded`] | histories as lines of JSON, as Jepsen writes them, of any model |
-//! | `transactions` | many keys at one instant |
-//! | `smallest` | as few operations as show a violation |
-//! | [`foreign`] | models that others bring |
-//! | [`draw`] | a violation as a picture |
-//! | [`multicast`] | what a group was sent and delivered |
-//! | [`watch`] | whether what a watcher was told is what happened |
+//! | `search` | Wing and Gong's search with Lowe's memoization |
+//! | `unknown` | heuristics for operations with an unknown outcome |
+//! | `timeline` | the operations that may come next |
+//! | [`sequential`], [`causal`], [`sessions`] | weaker consistency levels |
+//! | [`versions`], `eras` | ordering by unique values, without a search |
+//! | `source`, `form` | decoding files to text, and parsing JSON or EDN |
+//! | [`mod@file`], [`jepsen`], [`recorded`] | histories as JSON lines, in Jepsen's formats, of any model |
+//! | `transactions` | atomic operations on several keys |
+//! | `smallest` | shrinking a counterexample |
+//! | [`foreign`] | models defined in other crates |
+//! | [`draw`] | a violation as an SVG |
+//! | [`multicast`] | delivery guarantees of a group |
+//! | [`watch`] | guarantees of watch streams |
 //!
 //! Rules of evidence:
 //!
-//! 1. Operations that were refused, so that they surely had no effect, are left out by the recorder.
-//! 2. An operation whose fate is unknown has no return: it may take effect at any time after its
+//! 1. The recorder omits operations that were refused and certainly had no effect.
+//! 2. An operation with an unknown outcome has no return: it may take effect at any time after its
 //!    invocation, or never.
 //! 3. Equal times prove no order: an operation that returns at 7 and one that begins at 7 are
 //!    concurrent.
-//! 4. Undecided is not legal: a search that exceeds its bound says [`Verdict::Unknown`].
+//! 4. Undecided is not legal: a search that exceeds its bound returns [`Verdict::Unknown`].
 //!
 //! A history over several keys is linearizable if the history of each key is (Herlihy and Wing's
-//! locality), so each key is judged alone. Where no value is written twice, the values tell who read
-//! from whom, and the order follows without a search. Else the search is exponential in the worst case
-//! (the problem is NP-complete); it is fast where few operations of one key overlap.
+//! locality), so each key is checked separately. If no value is written twice, each read identifies
+//! its write, and the order follows without a search. Otherwise the search is exponential in the
+//! worst case (the problem is NP-complete). It is fast when few operations of one key overlap.
 //!
 //! ```
 //! use synod_check::registers::{Input, Output, Registers};
@@ -54,8 +56,8 @@
 //! assert!(matches!(verdict, Verdict::Illegal(_)), "the value went back in time");
 //! ```
 //!
-//! Papers: J. M. Wing, C. Gong, *Testing and verifying concurrent objects* (1993); G. Lowe, *Testing
-//! for linearizability* (2017); A. Horn, D. Kroening, *Faster linearizability checking via
+//! Papers: J. M. Wing, C. Gong, *Testing and verifying concurrent objects* (1993); G. Lowe,
+//! *Testing for linearizability* (2017); A. Horn, D. Kroening, *Faster linearizability checking via
 //! P-compositionality* (2015).
 
 pub mod causal;

@@ -14,41 +14,41 @@ use crate::text::{Key, Quoted};
 use crate::versions::{Change, Contradiction, Shown, Unclear, Version, Versions};
 use crate::{Model, Operation, text};
 
-/// The model, which knows what the longest reads of a history show.
+/// The list model, with the element order taken from the longest reads of a history.
 #[derive(Clone, Debug, Default)]
 pub struct Lists {
-    /// The place of each element in its list, by list.
+    /// The index of each element, by list key and element.
     places: HashMap<(Bytes, Bytes), u64>,
 }
 
-/// What is asked of one list.
+/// A request on one list.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Input {
-    /// To have this at its end.
+    /// Appends an element.
     Append {
-        /// Which list.
+        /// The list's key.
         #[serde(default, with = "text")]
         key: Bytes,
         /// The element.
         #[serde(with = "text")]
         element: Bytes,
     },
-    /// All its elements.
+    /// Reads all elements.
     Read {
-        /// Which list.
+        /// The list's key.
         #[serde(default, with = "text")]
         key: Bytes,
     },
 }
 
-/// What is answered.
+/// A response to a list request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Output {
-    /// The element stands in the list.
+    /// The element was appended.
     Appended,
-    /// The elements, the first first; none if there is no such list.
+    /// The elements, oldest first. Empty if the list does not exist.
     List(#[serde(with = "text::list")] Vec<Bytes>),
 }
 
@@ -76,7 +76,7 @@ impl Lists {
                 places.extend(own);
             }
         }
-        // Who appends twice what is read once leaves it open which of them was read.
+        // If an element was appended twice, a read does not identify the append.
         let mut appended = HashMap::<(&Bytes, &Bytes), bool>::new();
         for operation in history {
             if let Input::Append { key, element } = &operation.input {
@@ -185,7 +185,7 @@ impl Model for Lists {
     }
 }
 
-/// Both reads, and the appends that they show.
+/// Collects both contradicting reads and the appends that they observed.
 fn guilty(
     Contradiction(one, other): &Contradiction,
     operations: &[&Operation<Input, Output>],
@@ -203,7 +203,7 @@ fn guilty(
 }
 
 impl Input {
-    /// The list that it is about.
+    /// The key of the list.
     #[must_use]
     pub fn key(&self) -> &Bytes {
         match self {

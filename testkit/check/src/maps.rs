@@ -1,8 +1,8 @@
-//! The model of a key-value store that can be asked for ranges of keys.
+//! The model of a key-value store with range reads.
 //!
-//! Each key is a [register](crate::registers). A range shows many of them at one instant, so keys that
-//! some range of the history covers are judged together; all others alone. Where answers tell
-//! revisions, they are of the whole store.
+//! Each key is a [register](crate::registers). A range read observes many keys at one instant, so
+//! keys covered by a range in the history are checked together. All other keys are checked
+//! separately. Revisions in responses are global to the store.
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -16,22 +16,22 @@ use crate::registers::{self, Register, Registers};
 use crate::text::{Key, Quoted};
 use crate::{Model, Operation, text};
 
-/// The model, which knows the ranges of a history.
+/// The map model, built from the ranges that a history reads.
 #[derive(Clone, Debug, Default)]
 pub struct Maps {
-    /// What ranges cover, in order; they do not overlap.
+    /// The key spans covered by range reads, sorted and disjoint.
     spans: Vec<Span>,
 }
 
-/// What is asked.
+/// A request to the store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(untagged)]
 pub enum Input {
-    /// Of one key.
+    /// A request on one key.
     One(registers::Input),
-    /// What a range of keys holds.
+    /// A range read.
     Many {
-        /// Which.
+        /// The keys to read.
         range: Range,
     },
 }
@@ -40,62 +40,62 @@ pub enum Input {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Range {
-    /// The first.
+    /// Start key, inclusive.
     #[serde(default, with = "text")]
     pub from: Bytes,
-    /// The first that does not belong to it; without it all keys from the first on do.
+    /// End key, exclusive. `None` means unbounded.
     #[serde(default, with = "text::option", skip_serializing_if = "Option::is_none")]
     pub to: Option<Bytes>,
-    /// Only so many, the first ones; without it all.
+    /// Maximum number of keys returned, from the start. `None` means all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<usize>,
 }
 
-/// What is answered.
+/// A response of the store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(untagged)]
 pub enum Output {
-    /// Of one key.
+    /// The response to a request on one key.
     One(registers::Output),
-    /// What the range holds, in the order of keys.
+    /// The result of a range read.
     Many {
-        /// Each key that is there.
+        /// The existing keys, in order.
         entries: Vec<Entry>,
     },
 }
 
-/// A key of a range.
+/// An entry returned by a range read.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {
     /// The key.
     #[serde(with = "text")]
     pub key: Bytes,
-    /// Its value.
+    /// The key's value.
     #[serde(with = "text")]
     pub value: Bytes,
-    /// The revision of its last change, if the answer tells.
+    /// The revision of the key's last change, if the response includes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
 }
 
-/// Keys that are judged together.
+/// A set of keys that are checked together.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Part {
-    /// One that no range covers.
+    /// A single key that no range covers.
     One(Key),
-    /// All within ranges that touch each other.
+    /// All keys within a group of overlapping ranges.
     Span(Span),
 }
 
-/// From the first key to the one after the last.
+/// A half-open interval of keys.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Span {
     from: Bytes,
     to: Option<Bytes>,
 }
 
-/// What is known of keys that are judged together.
+/// The model state of keys that are checked together.
 #[derive(Clone, Default)]
 pub struct Held {
     registers: OrdMap<Bytes, Register>,
@@ -117,7 +117,7 @@ impl Maps {
         for range in ranges {
             match spans.last_mut() {
                 Some(last) if last.to.as_ref().is_none_or(|to| *to > range.from) => {
-                    // No end is beyond every end.
+                    // An unbounded end is greater than any other.
                     last.to = last.to.take().zip(range.to).map(|(one, other)| one.max(other));
                 }
                 _ => spans.push(range),
@@ -210,7 +210,7 @@ impl Held {
         self.registers.get(key).cloned().unwrap_or_else(|| Registers.initial())
     }
 
-    /// After an operation on one key.
+    /// Returns the state after an operation on one key.
     fn asked(&self, input: &registers::Input, output: Option<&registers::Output>) -> Option<Self> {
         let before = self.register(input.key());
         let after = Registers.step(&before, input, output)?;
@@ -225,7 +225,7 @@ impl Held {
         Self { registers: self.registers.update(key.clone(), after), hash }
     }
 
-    /// After a range was found to hold these.
+    /// Returns the state after a range read returned `entries`, or `None` if that is impossible.
     fn listed(&self, range: &Range, entries: &[Entry]) -> Option<Self> {
         let end = range.to.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         if range.to.as_ref().is_some_and(|to| *to <= range.from) {
@@ -250,7 +250,7 @@ impl Held {
     }
 }
 
-/// A register that nobody has touched counts for nothing.
+/// Hashes a register. One in its initial state hashes to 0, like a missing one.
 fn hash_of(key: &Bytes, register: &Register) -> u64 {
     if *register == Registers.initial() {
         return 0;

@@ -1,4 +1,4 @@
-//! What a history is judged by.
+//! The trait for specifications that histories are checked against.
 
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -6,25 +6,25 @@ use std::hash::Hash;
 use crate::Operation;
 use crate::versions::{Unclear, Versions};
 
-/// A service as it would be if operations happened one after the other.
+/// The sequential specification of a service.
 pub trait Model {
-    /// What is asked.
+    /// A request.
     type Input;
-    /// What is answered.
+    /// A response.
     type Output;
     /// The part of the service that operations of one key can see.
     type State: Clone + PartialEq + Hash + Debug;
     /// Operations of different keys neither see nor change each other's state.
     type Key: Clone + Ord + Hash + Debug;
 
-    /// The key that an operation is about.
+    /// Returns the key that an operation accesses.
     fn key(&self, input: &Self::Input) -> Self::Key;
 
     /// The state of a key before all operations.
     fn initial(&self) -> Self::State;
 
-    /// The state after `input` was done and answered `output`; `None` if a correct service would not
-    /// answer this. Where the answer is unknown, any answer is possible.
+    /// Returns the state after `input` was executed with the response `output`, or `None` if a
+    /// correct service would not respond this way. An unknown response matches any response.
     fn step(
         &self,
         state: &Self::State,
@@ -32,33 +32,33 @@ pub trait Model {
         output: Option<&Self::Output>,
     ) -> Option<Self::State>;
 
-    /// Whether the operation, answered like this, can have changed the state. Say `false` of what
-    /// never does, in any state: reads, and writes that say that they did nothing.
+    /// Whether the operation can have changed the state, given this response. Return `false` only
+    /// if it changes no state at all: for reads, and for writes that report no effect.
     fn changes(&self, _input: &Self::Input, _output: Option<&Self::Output>) -> bool {
         true
     }
 
-    /// Whether every answer that is possible from `narrow` on is also possible from `wide` on. Say
-    /// `true` only where it is certain: it spares the search what cannot help.
+    /// Whether every response that is possible from `narrow` on is also possible from `wide` on.
+    /// Return `true` only if certain, because the search uses this to prune.
     fn covers(&self, wide: &Self::State, narrow: &Self::State) -> bool {
         wide == narrow
     }
 
-    /// Whether this answer is a sign that `input` took effect before. A hint where to look first for
-    /// operations of unknown fate; the verdict does not rest on it.
+    /// Whether this response suggests that `input` took effect earlier. This is only a search hint
+    /// for operations with an unknown outcome. The verdict does not depend on it.
     fn shows(&self, _input: &Self::Input, _asked: &Self::Input, _answer: &Self::Output) -> bool {
         false
     }
 
-    /// Whether later answers can be expected to [show](Self::shows) that `input` took effect. A hint, as
-    /// that is.
+    /// Whether later responses can be expected to [show](Self::shows) that `input` took effect.
+    /// This is only a search hint.
     fn leaves_signs(&self, _input: &Self::Input) -> bool {
         false
     }
 
-    /// Whether `answer` to `asked` may be due to `write`, so that it proves nothing without it; without an
-    /// answer, whether what it did may be. Say `false` only where it is certain: it lets a violation be told
-    /// by fewer operations.
+    /// Whether `answer` to `asked` may depend on `write`, so that a counterexample needs both.
+    /// Without a response, whether the effect of `asked` may depend on `write`. Return `false` only
+    /// if certain. It allows smaller counterexamples.
     fn may_be_due_to(
         &self,
         _asked: &Self::Input,
@@ -68,23 +68,23 @@ pub trait Model {
         true
     }
 
-    /// Whether the operation, answered like this, left nothing of what was there before. Say `true` only
-    /// where it is certain, for the same reason.
+    /// Whether the operation completely overwrote the previous state, given this response. Return
+    /// `true` only if certain. It allows smaller counterexamples.
     fn replaces(&self, _input: &Self::Input, _output: &Self::Output) -> bool {
         false
     }
 
-    /// A place in the order of its key that the answer itself tells, as a revision does. Operations
-    /// that have one took effect in that order.
+    /// The operation's position in its key's order, if the response reveals one, such as a
+    /// revision. Operations that have a position took effect in that order.
     fn place(&self, _input: &Self::Input, _output: &Self::Output) -> Option<u64> {
         None
     }
 
-    /// What each of these operations of one key had to do with versions, where the values tell: no
-    /// value was written twice.
+    /// Determines the version that each operation of one key read and wrote. Requires that no value
+    /// was written twice.
     ///
     /// # Errors
-    /// [`Unclear`] where they do not, as by default.
+    /// [`Unclear`] if the values do not determine the versions. The default always fails.
     fn versions(
         &self,
         _operations: &[&Operation<Self::Input, Self::Output>],

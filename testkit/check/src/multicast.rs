@@ -1,21 +1,22 @@
-//! Whether what was delivered to a group is what its multicast promises.
+//! Checks the delivery guarantees of a multicast.
 //!
-//! A history is what each process sent and delivered, in its own order; no clock is needed. The rules
-//! are those of Hadzilacos and Toueg (*A modular approach to fault-tolerant broadcasts*, 1994):
+//! A history lists the sends and deliveries of each process in that process's order. No clock is
+//! needed. The rules are those of Hadzilacos and Toueg (*A modular approach to fault-tolerant
+//! broadcasts*, 1994). A process is *correct* if it does not crash.
 //!
-//! | rule | what it asks |
+//! | rule | requirement |
 //! |---|---|
-//! | [`Rule::Integrity`] | a message is delivered at most once to each, only if it was sent, and only to whom it was sent |
-//! | [`Rule::Validity`] | who sends a message and does not crash delivers it, if it is meant for itself too |
-//! | [`Rule::Agreement`] | what one that does not crash delivers, all that do not crash deliver |
-//! | [`Rule::Uniform`] | what anyone delivers, all that do not crash deliver |
+//! | [`Rule::Integrity`] | a message is delivered at most once per process, only if it was sent, and only to its recipients |
+//! | [`Rule::Validity`] | a correct sender delivers its own message, if it is a recipient |
+//! | [`Rule::Agreement`] | if a correct process delivers a message, all correct processes do |
+//! | [`Rule::Uniform`] | if any process delivers a message, all correct processes do |
 //! | [`Rule::Fifo`] | the messages of one sender are delivered in the order in which it sent them |
-//! | [`Rule::Causal`] | a message is delivered after all that its sender had sent or delivered before it |
-//! | [`Rule::Total`] | there is one order of all messages that everybody's deliveries follow |
+//! | [`Rule::Causal`] | a message is delivered after all messages that its sender had sent or delivered before it |
+//! | [`Rule::Total`] | the deliveries of all processes follow one order of all messages |
 //!
-//! Validity and agreement say what happens in the end: judge a history that had one. Integrity is asked
-//! with every other rule. An order allows no gap: who delivers a message later than one that must come
-//! after it, or never, breaks it; the total order alone allows to leave out.
+//! Validity and agreement are eventual properties, so check them only on a finished run. Integrity
+//! is always checked. FIFO and causal order allow no gaps: delivering a message without its
+//! predecessors violates them. Only total order allows a process to skip messages.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
@@ -26,13 +27,13 @@ use serde::{Deserialize, Serialize};
 use crate::graph::Graph;
 use crate::text::{self, Quoted};
 
-/// What one process did.
+/// A step taken by one process.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Event {
-    /// Which.
+    /// The process id.
     pub process: u64,
-    /// What.
+    /// The step taken.
     pub does: Step,
 }
 
@@ -40,54 +41,54 @@ pub struct Event {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Step {
-    /// It sends a message that nobody else sends.
+    /// The process sends a message, which must be unique in the history.
     Send {
-        /// Which.
+        /// The message sent.
         #[serde(with = "text")]
         message: Bytes,
-        /// To whom; without it to all that appear in the history.
+        /// The recipients. `None` means all processes in the history.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         to: Option<Vec<u64>>,
     },
-    /// It delivers a message.
+    /// The process delivers a message.
     Deliver {
-        /// Which.
+        /// The message delivered.
         #[serde(with = "text")]
         message: Bytes,
     },
-    /// It does nothing any more.
+    /// The process crashes and takes no further steps.
     Crash,
 }
 
-/// What a multicast may promise.
+/// A guarantee of a multicast.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rule {
-    /// Delivered at most once, if it was sent, to whom it was sent.
+    /// A message is delivered at most once, only if sent, and only to its recipients.
     Integrity,
-    /// Who sends it and lives delivers it.
+    /// A sender that does not crash delivers its own message.
     Validity,
-    /// All that live deliver the same.
+    /// All processes that do not crash deliver the same messages.
     Agreement,
-    /// All that live deliver what anyone delivers.
+    /// All processes that do not crash deliver every message that any process delivers.
     Uniform,
-    /// In the order of the sender.
+    /// Each sender's messages are delivered in sending order.
     Fifo,
-    /// In the order of causes.
+    /// Messages are delivered after their causes.
     Causal,
-    /// In one order.
+    /// All processes deliver in the same order.
     Total,
 }
 
-/// A rule that was not kept.
+/// A violation of a rule.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Broken {
-    /// Which.
+    /// The violated rule.
     pub rule: Rule,
-    /// How.
+    /// Description of the violation.
     pub detail: String,
 }
 
-/// Judges what happened, each process's events in its own order, by some rules and by integrity.
+/// Checks `events` against `rules` and integrity. Each process's events must be in its own order.
 ///
 /// # Errors
 /// The first rule that was [`Broken`].
@@ -112,7 +113,7 @@ struct Group<'a> {
     processes: Vec<u64>,
     lives: Vec<bool>,
     messages: Vec<Message<'a>>,
-    /// What each process did, in its order.
+    /// The steps of each process, in order.
     steps: Vec<Vec<Did>>,
     delivered: Vec<BTreeSet<usize>>,
 }
@@ -120,7 +121,7 @@ struct Group<'a> {
 struct Message<'a> {
     name: &'a Bytes,
     sender: usize,
-    /// Its place among the messages of its sender.
+    /// Sequence number among the sender's messages.
     number: usize,
     to: Option<&'a [u64]>,
 }
@@ -197,7 +198,7 @@ impl<'a> Group<'a> {
         Quoted(self.messages[message].name)
     }
 
-    /// Those that did not crash, of whom this message was meant for and who did not deliver it.
+    /// Returns the recipients of `message` that neither crashed nor delivered it.
     fn missing(&self, message: usize) -> impl Iterator<Item = usize> {
         (0..self.processes.len()).filter(move |process| {
             self.lives[*process]
@@ -236,7 +237,7 @@ impl<'a> Group<'a> {
         Ok(())
     }
 
-    /// Whether everybody delivered a message after those that come before it.
+    /// Checks that every process delivered each message after its predecessors.
     fn in_order(&self, rule: Rule) -> Result<(), Broken> {
         let pasts = match rule {
             Rule::Causal => self.causes()?,
@@ -247,7 +248,8 @@ impl<'a> Group<'a> {
             by_sender[*sender].push(message);
         }
         for (process, steps) in self.steps.iter().enumerate() {
-            // By sender, how many of its messages are delivered, or not for this process.
+            // Per sender, the length of the prefix that is delivered or not addressed to this
+            // process.
             let mut next = vec![0; self.processes.len()];
             let mut delivered = BTreeSet::new();
             for did in steps {

@@ -1,22 +1,22 @@
-//! One line of a history: who asked what and when, and what came back.
+//! An entry of a history: a client's request and response, with their times.
 
 use std::fmt;
 use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-/// One operation of one client. Times are of one clock for the whole history, in any unit.
+/// An operation of one client. All times in a history come from one clock, in any unit.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Operation<I, O> {
-    /// Who asked. Tells nothing about order: a client may have many operations under way.
+    /// The client id. Implies no order, because a client may have many operations in flight.
     pub client: u64,
-    /// When it was asked.
+    /// The time of the invocation.
     pub invoked: u64,
-    /// What was asked.
+    /// The request.
     pub input: I,
-    /// What came back; `None` if that is unknown, so that it may take effect at any time after
-    /// `invoked`, or never.
+    /// The response. `None` means that the outcome is unknown: the operation may take effect at any
+    /// time after `invoked`, or never.
     #[serde(default = "Option::default", skip_serializing_if = "Option::is_none")]
     pub returned: Option<Return<O>>,
 }
@@ -25,20 +25,21 @@ pub struct Operation<I, O> {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Return<O> {
-    /// When the answer came.
+    /// The time at which the response arrived.
     pub at: u64,
-    /// The answer.
+    /// The response.
     pub output: O,
 }
 
 impl<I, O> Operation<I, O> {
-    /// An operation that was asked at the start of `time` and answered `output` at its end.
+    /// Creates an operation that was invoked at the start of `time` and returned `output` at its
+    /// end.
     pub fn returned(client: u64, time: RangeInclusive<u64>, input: I, output: O) -> Self {
         let returned = Some(Return { at: *time.end(), output });
         Self { client, invoked: *time.start(), input, returned }
     }
 
-    /// An operation whose fate is unknown.
+    /// Creates an operation with an unknown outcome.
     pub fn unknown(client: u64, invoked: u64, input: I) -> Self {
         Self { client, invoked, input, returned: None }
     }

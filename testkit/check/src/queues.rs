@@ -11,40 +11,40 @@ use crate::text::{Key, Quoted};
 use crate::versions::{Unclear, Versions};
 use crate::{Model, Operation, text};
 
-/// The model; it has no knobs.
+/// The FIFO queue model.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Queues;
 
-/// What is asked of one queue.
+/// A request on one queue.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Input {
-    /// To have this at its end.
+    /// Adds a value at the back.
     Enqueue {
-        /// Which queue.
+        /// The queue's key.
         #[serde(default, with = "text")]
         key: Bytes,
-        /// What.
+        /// The value to add.
         #[serde(with = "text")]
         value: Bytes,
     },
-    /// To give its first value away.
+    /// Removes and returns the front value.
     Dequeue {
-        /// Which queue.
+        /// The queue's key.
         #[serde(default, with = "text")]
         key: Bytes,
     },
 }
 
-/// What is answered.
+/// A response to a queue request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Output {
-    /// The value stands in the queue.
+    /// The value was added.
     Enqueued,
-    /// What was taken.
+    /// The value that was removed.
     Dequeued(#[serde(with = "text")] Bytes),
-    /// There was nothing to take.
+    /// The queue was empty.
     Empty,
 }
 
@@ -105,13 +105,13 @@ impl Model for Queues {
     }
 }
 
-/// Who brought and who took each value, where no value was brought twice. What then cannot be was put
-/// together by Henzinger, Sezgin and Vafeiadis (*Aspect-oriented linearizability proofs*, 2013); not all
-/// of it is looked for here, since the search decides.
+/// The enqueue and dequeue of each value, if no value was enqueued twice. Henzinger, Sezgin and
+/// Vafeiadis list the possible violations (*Aspect-oriented linearizability proofs*, 2013). Only
+/// some are detected here, because the search makes the final decision.
 struct Lives {
     /// By value: the enqueue, and the dequeue if there was one.
     of: BTreeMap<Bytes, (usize, Option<usize>)>,
-    /// Whether some dequeue may have taken a value that nobody knows of.
+    /// Whether a dequeue with an unknown outcome may have removed a value.
     is_open: bool,
 }
 
@@ -143,19 +143,20 @@ impl Lives {
         Ok(lives)
     }
 
-    /// A value that was surely there while somebody found the queue empty, or forever although a later
-    /// one was taken: the operations that show it.
+    /// Finds a value that was certainly queued while a dequeue found the queue empty. Returns the
+    /// operations that prove it.
     fn never_taken(&self, operations: &[&Operation<Input, Output>]) -> Option<Vec<usize>> {
         let empty = |place: &usize| operations[*place].output() == Some(&Output::Empty);
         self.find(operations, (0..operations.len()).filter(empty).map(|place| (place, place)))
     }
 
-    /// A value that was brought before another, and taken after it.
+    /// Finds a value that was enqueued before another, but dequeued after it or never.
     fn overtaken(&self, operations: &[&Operation<Input, Output>]) -> Option<Vec<usize>> {
         self.find(operations, self.of.values().filter_map(|(from, to)| Some((*from, (*to)?))))
     }
 
-    /// A value that was brought before the first of a pair began, and not taken until its second ended.
+    /// Finds a value enqueued before the first operation of a pair began and not dequeued until the
+    /// second ended.
     fn find(
         &self,
         operations: &[&Operation<Input, Output>],
@@ -168,7 +169,7 @@ impl Lives {
         let mut lives: Vec<_> = self.of.values().collect();
         lives.sort_by_key(|(enqueue, _)| end(*enqueue));
         let mut lives = lives.into_iter().peekable();
-        // Of those that were brought so far, the one that stays longest.
+        // The value that stays queued longest among those enqueued so far.
         let mut longest: Option<(u64, usize, Option<usize>)> = None;
         for (first, second) in pairs {
             while let Some((enqueue, taken)) = lives.next_if(|(it, _)| end(*it) < begin(first)) {
@@ -196,7 +197,7 @@ impl Lives {
 }
 
 impl Input {
-    /// The queue that it is about.
+    /// The key of the queue.
     #[must_use]
     pub fn key(&self) -> &Bytes {
         match self {

@@ -1,4 +1,4 @@
-//! A history of any model, as it comes from a file, and what may be asked about it.
+//! Histories of any model, as read from a file, and the consistency levels to check them for.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
@@ -24,7 +24,7 @@ use crate::{
 
 pub use crate::recording::{Judgement, Recording, Written};
 
-/// How a history is written.
+/// The file format of a history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
     /// [Lines of JSON](crate::file).
@@ -33,12 +33,12 @@ pub enum Format {
     Jepsen,
 }
 
-/// What was recorded.
+/// The model of a recorded history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     /// Reads and writes of registers.
     Register,
-    /// The same, and compare-and-swap.
+    /// Reads, writes and compare-and-swap of registers.
     Cas,
     /// Appends to lists, and reads of whole lists.
     Append,
@@ -50,62 +50,62 @@ pub enum Kind {
     Multicast,
 }
 
-/// What is asked about a history.
+/// The guarantee to check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Consistency {
-    /// One order, each operation within its time.
+    /// A single order exists in which each operation takes effect between invocation and return.
     Linearizable,
-    /// One order that keeps the order of each client.
+    /// A single order exists that preserves the order of each client.
     Sequential,
-    /// No answer in spite of its causes.
+    /// Every response reflects its causes.
     Causal(Level),
-    /// What each client may rely on for itself.
+    /// Session guarantees for each client.
     Session(&'static [Guarantee]),
-    /// What is delivered in the end, or in which order.
+    /// Delivery and ordering guarantees of a multicast.
     Delivery(&'static [Rule]),
 }
 
 /// A history of any model.
 pub enum History {
-    /// Each key a register.
+    /// Operations on independent registers.
     Registers(Vec<Operation<registers::Input, registers::Output>>),
-    /// The same with ranges.
+    /// Operations on registers, with range reads.
     Maps(Vec<Operation<maps::Input, maps::Output>>),
     /// Lists.
     Lists(Vec<Operation<lists::Input, lists::Output>>),
     /// Queues.
     Queues(Vec<Operation<queues::Input, queues::Output>>),
-    /// What processes sent and delivered.
+    /// The sends and deliveries of a group of processes.
     Multicast(Vec<multicast::Event>),
 }
 
-/// What was found.
+/// The result of checking a history.
 pub struct Report {
-    /// The judgement.
+    /// The verdict.
     pub verdict: Verdict,
-    /// The story of a violation.
+    /// An explanation of the violation, if any.
     pub story: Option<String>,
-    /// Its picture.
+    /// An SVG drawing of the violation, if any.
     pub svg: Option<String>,
 }
 
-/// How much there is of a history.
+/// The size of a history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Size {
-    /// Operations.
+    /// Number of operations.
     pub operations: usize,
-    /// Clients that asked for them.
+    /// Number of distinct clients.
     pub clients: usize,
-    /// Keys that they were about.
+    /// Number of distinct keys.
     pub keys: usize,
 }
 
 impl History {
-    /// Reads a history; of the kind that its first line names, if none is given.
-    /// [`Recording`] does the same, and tells of it in the words of the file.
+    /// Reads a history. Without `kind`, the header selects the model. [`Recording`] also keeps the
+    /// text, so that reports can quote the file.
     ///
     /// # Errors
-    /// [`ReadError`], with the number of the line.
+    /// [`ReadError`], with the line number.
     pub fn read(from: impl BufRead, format: Format, kind: Option<Kind>) -> Result<Self, ReadError> {
         let why = "these are transactions or sets, which `Recording` reads";
         Recording::read(from, Some(format), kind)?
@@ -113,7 +113,7 @@ impl History {
             .ok_or_else(|| ReadError::at(1, why))
     }
 
-    /// Reads synod's own lines, and where they stand.
+    /// Parses synod's JSON lines. Also returns their positions in the text.
     pub(crate) fn of_lines(
         source: &Source,
         kind: Option<Kind>,
@@ -135,7 +135,7 @@ impl History {
         })
     }
 
-    /// Without ranges, each key is a register.
+    /// Uses the simpler register model if the history has no range reads.
     fn of_maps(history: Vec<Operation<maps::Input, maps::Output>>) -> Self {
         let register = |operation: &Operation<maps::Input, maps::Output>| {
             let maps::Input::One(input) = &operation.input else { return None };
@@ -153,7 +153,7 @@ impl History {
         registers.map_or(Self::Maps(history), Self::Registers)
     }
 
-    /// How much there is of it.
+    /// Counts the operations, clients and keys.
     #[must_use]
     pub fn size(&self) -> Size {
         match self {
@@ -168,7 +168,7 @@ impl History {
         }
     }
 
-    /// What is asked of it if nothing is said.
+    /// The default consistency level for this kind of history.
     #[must_use]
     pub fn usual(&self) -> Consistency {
         match self {
@@ -179,14 +179,14 @@ impl History {
         }
     }
 
-    /// Judges it, in at most `max_steps` steps for each search.
+    /// Checks the history, with at most `max_steps` steps per search.
     #[must_use]
     pub fn judge(&self, consistency: Consistency, max_steps: u64) -> Report {
         self.find(consistency, max_steps, &mut |_| (), &|_| None).0
     }
 
-    /// Judges it, and names as few operations as show a violation. They are drawn in their own words, if they
-    /// are `written` somewhere.
+    /// Checks the history and returns a small set of operations that shows a violation. The drawing
+    /// uses their original text if `written` supplies it.
     pub(crate) fn find(
         &self,
         consistency: Consistency,
@@ -205,23 +205,23 @@ impl History {
     }
 }
 
-/// Puts what was read into a history.
+/// Wraps the parsed lines in a `History` variant and keeps their positions.
 fn with<T>(
     history: impl Fn(Vec<T>) -> History,
 ) -> impl Fn((Vec<T>, Vec<Place>)) -> (History, Vec<Place>) {
     move |(lines, places)| (history(lines), places)
 }
 
-/// What is asked about a history.
+/// The parameters of a check.
 pub(crate) struct Ask<'a> {
     pub(crate) consistency: Consistency,
     pub(crate) max_steps: u64,
-    /// How operations are written.
+    /// Looks up the original text of an operation.
     pub(crate) written: &'a dyn Fn(usize) -> Option<Written>,
 }
 
 impl Ask<'_> {
-    /// Judges a history of operations, and names as few of them as show a violation.
+    /// Checks a history of operations and returns a small set of them that shows a violation.
     pub(crate) fn of<M: Model>(
         &self,
         model: &M,
@@ -243,7 +243,7 @@ impl Ask<'_> {
         self.explain(model, history, verdict)
     }
 
-    /// The same of transactions.
+    /// Like `of`, for transactions.
     pub(crate) fn of_transactions(
         &self,
         history: &[Transaction],
@@ -261,7 +261,7 @@ impl Ask<'_> {
         self.explain(&Transactions, history, verdict)
     }
 
-    /// Makes the evidence small, if it is of the order of time, and tells it.
+    /// Builds the report. Shrinks the counterexample first if linearizability was checked.
     fn explain<M: Model>(
         &self,
         model: &M,
@@ -294,7 +294,7 @@ impl Ask<'_> {
 fn delivered(events: &[multicast::Event], consistency: Consistency) -> Report {
     let rules = match consistency {
         Consistency::Delivery(rules) => rules,
-        // What is usual of operations and of messages bears one name.
+        // The name "causal" applies to both operations and messages.
         Consistency::Causal(Level::Weak) => &[Rule::Causal],
         Consistency::Linearizable
         | Consistency::Sequential
@@ -345,11 +345,11 @@ fn is_cas(operation: &OfRegister) -> Result<(), String> {
     }
 }
 
-/// The names of these, and what they are.
+/// A table of values, each with its name and description.
 pub type Names<T, const N: usize> = [(T, &'static str, &'static str); N];
 
 impl Kind {
-    /// All of them.
+    /// All models, with names and descriptions.
     pub const ALL: Names<Self, 6> = [
         (Self::Register, "register", "registers: read, write"),
         (Self::Cas, "cas", "registers: read, write, compare-and-swap"),
@@ -359,14 +359,14 @@ impl Kind {
         (Self::Multicast, "multicast", "messages: send, deliver, crash"),
     ];
 
-    /// As it is typed.
+    /// The name used on the command line and in headers.
     pub(crate) fn name(self) -> &'static str {
         name(&self, &Self::ALL)
     }
 }
 
 impl Consistency {
-    /// All of them.
+    /// All consistency levels, with names and descriptions.
     pub const ALL: Names<Self, 14> = [
         (
             Self::Linearizable,
@@ -421,7 +421,7 @@ impl Consistency {
     ];
 }
 
-/// What is asked of messages if nothing is said.
+/// The default rules for multicast histories.
 const RELIABLE: &[Rule] = &[Rule::Validity, Rule::Agreement];
 
 impl Display for Kind {

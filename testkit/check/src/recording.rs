@@ -1,4 +1,4 @@
-//! A history as somebody wrote it, so that a verdict can be told in the words of the file.
+//! A history together with its source text, so that reports can quote the file.
 
 use std::fmt::{self, Display};
 use std::io::Read;
@@ -23,14 +23,14 @@ pub struct Recording {
     has_keys: bool,
 }
 
-/// What was recorded.
+/// The parsed operations of a recording.
 pub(crate) enum Content {
     History(History),
     Transactions(Vec<Transaction>),
     Foreign(Box<dyn Judged>),
 }
 
-/// Where an operation stands in the text: its begin and, apart from it, its end.
+/// Byte offsets of an operation's invocation and, if separate, its completion.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Place {
     begin: usize,
@@ -39,7 +39,7 @@ pub(crate) struct Place {
 
 impl Place {
     const NOWHERE: usize = usize::MAX;
-    /// What is in no file, since it was there before.
+    /// Marks a synthetic initial write, which is not in the file.
     pub(crate) const BEFORE: Self = Self { begin: Self::NOWHERE, end: Self::NOWHERE };
 
     pub(crate) fn at(begin: usize, end: Option<usize>) -> Self {
@@ -47,37 +47,36 @@ impl Place {
     }
 }
 
-/// What was found.
+/// The result of checking a recording.
 pub struct Judgement {
-    /// The judgement.
+    /// The verdict.
     pub verdict: Verdict,
-    /// The key whose operations show a violation, as it is written in the file, where keys are.
+    /// The key with the violation, as spelled in the file. `None` if the history has no keys.
     pub key: Option<String>,
-    /// As few operations as show it, in the order in which they began.
+    /// A small set of operations that shows the violation, in invocation order.
     pub operations: Vec<Written>,
-    /// The story of a violation.
+    /// An explanation of the violation, if any.
     pub story: Option<String>,
-    /// Its picture.
+    /// An SVG drawing of the violation, if any.
     pub svg: Option<String>,
 }
 
 /// An operation as it was written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Written {
-    /// The line on which it stands, or those of its begin and its end.
+    /// The operation's line number, or the line numbers of its invocation and completion.
     pub lines: Vec<u64>,
-    /// Who asked.
+    /// The process that invoked the operation.
     pub process: String,
-    /// What was asked, and what came back.
+    /// The request and its response.
     pub operation: String,
 }
 
 impl Recording {
-    /// Reads a history in any notation that is known: of this format and kind, or else of those that it seems
-    /// to have.
+    /// Reads a history in any supported notation. `format` and `kind` are detected if not given.
     ///
     /// # Errors
-    /// [`ReadError`], with the number of the line.
+    /// [`ReadError`], with the line number.
     pub fn read(
         from: impl Read,
         format: Option<Format>,
@@ -86,10 +85,11 @@ impl Recording {
         Self::read_among(from, format, kind.map(Kind::name), &[])
     }
 
-    /// The same, of a model of this name, or else of the one that its first line names; either may be one of `others`.
+    /// Like `read`, but selects the model by name: `model`, or else the name in the header. Either
+    /// may name one of `others`.
     ///
     /// # Errors
-    /// [`ReadError`], with the number of the line.
+    /// [`ReadError`], with the line number.
     pub fn read_among(
         from: impl Read,
         format: Option<Format>,
@@ -127,7 +127,7 @@ impl Recording {
         Ok(Self { source, notation, format, content, places, has_keys })
     }
 
-    /// The history without the text; nothing, if it is one of transactions or sets, or of a foreign model.
+    /// Returns the history without the text. `None` for transactions, sets and external models.
     #[must_use]
     pub fn into_history(self) -> Option<History> {
         match self.content {
@@ -136,7 +136,7 @@ impl Recording {
         }
     }
 
-    /// What is asked of it if nothing is said.
+    /// The default consistency level for this kind of history.
     #[must_use]
     pub fn usual(&self) -> Consistency {
         match &self.content {
@@ -145,7 +145,7 @@ impl Recording {
         }
     }
 
-    /// How much there is of it.
+    /// Counts the operations, clients and keys.
     #[must_use]
     pub fn size(&self) -> Size {
         let before = self.places.iter().filter(|place| **place == Place::BEFORE).count();
@@ -157,7 +157,7 @@ impl Recording {
         Size { operations: operations - before, clients: clients - usize::from(before > 0), keys }
     }
 
-    /// Judges it, in at most `max_steps` steps for each search, and tells how far it is.
+    /// Checks the history, with at most `max_steps` steps per search, and reports progress.
     #[must_use]
     pub fn judge(
         &self,
@@ -186,7 +186,7 @@ impl Recording {
         Judgement { verdict: report.verdict, key, operations, story, svg: report.svg }
     }
 
-    /// The story of a violation in the words of the file.
+    /// Explains a violation by quoting the file.
     fn tell(&self, evidence: &Evidence, guilty: &[usize], key: Option<&str>) -> String {
         const SHOWN: usize = 30;
         let on_key = key.map(|key| format!(" on key {key}")).unwrap_or_default();
@@ -220,7 +220,7 @@ impl Recording {
         story
     }
 
-    /// How an operation was written; nothing, if it stands in no file.
+    /// Returns the original text of an operation, or `None` if it is not in the file.
     fn written(&self, operation: usize) -> Option<Written> {
         let Place { begin, end } = *self.places.get(operation)?;
         if begin == Place::NOWHERE {
@@ -277,9 +277,10 @@ impl Display for Written {
 }
 
 impl Format {
-    /// How a history seems to be written.
+    /// Detects the format of a history.
     fn of(source: &Source, notation: Notation) -> Self {
-        // Events say who did something, and what; synod's own operations and the line before them do not.
+        // Jepsen events have a `type`, `process` or `f` field. synod's operations and header do
+        // not.
         let is_event = || {
             let text = source.text().trim_start_matches(|it: char| it.is_whitespace() || it == '[');
             let first = serde_json::Deserializer::from_str(text).into_iter::<Value>().next();

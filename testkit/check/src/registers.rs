@@ -1,13 +1,14 @@
-//! The model of a key-value store: each key is a register with put, append, delete, compare-and-swap
-//! and get.
+//! The model of a key-value store: each key is a register with put, append, delete,
+//! compare-and-swap and get.
 //!
-//! Answers may carry revisions. Where they do, they are evidence: the writes of a key took effect in
-//! the order of their revisions, and a get finds the revision of the last write before it. Operations
-//! on ranges are of [another model](crate::maps); comparisons by revision are not judged, leave them out.
+//! Responses may carry revisions, which are then checked too. The writes of a key must take effect
+//! in revision order, and a get must return the revision of the last write before it. Range
+//! operations belong to [another model](crate::maps). Comparisons by revision are not supported, so
+//! omit them.
 //!
-//! A recorder that wants quick verdicts writes values of which none contains another (`[1]`, `[2]`,
-//! and so on), records revisions, and spreads its load over so many keys that few operations of
-//! unknown fate meet on one key: some ten are no trouble, fifty may be too many.
+//! For fast checks, write values that do not contain each other (`[1]`, `[2]`, and so on) and
+//! record revisions. Also use enough keys that each has few operations with an unknown outcome:
+//! about ten are fine, fifty may be too many.
 
 use std::fmt;
 
@@ -21,52 +22,52 @@ use crate::{Model, Operation, text};
 mod told;
 mod versions;
 
-/// The model; it has no knobs.
+/// The register model.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Registers;
 
-/// What is asked of one key.
+/// A request on one key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Input {
-    /// Its value.
+    /// Reads the value.
     #[serde(alias = "read")]
     Get {
-        /// Which key.
+        /// The key.
         #[serde(default, with = "text")]
         key: Bytes,
     },
-    /// To have this value from now on.
+    /// Sets the value.
     #[serde(alias = "write")]
     Put {
-        /// Which key.
+        /// The key.
         #[serde(default, with = "text")]
         key: Bytes,
         /// The new value.
         #[serde(with = "text")]
         value: Bytes,
     },
-    /// To have this at the end of its value; an absent key counts as empty.
+    /// Appends to the value. An absent key counts as empty.
     Append {
-        /// Which key.
+        /// The key.
         #[serde(with = "text")]
         key: Bytes,
-        /// What to add.
+        /// The bytes to append.
         #[serde(with = "text")]
         value: Bytes,
     },
-    /// To be gone.
+    /// Deletes the key.
     Delete {
-        /// Which key.
+        /// The key.
         #[serde(with = "text")]
         key: Bytes,
     },
-    /// To have a new value if it is as expected.
+    /// Sets the value if the current value equals `expect`.
     Cas {
-        /// Which key.
+        /// The key.
         #[serde(default, with = "text")]
         key: Bytes,
-        /// The value that it must have; `None`: it must be absent.
+        /// The expected value. `None` means that the key must be absent.
         #[serde(with = "text::option")]
         expect: Option<Bytes>,
         /// The new value.
@@ -75,22 +76,22 @@ pub enum Input {
     },
 }
 
-/// What is answered. `null` is read for a get that found nothing.
+/// A response to a register request. JSON `null` is parsed as a get that found no key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Output {
-    /// What a get found.
+    /// The result of a get.
     Value {
         /// The value; `None`: no such key.
         #[serde(with = "text::option")]
         value: Option<Bytes>,
-        /// The revision of the key's last change, if there is such a key and the answer tells.
+        /// The revision of the key's last change, if the key exists and the response includes it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         revision: Option<u64>,
     },
     /// The key was changed.
     Written {
-        /// The revision of this change, if the answer tells.
+        /// The revision of this change, if the response includes it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         revision: Option<u64>,
     },
@@ -100,11 +101,11 @@ pub enum Output {
     Differs,
 }
 
-/// What is known of one key.
+/// The model state of one key.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Register {
     value: Option<Bytes>,
-    /// The revision of the last change is this, or above where it is not `exact`.
+    /// The revision of the last change. A lower bound unless `exact` is set.
     revision: u64,
     exact: bool,
 }
@@ -175,7 +176,7 @@ impl Model for Registers {
             (Input::Put { .. } | Input::Append { .. }, _) => return false,
             (Input::Get { .. }, Some(Output::Value { value, .. })) => value,
             (Input::Cas { expect, .. }, None | Some(Output::Written { .. })) => expect,
-            // Others found something, or something else.
+            // Any other response may depend on any write.
             _ => return true,
         };
         match (found, write) {
@@ -211,7 +212,7 @@ impl Register {
         self.value.is_some()
     }
 
-    /// After a get.
+    /// Returns the state after a get, or `None` if the response is impossible.
     pub(crate) fn found(&self, output: Option<&Output>) -> Option<Self> {
         let (value, revision) = match output {
             None => return Some(self.clone()),
@@ -229,12 +230,12 @@ impl Register {
         }
     }
 
-    /// After an operation that changed nothing, which it must have said.
+    /// Returns the unchanged state if the response is `expected` or unknown.
     fn kept(&self, output: Option<&Output>, expected: &Output) -> Option<Self> {
         output.is_none_or(|output| output == expected).then(|| self.clone())
     }
 
-    /// After a change to `value`.
+    /// Returns the state after a write of `value`, or `None` if the response is impossible.
     fn changed(&self, value: Option<Bytes>, output: Option<&Output>) -> Option<Self> {
         match output {
             None | Some(Output::Written { revision: None }) => {
@@ -248,7 +249,7 @@ impl Register {
 }
 
 impl Input {
-    /// The key that it is about.
+    /// The key that the request accesses.
     #[must_use]
     pub fn key(&self) -> &Bytes {
         match self {

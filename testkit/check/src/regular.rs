@@ -1,10 +1,13 @@
-//! Judges registers that keep concurrent writes side by side, as siblings: what a quorum store promises.
+//! Checks registers that keep concurrent writes as siblings, which is the guarantee of a quorum
+//! store.
 //!
-//! A read is *regular* if it shows every write that was acknowledged before it began, unless another one may have
-//! replaced that, and nothing that such a write has replaced (Lamport, 1986, for many writers). Of a write that is
-//! under way, or failed, one read may show something and the next nothing: that is not linearizable.
+//! A read is *regular* if it returns every write acknowledged before the read began, unless another
+//! write may have replaced it, and no value that such a write has replaced (Lamport, 1986, for many
+//! writers). A write that is in flight or failed may be visible to one read and not to the next, so
+//! this is weaker than linearizability.
 //!
-//! Every write has a number of its own, so no order is searched for. Time grows with the square of a key's operations.
+//! Every write has a unique number, so no search is needed. Time is quadratic in a key's
+//! operations.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,45 +16,46 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Model, Operation};
 
-/// What is asked of a key.
+/// A request on one key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Input {
-    /// Which key.
+    /// The key.
     pub key: u64,
-    /// What is done.
+    /// The read or write to perform.
     pub act: Act,
-    /// Whether its quorum overlaps with those of all others that say so.
+    /// Whether the request's quorum overlaps those of all other requests with this flag.
     pub overlaps: bool,
 }
 
-/// What is done with a key.
+/// The kind of request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Act {
     /// A read.
     Read,
-    /// A read after all replicas came to agree: it owes every acknowledged write, whatever its quorum was.
+    /// A read after all replicas converged. Must reflect every acknowledged write, whatever its
+    /// quorum.
     LastRead,
     /// A write.
     Write {
-        /// No other write has it; `None` deletes.
+        /// A value unique to this write. `None` deletes.
         value: Option<u64>,
-        /// The values that it replaces; `None` for whatever is there.
+        /// The values that the write replaces. `None` means all current values.
         replaces: Option<Vec<u64>>,
     },
 }
 
-/// The values that were read; none of a write.
+/// The values that a read returned. Empty for a write.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Output(pub Vec<u64>);
 
 /// An operation as it was recorded.
 pub type Recorded = Operation<Input, Output>;
 
-/// Judges a history.
+/// Checks that every read in `history` is regular.
 ///
 /// # Errors
-/// The first read that is not regular, and why, in words.
+/// A description of the first read that is not regular.
 pub fn judge(history: &[Recorded]) -> Result<(), String> {
     let mut keys = BTreeMap::<u64, Vec<&Recorded>>::new();
     history.iter().for_each(|it| keys.entry(it.input.key).or_default().push(it));
@@ -69,21 +73,21 @@ pub fn judge(history: &[Recorded]) -> Result<(), String> {
 
 const NEVER: u64 = u64::MAX;
 
-/// When a value came and went.
+/// The times at which a value was written and replaced.
 struct Life {
     value: u64,
     written: Moments,
     replaced: Moments,
 }
 
-/// From when on something shows.
+/// The times from which a write is visible.
 #[derive(Clone, Copy)]
 struct Moments {
-    /// To some reads.
+    /// May be visible to reads from this time.
     maybe: u64,
-    /// To the last one.
+    /// Must be visible to a `LastRead` after this time.
     acknowledged: u64,
-    /// To all whose quorums overlap.
+    /// Must be visible to all reads with an overlapping quorum after this time.
     surely: u64,
 }
 
@@ -148,7 +152,8 @@ fn judge_read(read: &Recorded, lives: &[Life], first_deletion: u64) -> Result<()
     }
 }
 
-/// The model for who must name one: such registers promise no order, so it objects to none. [`judge`] does the work.
+/// A model that accepts every order, for callers that must supply one. These registers promise no
+/// order, and [`judge`] does the real check.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Unordered;
 

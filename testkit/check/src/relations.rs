@@ -1,4 +1,4 @@
-//! Who came before whom, whatever the key: each client's order, and who read from whom.
+//! The session order and the reads-from relation of a history, across all keys.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -12,21 +12,21 @@ use crate::versions::{Change, Seen, Unclear, Version, Versions};
 use crate::whole::Whole;
 use crate::{Counterexample, Model, Operation, Verdict};
 
-/// What may stand where no value tells.
+/// Placeholder for an operation that gives no evidence.
 const UNANSWERED: Seen =
     Seen { key: 0, reads: None, writes: false, after: None, shown_by: None, is_void: true };
 
-/// What is known of the operations of a history, each named by its place.
+/// The relations between the operations of a history, which are identified by index.
 pub(crate) struct Relations {
-    /// What each had to do with versions; void if it is no evidence.
+    /// The versions that each operation read and wrote. Void if it gives no evidence.
     pub(crate) seen: Vec<Seen>,
     pub(crate) change: Change,
-    /// Operations one after the other: those of each client, and apart from them each that was seen
-    /// and never answered.
+    /// The operations of each client, in order. Each observed operation without a response forms
+    /// its own session.
     pub(crate) sessions: Vec<Vec<usize>>,
-    /// The session of each operation, and its place there.
+    /// The session of each operation, and its index in that session.
     pub(crate) at: Vec<(usize, usize)>,
-    /// The last operation of the same client before one that was never answered.
+    /// Pairs of a client's last completed operation and its following operation without a response.
     before_unanswered: Vec<(usize, usize)>,
     /// By key, the writes, by session.
     pub(crate) writes: Vec<BTreeMap<usize, Vec<usize>>>,
@@ -36,10 +36,10 @@ pub(crate) const CLIENT: &str = "the same client asked for it before the next";
 pub(crate) const READ: &str = "the next found what it wrote";
 
 impl Relations {
-    /// Finds them.
+    /// Computes the relations of `history`.
     ///
     /// # Errors
-    /// The verdict where they cannot be known, or are nonsense.
+    /// The verdict, if the relations are ambiguous or contradictory.
     pub(crate) fn of<M: Model>(
         model: &M,
         history: &[Operation<M::Input, M::Output>],
@@ -100,7 +100,7 @@ impl Relations {
             own.sort_by_key(|place| (history[*place].invoked, end(*place)));
             let at_once = |pair: &[usize]| {
                 let from = [history[pair[0]].invoked, history[pair[1]].invoked];
-                // Two that took no time at all, at the same time, are in no order.
+                // Two instantaneous operations at the same time are unordered.
                 end(pair[0]) > from[1] || end(pair[1]) <= from[0]
             };
             if own.windows(2).any(at_once) {
@@ -136,7 +136,7 @@ impl Relations {
         Ok(())
     }
 
-    /// Each client's order, and from writes to those who read them.
+    /// Builds the graph of session-order and reads-from edges.
     pub(crate) fn graph(&self) -> Graph {
         let mut graph = Graph::new(self.seen.len());
         for pair in self.sessions.iter().flat_map(|own| own.windows(2)) {
@@ -153,8 +153,8 @@ impl Relations {
         graph
     }
 
-    /// For each operation and session, how many of its operations come before it or are it, by what
-    /// `graph` says; `order` is one of it.
+    /// Computes the vector clock of each operation in `graph`. `order` is a topological order of
+    /// it.
     pub(crate) fn clocks(&self, graph: &Graph, order: &[usize]) -> Clocks {
         let width = self.sessions.len();
         let mut clocks = Clocks { width, counts: vec![0; order.len() * width] };
@@ -178,7 +178,7 @@ impl Relations {
         clocks
     }
 
-    /// By session, the first write of the same key that comes after this one.
+    /// Returns each session's first write to the same key that comes after the operation `place`.
     pub(crate) fn first_writes<'a>(
         &'a self,
         clocks: &'a Clocks,
@@ -193,7 +193,8 @@ impl Relations {
         })
     }
 
-    /// By session, the last write of the key before an operation, itself not counted.
+    /// Returns each session's last write to the same key that comes strictly before the operation
+    /// `place`.
     pub(crate) fn last_writes<'a>(
         &'a self,
         clocks: &'a Clocks,
@@ -210,7 +211,8 @@ impl Relations {
     }
 }
 
-/// For each operation and session, how many of its operations come before it or are it.
+/// Vector clocks: for each operation, the number of each session's operations up to and including
+/// it.
 pub(crate) struct Clocks {
     width: usize,
     counts: Vec<u32>,
@@ -222,8 +224,8 @@ impl Clocks {
     }
 }
 
-/// The evidence of a circle. A node beyond the history stands for several of its operations: what comes
-/// before it comes before what it leads to, for the reason that is told there.
+/// Converts a cycle to a verdict. Auxiliary nodes, which stand for groups of operations, are
+/// dropped. The preceding operation inherits their reason if it names a witness.
 pub(crate) fn circle<I: Display, O: Display>(
     mut circle: Vec<(usize, Why)>,
     history: &[Operation<I, O>],
@@ -245,7 +247,8 @@ pub(crate) fn circle<I: Display, O: Display>(
     Verdict::Illegal(Counterexample { about: "all keys".into(), evidence: Evidence::Cycle(cycle) })
 }
 
-/// What was found that nobody can have written; or what contradicts itself only in a strict order.
+/// Returns the verdict for impossible versions. A read of a value that was never written is
+/// illegal. Contradictory write orders are undecided, because they violate only a strict order.
 fn nonsense<M: Model>(
     model: &M,
     operations: &[&Operation<M::Input, M::Output>],

@@ -1,22 +1,24 @@
-//! The search for one order of one key's operations that explains every answer.
+//! The search for an order of one key's operations that explains every response.
 //!
-//! Depth first (Wing and Gong): put an operation that may come next into the order, go on, and take
-//! the last one back where nothing fits. The same operations in another order that lead to the same
-//! state lead nowhere new (Lowe), so each pair of set and state is entered once.
+//! The search is depth first (Wing and Gong): append an operation that may come next, continue, and
+//! backtrack when none fits. Two orders of the same operations that reach the same state are
+//! equivalent (Lowe), so each pair of set and state is visited once.
 //!
-//! Two things are done without loss, since every order can be turned into one that has them:
+//! Two reductions lose no solution, because every valid order can be rearranged to satisfy them:
 //!
-//! - An operation that changes nothing and may come next is put into the order at once.
-//! - An operation of unknown fate stands directly before one that needs it. Where the next could as
-//!   well come first, or makes the unknown one void, the search does not go on. What was entered so
-//!   is remembered together with the state before, since that decides what may follow.
+//! - An operation that changes nothing and may come next is appended immediately.
+//! - An operation with an unknown outcome directly precedes one that needs it. The branch is pruned
+//!   if
+//!   the next operation could equally come first, or cancels the unknown one. Such a step is
+//!   memoized
+//!   together with the previous state, which determines what may follow.
 //!
-//! Where the values tell which write an operation found, no write comes before all that found what it
-//! overwrites; and where they tell that one write came directly after another, it does so.
+//! If the values identify the write that each read observed, a write is placed only after all reads
+//! of the version that it overwrites. Writes known to be consecutive are placed consecutively.
 //!
-//! Sets are remembered by the exclusive or of random labels of their members, states by their hash:
-//! 192 bits together. Two pairs that collide could only hide an order, so make a legal history look
-//! illegal, never an illegal one legal.
+//! Sets are memoized as the XOR of random labels of their members, and states by their hash: 192
+//! bits in total. A collision can only hide an order. It could make a legal history look illegal,
+//! but never the reverse.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
@@ -27,17 +29,17 @@ use crate::timeline::{Span, Timeline};
 use crate::versions::{Seen, Version, Versions};
 use crate::{Model, Operation};
 
-/// How a search ended.
+/// The result of a search.
 pub(crate) enum Outcome {
-    /// There is an order.
+    /// A valid order exists.
     Explained,
-    /// There is none.
+    /// No valid order exists.
     Stuck(Stuck),
-    /// Nobody knows: the bound on steps was reached.
+    /// The step limit was reached before a decision.
     GaveUp,
 }
 
-/// The farthest that a search came, in positions of the key's history.
+/// The deepest point that a search reached, as indices into the key's history.
 #[derive(Default)]
 pub(crate) struct Stuck {
     /// The longest order that explains its own operations.
@@ -55,7 +57,7 @@ pub(crate) struct Search<'a, M: Model> {
     timeline: Timeline,
     places: Places,
     labels: Vec<(u64, u64)>,
-    /// Operations that may come only where the next one needs them; a guess.
+    /// Operations that a heuristic allows only where the next operation needs them.
     scarce: Vec<bool>,
     taken: (u64, u64),
     been: HashSet<(u64, u64, u64), BuildHasherDefault<Mixed>>,
@@ -65,11 +67,11 @@ pub(crate) struct Search<'a, M: Model> {
     farthest: Stuck,
 }
 
-/// One more operation in the order than the level before.
+/// A frame of the search stack. Each frame adds one operation to the order.
 struct Level<S> {
     state: S,
     candidates: Vec<usize>,
-    /// How many candidates were tried; the last of them is the one in the order.
+    /// Number of candidates tried. The last one tried is in the current order.
     tried: usize,
 }
 
@@ -80,7 +82,7 @@ impl<S> Level<S> {
     }
 }
 
-/// The operations whose answers tell their place in the order.
+/// The operations whose responses reveal their position in the order.
 struct Places {
     ordered: Vec<usize>,
     has_place: Vec<bool>,
@@ -113,12 +115,12 @@ impl<'a, M: Model> Search<'a, M> {
         search
     }
 
-    /// The same search, with these operations only where the next one could not come without them.
+    /// Allows the `scarce` operations only where the next operation is impossible without them.
     pub(crate) fn with_scarce(self, scarce: Vec<bool>) -> Self {
         Self { scarce, ..self }
     }
 
-    /// The same search, which does not look at what is still to come.
+    /// Disables the pruning that is based on pending reads.
     pub(crate) fn without_readers(self) -> Self {
         Self { readers: Readers::default(), ..self }
     }
@@ -150,7 +152,7 @@ impl<'a, M: Model> Search<'a, M> {
         Outcome::Explained
     }
 
-    /// Puts `operation` into the order, unless the search has been there.
+    /// Appends `operation` to the order, unless the resulting set and state were already visited.
     fn enter(&mut self, operation: usize, state: M::State) {
         let mut hasher = StateHasher::default();
         state.hash(&mut hasher);
@@ -169,8 +171,9 @@ impl<'a, M: Model> Search<'a, M> {
         }
     }
 
-    /// Whether the operation before `next` is of unknown fate and stands there in vain: `state`, after
-    /// both, can be had as well without it or with it later.
+    /// Whether the operation before `next` has an unknown outcome and is redundant there. It is
+    /// redundant if `state`, the state after both, is also reachable without it or with it placed
+    /// later.
     fn is_in_vain(&self, next: usize, state: &M::State) -> bool {
         let [.., before, _] = &self.levels[..] else { return false };
         let unknown = before.chosen();
@@ -185,7 +188,7 @@ impl<'a, M: Model> Search<'a, M> {
         if self.scarce[unknown] {
             return true;
         }
-        // Of two of unknown fate that could change places, the first in the history comes first.
+        // Two interchangeable operations with unknown outcomes keep their history order.
         let may_change_places = !self.is_unknown(next) || next < unknown;
         self.model.covers(&without, state)
             || may_change_places
@@ -213,7 +216,7 @@ impl<'a, M: Model> Search<'a, M> {
             && self.model.step(state, &asked.input, asked.output()).as_ref() == Some(state)
     }
 
-    /// Leaves the deepest level, where nothing fits.
+    /// Backtracks from the deepest level, where no candidate fits.
     fn step_back(&mut self) {
         let Some(left) = self.levels.pop() else { return };
         let depth = self.levels.len();
@@ -232,7 +235,7 @@ impl<'a, M: Model> Search<'a, M> {
         }
     }
 
-    /// The label of the set that has `operation` where the present one has not, or the reverse.
+    /// Returns the label of the current set with `operation` toggled.
     fn with(&self, operation: usize) -> (u64, u64) {
         let label = self.labels[operation];
         (self.taken.0 ^ label.0, self.taken.1 ^ label.1)
@@ -264,10 +267,10 @@ impl Places {
     }
 }
 
-/// How many are still to come that found each version; nothing, where that is not known.
+/// Counts the pending reads of each version. Empty if the versions are unknown.
 #[derive(Default)]
 struct Readers {
-    /// By version: what each operation wrote, then what was there at the beginning of each key.
+    /// Pending reads by version: first one entry per operation, then one per key's initial version.
     left: Vec<u32>,
     /// By operation.
     seen: Vec<Known>,
@@ -275,13 +278,13 @@ struct Readers {
     past: Vec<Vec<usize>>,
 }
 
-/// What an operation had to do with versions.
+/// The versions that an operation read and wrote.
 #[derive(Clone, Copy)]
 struct Known {
     key: usize,
-    /// The version that it found.
+    /// The version read.
     reads: Option<usize>,
-    /// Whether it made one, and the version directly before that, if somebody saw both.
+    /// Whether the operation wrote a version. `after` is the directly preceding version, if known.
     writes: bool,
     after: Option<usize>,
 }
@@ -297,7 +300,7 @@ impl Readers {
         };
         let known = |(n, seen): (usize, &Seen)| Known {
             key: seen.key,
-            // Who was not answered may not have happened.
+            // An operation without a response may not have happened.
             reads: seen
                 .reads
                 .filter(|_| operations[n].returned.is_some())
@@ -338,7 +341,7 @@ impl Readers {
     }
 }
 
-/// What is remembered is random already.
+/// A hasher that only XORs its input, because the memoized labels are already random.
 #[derive(Default)]
 struct Mixed(u64);
 

@@ -9,11 +9,11 @@ use synod_codec::hash_chained;
 
 use crate::text::Listed;
 
-/// Values, the first first.
+/// A sequence of values, oldest first.
 #[derive(Clone, Default)]
 pub struct Sequence {
     values: Vector<Bytes>,
-    /// The values that are gone from the front, and all values that ever were, one after the other.
+    /// Number of values popped from the front. `all` is a chained hash of all values ever pushed.
     gone: u64,
     all: u64,
 }
@@ -28,7 +28,7 @@ impl Sequence {
         self.values.push_back(value);
     }
 
-    /// Takes the first value away.
+    /// Removes and returns the first value.
     pub(crate) fn pop(&mut self) -> Option<Bytes> {
         let value = self.values.pop_front()?;
         self.gone += 1;
@@ -44,8 +44,8 @@ impl Sequence {
     }
 }
 
-/// Two sequences are one if they have the same past. That tells some apart that hold the same, which
-/// costs the search a repetition and never a verdict.
+/// Sequences are equal only if their pushes and pops match too. Equal contents may therefore
+/// compare unequal, which can repeat work in the search but never changes a verdict.
 impl PartialEq for Sequence {
     fn eq(&self, other: &Self) -> bool {
         (self.gone, self.all, self.values.len()) == (other.gone, other.all, other.values.len())

@@ -1,10 +1,10 @@
-//! Sequential consistency: one order of all operations, each client's in its own order, explains every
-//! answer (Lamport, 1979). Real time counts for nothing between clients.
+//! Sequential consistency: a single order of all operations preserves each client's order and
+//! explains every response (Lamport, 1979). Real time between clients is ignored.
 //!
-//! Unlike linearizability it cannot be judged key by key, and stays NP-complete even where no value is
-//! written twice (Gibbons and Korach, 1997). Then `saturation` mostly decides: it adds what
-//! must come before what until nothing is left to add, and either finds a circle, or an order, which is
-//! run through the model. Only if it finds neither, it is left to the search.
+//! Unlike linearizability, it cannot be checked key by key, and it stays NP-complete even if no
+//! value is written twice (Gibbons and Korach, 1997). With unique values, `saturation` usually
+//! decides. It adds precedence edges until it reaches a fixed point, and finds either a cycle or an
+//! order, which is replayed on the model. The search runs only if it finds neither.
 
 mod saturation;
 

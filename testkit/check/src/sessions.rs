@@ -1,17 +1,17 @@
-//! Session guarantees: what each client may rely on for itself (Terry and others, *Session guarantees
-//! for weakly consistent replicated data*, 1994), key by key.
+//! Checks session guarantees, key by key (Terry and others, *Session guarantees for weakly
+//! consistent replicated data*, 1994).
 //!
-//! | guarantee | what it asks of one client and one key |
+//! | guarantee | requirement for one client and one key |
 //! |---|---|
-//! | [`Guarantee::ReadYourWrites`] | a read finds what the client wrote before, or something newer |
-//! | [`Guarantee::MonotonicReads`] | a read finds what the client found before, or something newer |
-//! | [`Guarantee::MonotonicWrites`] | what the client writes later is newer |
-//! | [`Guarantee::WritesFollowReads`] | what the client writes is newer than what it found before |
+//! | [`Guarantee::ReadYourWrites`] | a read returns the client's earlier write, or a newer one |
+//! | [`Guarantee::MonotonicReads`] | a read returns the version that the client read before, or a newer one |
+//! | [`Guarantee::MonotonicWrites`] | the client's later write is newer than its earlier write |
+//! | [`Guarantee::WritesFollowReads`] | the client's write is newer than the versions that it read before |
 //!
-//! *Newer* is the same for everybody: a history keeps some guarantees if each key's writes have one
-//! order by which all clients have them. Where no value is written twice, each guarantee names writes of
-//! which one must be older than the other, so that there is such an order unless these form a circle.
-//! What spans several keys is asked by [causal consistency](crate::causal).
+//! *Newer* means the same for all clients: each key's writes must have one order under which the
+//! guarantees hold for every client. If no value is written twice, each guarantee orders pairs of
+//! writes, and such an order exists unless the pairs form a cycle. For guarantees across keys, see
+//! [causal consistency](crate::causal).
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -21,16 +21,16 @@ use crate::relations::{Relations, circle};
 use crate::versions::{Change, Version};
 use crate::{Model, Operation, Verdict};
 
-/// What a client may rely on.
+/// A session guarantee.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Guarantee {
     /// A read finds what the client wrote before, or something newer.
     ReadYourWrites,
     /// A read finds what the client found before, or something newer.
     MonotonicReads,
-    /// What the client writes later is newer.
+    /// A client's later write is newer than its earlier write.
     MonotonicWrites,
-    /// What the client writes is newer than what it found before.
+    /// A client's write is newer than the versions that it read before.
     WritesFollowReads,
 }
 
@@ -43,7 +43,7 @@ impl Guarantee {
         Self::WritesFollowReads,
     ];
 
-    /// Whether what is later may not be the same.
+    /// Whether the later version must be strictly newer.
     fn is_strict(self) -> bool {
         match self {
             Self::ReadYourWrites | Self::MonotonicReads => false,
@@ -97,11 +97,11 @@ where
     ages.graph.sort().map_or_else(|found| circle(found, history), |_| Verdict::Ok)
 }
 
-/// Which write is older than which.
+/// The graph that orders writes from older to newer.
 struct Ages<'a> {
     relations: &'a Relations,
     graph: Graph,
-    /// For each key, what was there at the beginning.
+    /// The node of each key's initial version.
     initial: Vec<usize>,
 }
 
@@ -124,7 +124,7 @@ impl<'a> Ages<'a> {
         ages
     }
 
-    /// In a list, what nobody found is newer than all that somebody found.
+    /// Orders the unobserved appends of a list after all observed appends.
     fn unread_last(&mut self) {
         let seen = &self.relations.seen;
         let has_next = |place: usize| seen.iter().any(|it| it.after == Some(Version::Of(place)));
@@ -140,7 +140,7 @@ impl<'a> Ages<'a> {
         }
     }
 
-    /// What the operations of one client on one key show.
+    /// Adds the edges that `guarantee` requires for one client's operations on one key.
     fn of_session(&mut self, own: &[usize], guarantee: Guarantee) {
         let reads = |place: usize| {
             let seen = self.relations.seen[place];
@@ -150,7 +150,7 @@ impl<'a> Ages<'a> {
             })
         };
         let writes = |place: usize| self.relations.seen[place].writes.then_some(place);
-        // What comes before, and what must be newer.
+        // Select the earlier versions and the versions that must be newer.
         let reads: Vec<_> = own.iter().map(|place| reads(*place)).collect();
         let writes: Vec<_> = own.iter().map(|place| writes(*place)).collect();
         let (older, newer) = match guarantee {
@@ -159,7 +159,7 @@ impl<'a> Ages<'a> {
             Guarantee::MonotonicWrites => (&writes, &writes),
             Guarantee::WritesFollowReads => (&reads, &writes),
         };
-        // One that does both reads first.
+        // An operation that both reads and writes reads first.
         let by_itself = guarantee == Guarantee::WritesFollowReads;
         let mut past = Past::default();
         for (number, place) in own.iter().enumerate() {
@@ -177,7 +177,8 @@ impl<'a> Ages<'a> {
     }
 }
 
-/// Versions that one client has had to do with: a chain of nodes of which each stands for all so far.
+/// The versions that one client has accessed, with a chain of nodes that each stand for a prefix of
+/// them.
 #[derive(Default)]
 struct Past {
     versions: Vec<usize>,
@@ -198,7 +199,7 @@ impl Past {
         self.so_far.push(node);
     }
 
-    /// All so far are older than `newer`, which may be one of them unless this is strict.
+    /// Orders all versions so far before `newer`. Unless `is_strict`, `newer` may be one of them.
     fn before(&self, graph: &mut Graph, newer: usize, is_strict: bool, why: Why) {
         let known = self.versions.iter().rposition(|version| *version == newer && !is_strict);
         let rest = known.map_or(0, |known| known + 1);

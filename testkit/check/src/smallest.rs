@@ -1,11 +1,11 @@
-//! The smallest set of operations that no order explains.
+//! Shrinks a counterexample to a small set of operations that no order explains.
 //!
-//! Leaving out an operation of a legal history leaves a legal one, if nobody found what it did. So a set of
-//! operations is evidence by itself if it has, for each answer, all writes to which the answer may be due, but for
-//! those that were surely overwritten; the last of them stays all the same, to show where the answer is from. Such
-//! sets are tried around the place where the search came to its end, larger and larger, and the first that no
-//! order explains is then taken apart (Zeller and Hildebrandt, *Simplifying and isolating failure-inducing input*,
-//! 2002).
+//! Removing an unobserved operation from a legal history leaves it legal. A subset is therefore
+//! evidence by itself if it contains every write that its responses may depend on. Writes that were
+//! certainly overwritten may be omitted, but the last one is kept to show the origin of the
+//! response. Growing subsets are tried around the point where the search failed. The first illegal
+//! one is reduced by delta debugging (Zeller and Hildebrandt, *Simplifying and isolating
+//! failure-inducing input*, 2002).
 
 use std::cell::OnceCell;
 use std::collections::{BTreeSet, HashMap};
@@ -14,12 +14,13 @@ use crate::check::{evidence, judge};
 use crate::search::{Outcome, Stuck};
 use crate::{Counterexample, Evidence, Model, Operation};
 
-/// How many operations the sets that are tried have together at the most, and how many steps each may take.
+/// Limit on the total size of all subsets tried, in operations. `PATIENCE` is the step budget per
+/// operation.
 const EFFORT: usize = 200_000;
 const PATIENCE: u64 = 500;
 
-/// Makes the evidence of a history that is not linearizable as small as it can be. Says which operations it
-/// has, in the order in which they began.
+/// Shrinks the evidence of a history that is not linearizable. Returns the remaining operations in
+/// invocation order.
 pub(crate) fn shrink<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
@@ -65,7 +66,7 @@ impl<'a, M: Model> Key<'a, M> {
     }
 
     fn smallest(&self, order: &[usize], candidates: &[usize]) -> Option<(Kept, Stuck)> {
-        // Who was not answered says nothing, and is needed only where another answer is due to it.
+        // An operation without a response is needed only if another response depends on it.
         let own = |place: &usize| self.places.binary_search(place).ok();
         let answered = |own: &usize| self.operations[*own].returned.is_some();
         let answered = |places: &[usize]| -> Vec<_> {
@@ -89,13 +90,13 @@ impl<'a, M: Model> Key<'a, M> {
             }
             size *= 2;
         };
-        // What rests on others brings them along, so a set may be said by few. Then these are tried themselves.
+        // A small core can pull in many dependencies. Reduce the core first, then the full set.
         self.reduce(core, &mut found, &mut effort, usize::le);
         self.reduce(found.0.clone(), &mut found, &mut effort, usize::lt);
         Some(found)
     }
 
-    /// Leaves out of `core` what is not needed, in ever smaller parts, as long as what is found `improves`.
+    /// Removes ever smaller chunks from `core`, keeping each result that `improves` on `found`.
     fn reduce(
         &self,
         mut core: Kept,
@@ -122,7 +123,8 @@ impl<'a, M: Model> Key<'a, M> {
         }
     }
 
-    /// These operations with all on which they rest, if no order explains them, and why none does.
+    /// Checks `core` plus its dependencies. Returns that set and the failure if no order explains
+    /// it.
     fn judge(&self, core: &Kept, effort: &mut usize) -> Option<(Kept, Stuck)> {
         let kept = self.closed(core);
         *effort = effort.checked_sub(kept.len())?;
@@ -133,10 +135,10 @@ impl<'a, M: Model> Key<'a, M> {
         }
     }
 
-    /// These, and all writes to which the answer of one may be due.
+    /// Returns `core` plus all writes that its responses may depend on, transitively.
     fn closed(&self, core: &Kept) -> Kept {
         let mut kept = core.clone();
-        // What was never answered did whatever it did before somebody found that.
+        // An operation without a response took effect before its effect was observed.
         let mut until = HashMap::<usize, u64>::new();
         let mut left: Vec<_> = core.iter().map(|own| (*own, self.end(*own))).collect();
         while let Some((own, end)) = left.pop() {
@@ -174,7 +176,7 @@ impl<'a, M: Model> Key<'a, M> {
         })
     }
 
-    /// Whether one of these surely came between the two, and left nothing of the first.
+    /// Whether an operation in `kept` certainly overwrote `write` before `reader` began.
     fn is_overwritten(&self, write: usize, reader: usize, kept: &Kept) -> bool {
         let begin = |own: usize| self.operations[own].invoked;
         kept.iter().any(|own| {

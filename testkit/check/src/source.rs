@@ -1,6 +1,6 @@
-//! A file as text, whatever it was wrapped in on its way: gzip, a byte order mark, UTF-16.
+//! Decodes a history file to text. Handles gzip, byte order marks and UTF-16.
 //!
-//! The whole text is kept, up to a bound, so that a verdict can name operations as they were written.
+//! The whole text is kept, up to a limit, so that reports can quote operations.
 
 use std::io::{Cursor, Read};
 
@@ -18,7 +18,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// Reads all of it.
+    /// Reads and decodes the whole input.
     pub(crate) fn read(from: impl Read) -> Result<Self, ReadError> {
         Self::read_at_most(from, MAX_TEXT_BYTES)
     }
@@ -52,13 +52,13 @@ impl Source {
         &self.text
     }
 
-    /// The line of a place, from 1 on.
+    /// Returns the line number of a byte offset, starting at 1.
     pub(crate) fn line(&self, place: usize) -> u64 {
         lines(&self.text.as_bytes()[..place])
     }
 }
 
-/// The line on which more would follow.
+/// Returns the line number at the end of `bytes`.
 fn lines(bytes: &[u8]) -> u64 {
     1 + bytes.iter().filter(|byte| **byte == b'\n').count() as u64
 }

@@ -1,5 +1,5 @@
-//! Bytes in JSON: a string where they are text, `{"hex": "…"}` where they are not; numbers are taken
-//! for their digits. And bytes as people are shown them.
+//! JSON encoding and display of bytes. UTF-8 is encoded as a string, other bytes as `{"hex": "…"}`.
+//! A JSON number is read as its digits.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ enum Text {
     Hex { hex: String },
 }
 
-/// Bytes as people are shown them: quoted, with escapes where they are no text.
+/// Displays bytes in quotes, escaping those that are not printable ASCII.
 pub(crate) struct Quoted<'a>(pub(crate) &'a Bytes);
 
 impl fmt::Display for Quoted<'_> {
@@ -26,7 +26,7 @@ impl fmt::Display for Quoted<'_> {
     }
 }
 
-/// A list of them; of a long one only its end.
+/// Displays a list of byte strings. Shows only the end of a long list.
 pub(crate) struct Listed<'a>(pub(crate) &'a [Bytes]);
 
 impl fmt::Display for Listed<'_> {
@@ -63,7 +63,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     bytes(Text::deserialize(deserializer)?)
 }
 
-/// The same for bytes that may be missing.
+/// Serde helpers for optional bytes.
 pub(crate) mod option {
     use super::{Bytes, Deserialize, Deserializer, Serialize, Serializer, Text, bytes, text};
 
@@ -81,7 +81,7 @@ pub(crate) mod option {
     }
 }
 
-/// The same for a list of them.
+/// Serde helpers for a list of byte strings.
 pub(crate) mod list {
     use super::{Bytes, Deserialize, Deserializer, Serializer, Text, bytes, text};
 

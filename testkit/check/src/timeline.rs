@@ -1,15 +1,14 @@
-//! What may come next: the operations that are not in the order yet.
+//! Tracks the operations that the search has not ordered yet, and which of them may come next.
 //!
-//! Begins and ends of the operations of a lane stand in a doubly linked list, in the order of time; taking an
-//! operation out and putting it back, last out first in, takes constant time. An operation may come
-//! next if nothing that is still there ended before it began: so all that begin before the first end.
-//! Operations of unknown fate begin apart from the others, so that they are tried last: such an
-//! operation is put into the order only where something needs it.
+//! The starts and ends of a lane's operations form a doubly linked list, sorted by time. Removing
+//! an operation and restoring it, last out first in, takes constant time. An operation may come
+//! next if it starts before the first remaining end. The starts of operations with an unknown
+//! outcome are kept outside the list, so that they are tried last and used only where needed.
 
 /// The operations that are not in the order yet, by their position in the key's history.
 pub(crate) struct Timeline {
-    /// Begin of operation `n` at `2n`, its end at `2n + 1`; after these a node for each lane, which
-    /// closes its ring. What stands apart is a ring of its own.
+    /// Operation `n` starts at node `2n` and ends at node `2n + 1`. One sentinel per lane follows
+    /// and closes that lane's ring. Nodes outside any ring link to themselves.
     links: Vec<Link>,
     lanes: Vec<Lane>,
     begins: Vec<u64>,
@@ -19,22 +18,22 @@ pub(crate) struct Timeline {
     remaining: usize,
 }
 
-/// Operations that are in an order with each other and with no others.
+/// Operations whose times constrain each other, but not those of other lanes.
 struct Lane {
     ring: usize,
-    /// Those of unknown fate, by the time of their begin.
+    /// The operations with an unknown outcome, sorted by start time.
     unknown: Vec<usize>,
 }
 
-/// When an operation may have taken effect.
+/// The interval in which an operation may have taken effect.
 #[derive(Clone, Copy)]
 pub(crate) struct Span {
-    /// Among which others; lanes are numbered from 0.
+    /// The operation's lane, numbered from 0.
     pub(crate) lane: usize,
     pub(crate) begin: u64,
     /// The latest time; `None` if it may as well never take effect.
     pub(crate) end: Option<u64>,
-    /// Whether it is not known to have been answered.
+    /// Whether the operation has no recorded response.
     pub(crate) unknown: bool,
 }
 
@@ -85,7 +84,7 @@ impl Timeline {
         timeline
     }
 
-    /// Whether all that is left may as well never have happened.
+    /// Whether all remaining operations may never have taken effect.
     pub(crate) fn is_explained(&self) -> bool {
         self.remaining == 0
     }
@@ -108,7 +107,7 @@ impl Timeline {
         candidates
     }
 
-    /// Takes an operation out: it is in the order now.
+    /// Removes an operation that was appended to the order.
     pub(crate) fn take(&mut self, operation: usize) {
         self.taken[operation] = true;
         self.remaining -= usize::from(self.ends[operation].is_some());

@@ -1,8 +1,9 @@
-//! Transactions: each reads, writes and appends to several keys at one instant.
+//! Transactions, which read, write and append to several keys atomically.
 //!
-//! A history of them that is linearizable is called *strictly serializable*; one that is sequentially consistent,
-//! *strong session serializable*. What elements of lists tell [decides without a search](order), as in Elle
-//! (Kingsbury and Alvaro, 2020); registers that are written more than once are searched.
+//! A linearizable history of transactions is called *strictly serializable*. A sequentially
+//! consistent one is called *strong session serializable*. Unique list elements [decide without a
+//! search](order), as in Elle (Kingsbury and Alvaro, 2020). Registers that are written more than
+//! once need a search.
 
 mod order;
 
@@ -21,10 +22,10 @@ use crate::text::{Listed, Quoted};
 use crate::unknown::{self, Order};
 use crate::{Counterexample, Model, Operation, Progress, Verdict, check_with};
 
-/// The model; it has no knobs.
+/// The transaction model.
 pub(crate) struct Transactions;
 
-/// What one transaction does, step by step.
+/// The steps of one transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Input(pub(crate) Vec<Step>);
 
@@ -32,19 +33,19 @@ pub(crate) struct Input(pub(crate) Vec<Step>);
 pub(crate) enum Step {
     /// Adds to the end of a list.
     Append { key: Bytes, value: Bytes },
-    /// Puts this in the place of all that was there.
+    /// Replaces the key's contents.
     Write { key: Bytes, value: Bytes },
-    /// Finds all that is there.
+    /// Reads the key's contents.
     Read { key: Bytes },
 }
 
-/// What each read found: a register holds one value or none.
+/// The result of each read. A register yields at most one value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Output(pub(crate) Vec<Vec<Bytes>>);
 
 pub(crate) type Transaction = Operation<Input, Output>;
 
-/// How much there is of them.
+/// Counts the transactions, clients and keys.
 pub(crate) fn size(history: &[Transaction]) -> Size {
     let clients: BTreeSet<_> = history.iter().map(|it| it.client).collect();
     let keys: BTreeSet<_> = history
@@ -54,7 +55,7 @@ pub(crate) fn size(history: &[Transaction]) -> Size {
     Size { operations: history.len(), clients: clients.len(), keys: keys.len() }
 }
 
-/// Judges transactions in the order of time, or of clients.
+/// Checks transactions against real-time order or client order.
 pub(crate) fn check(
     history: &[Transaction],
     kept: Order,
@@ -81,7 +82,7 @@ pub(crate) fn check(
     }
 }
 
-/// What all keys hold.
+/// The contents of all keys.
 #[derive(Clone, Default)]
 pub(crate) struct Database {
     keys: OrdMap<Bytes, Sequence>,
@@ -168,7 +169,7 @@ impl Model for Transactions {
 }
 
 impl Input {
-    /// The keys that it reads, in its order.
+    /// The keys read, in step order.
     fn reads(&self) -> impl Iterator<Item = &Bytes> {
         self.0.iter().filter_map(|step| match step {
             Step::Read { key } => Some(key),
@@ -176,7 +177,7 @@ impl Input {
         })
     }
 
-    /// What it writes or appends, in its order.
+    /// The keys and values written or appended, in step order.
     fn writes(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
         self.0.iter().filter_map(|step| match step {
             Step::Append { key, value } | Step::Write { key, value } => Some((key, value)),

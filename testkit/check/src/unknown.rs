@@ -1,9 +1,9 @@
-//! Where to look first for operations of unknown fate.
+//! Search heuristics for operations with an unknown outcome.
 //!
-//! Each of them may have taken effect at any time or never, so a few of them multiply the orders to
-//! try. Mostly the answers tell: what nobody saw may be taken not to have happened, and what somebody
-//! saw happened before. An order found under such a guess explains the history like any other. That
-//! there is no order proves nothing under a guess, so the last search makes none.
+//! Each such operation may have taken effect at any time or never, so even a few multiply the
+//! orders to try. The responses usually help: assume that an unobserved operation did not happen,
+//! and that an observed one happened before it was observed. An order found under such a guess is
+//! valid. A failure under a guess proves nothing, so the final search makes no guess.
 
 use std::collections::BTreeMap;
 
@@ -11,38 +11,38 @@ use crate::search::{Outcome, Search};
 use crate::timeline::Span;
 use crate::{Model, Operation};
 
-/// What is taken for granted about operations of unknown fate.
+/// An assumption about operations with an unknown outcome.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Guess {
-    /// What was seen took effect before; what was not seen did not.
+    /// Observed operations took effect before they were observed. The others never did.
     SeenOnly,
-    /// The same, but what leaves no signs may have taken effect unseen.
+    /// Like `SeenOnly`, but operations that leave no visible trace may also have taken effect.
     SeenOrSilent,
-    /// What was seen took effect before; what was not seen although it leaves signs did so only where
-    /// the next answer needs it.
+    /// Like `SeenOrSilent`, but the other unobserved operations may take effect where the next
+    /// response needs them.
     SeenOrNeeded,
-    /// What was seen took effect before.
+    /// Observed operations took effect before they were observed. The others are unconstrained.
     SeenBefore,
-    /// Nothing.
+    /// No assumption.
     Nothing,
 }
 
 impl Guess {
-    /// From the boldest to the most careful.
+    /// The guesses, from the strongest assumption to the weakest.
     const ALL: [Self; 4] =
         [Self::SeenOnly, Self::SeenOrSilent, Self::SeenOrNeeded, Self::SeenBefore];
 }
 
-/// What is kept of the order in which operations began and ended.
+/// The ordering constraint that a valid order must respect.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// All of it.
+    /// Real-time order across all clients.
     Time,
-    /// That of each client.
+    /// Only each client's own order.
     Clients,
 }
 
-/// Steps for each operation after which another guess is tried first.
+/// Step budget per operation in the first pass over the guesses.
 const PATIENCE: u64 = 20;
 
 /// Searches for an order of one key's operations, in at most `max_steps` steps for each guess.
@@ -56,7 +56,7 @@ pub(crate) fn search<M: Model>(
     if operations.iter().any(|operation| operation.returned.is_none()) {
         let sign = |operation: &&Operation<_, _>| first_sign(model, operation, operations);
         let seen: Vec<_> = operations.iter().map(sign).collect();
-        // What one client was told by some time is nothing to another.
+        // Observation times constrain the search only under real-time order.
         let told: Vec<_> = seen.iter().map(Option::is_some).collect();
         let seen = if order == Order::Time { seen } else { vec![None; seen.len()] };
         let mut guesses = Guess::ALL.to_vec();
@@ -74,7 +74,7 @@ pub(crate) fn search<M: Model>(
     }
     let spans: Vec<_> = lanes.iter().map(|lane| span(lane, None, Guess::Nothing)).collect();
     match Search::new(model, operations, &spans).run(max_steps) {
-        // What was left out for what is still to come is tried now: that tells the story better.
+        // Search again without pruning by pending reads, which gives a clearer counterexample.
         Outcome::Stuck(stuck) => {
             let steps = max_steps.min(PATIENCE * operations.len() as u64);
             match Search::new(model, operations, &spans).without_readers().run(steps) {
@@ -110,7 +110,7 @@ fn under<M: Model>(
     Search::new(model, &kept, &spans).with_scarce(scarce).run(max_steps)
 }
 
-/// When each operation may have taken effect, with nothing known of those of unknown fate.
+/// Computes the interval of each operation, with no assumption about unknown outcomes.
 pub(crate) fn lanes<I, O>(operations: &[&Operation<I, O>], order: Order) -> Vec<Span> {
     let mut lanes = BTreeMap::new();
     let span = |operation: &&Operation<I, O>| {
@@ -121,7 +121,8 @@ pub(crate) fn lanes<I, O>(operations: &[&Operation<I, O>], order: Order) -> Vec<
             Order::Clients => {
                 let count = lanes.len();
                 let lane = *lanes.entry(operation.client).or_insert(count);
-                // Who asks at the time of an answer has had it; what took no time stands between.
+                // At equal times, responses come first, then instantaneous operations, then
+                // invocations.
                 let at = |time: u64, share| time.saturating_mul(4).saturating_add(share);
                 let (from, to) = if end == Some(operation.invoked) { (1, 2) } else { (3, 0) };
                 let (begin, end) = (at(operation.invoked, from), end.map(|end| at(end, to)));
@@ -140,7 +141,7 @@ fn span(lane: &Span, seen: Option<u64>, guess: Guess) -> Span {
     Span { end, ..*lane }
 }
 
-/// When the effect of an operation of unknown fate had been seen at the latest.
+/// Returns the earliest time at which a response showed the effect of the operation `unknown`.
 fn first_sign<M: Model>(
     model: &M,
     unknown: &Operation<M::Input, M::Output>,

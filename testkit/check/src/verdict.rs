@@ -1,40 +1,39 @@
-//! What a judge says, and the evidence.
+//! The result of a check, and its evidence.
 
 use std::fmt;
 
 use crate::Operation;
 
-/// The judgement of a history.
+/// The result of checking a history.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[must_use]
 pub enum Verdict {
-    /// It keeps what was asked about.
+    /// The history satisfies the checked guarantee.
     Ok,
-    /// It does not.
+    /// The history violates the checked guarantee.
     Illegal(Counterexample),
-    /// Nobody knows. Never to be taken for [`Verdict::Ok`].
+    /// The check was inconclusive. Never treat this as [`Verdict::Ok`].
     Unknown {
-        /// The part of the history that is undecided; what is not named is kept by all others but
-        /// perhaps some.
+        /// The part of the history that is undecided. Other parts may be undecided too.
         about: String,
-        /// Why.
+        /// The reason why the check was inconclusive.
         why: String,
     },
 }
 
-/// Why a history is illegal. Operations are named by their places in the history.
+/// Proof that a history is illegal. Operations are identified by their index in the history.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Counterexample {
-    /// The part of the history that shows it.
+    /// The part of the history that contains the violation, such as a key.
     pub about: String,
-    /// How it shows it.
+    /// The evidence for the violation.
     pub evidence: Evidence,
 }
 
-/// What is wrong with some operations.
+/// The evidence for a violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Evidence {
-    /// No order explains them.
+    /// No order explains the operations.
     Stuck {
         /// The longest order found that explains its own operations.
         order: Vec<usize>,
@@ -44,9 +43,9 @@ pub enum Evidence {
         /// The state after `order`, as the model prints it.
         state: String,
     },
-    /// Each must come before the next, and the last before the first.
+    /// Each operation must precede the next, and the last must precede the first.
     Cycle(Vec<Before>),
-    /// Something else, in words.
+    /// Another kind of violation, described in text.
     Told(String),
 }
 
@@ -64,9 +63,9 @@ impl Evidence {
 /// An operation that must come before another.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Before {
-    /// Which.
+    /// The operation's index in the history.
     pub operation: usize,
-    /// Why it must.
+    /// The reason why the operation must precede the next.
     pub because: String,
 }
 
@@ -88,7 +87,7 @@ impl fmt::Display for Verdict {
 }
 
 impl Counterexample {
-    /// The story of the failure.
+    /// Returns a readable explanation of the violation.
     pub fn explain<'a, I, O>(&'a self, history: &'a [Operation<I, O>]) -> impl fmt::Display + 'a
     where
         I: fmt::Display,

@@ -1,67 +1,68 @@
-//! Which write made what an operation found, where the values tell.
+//! Determines from the values which write each operation observed.
 //!
-//! If no value is written twice, what a read found names the write that it read from. Most questions
-//! about a history are easy then: linearizability without a search, and those about sessions and
-//! causes, which are stated in terms of who read from whom.
+//! If no value is written twice, the result of a read identifies its write. Linearizability can
+//! then be checked without a search. The session and causal checkers also need this reads-from
+//! relation.
 
 use std::collections::HashMap;
 use std::fmt;
 
-/// What a key held between two writes.
+/// The contents of a key between two writes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Version {
-    /// What was there before all operations.
+    /// The contents before all operations.
     Initial,
-    /// What this operation wrote.
+    /// The version written by the operation with this index.
     Of(usize),
 }
 
-/// What one operation had to do with versions.
+/// The versions that one operation read and wrote.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Seen {
-    /// The key that it was about, by number.
+    /// The index of the operation's key.
     pub key: usize,
-    /// The version that it found.
+    /// The version that the operation read.
     pub reads: Option<Version>,
-    /// Whether it made one.
+    /// Whether the operation wrote a version.
     pub writes: bool,
-    /// The version that was directly before the one it made, where that is known.
+    /// The version directly before the written one, if known.
     pub after: Option<Version>,
-    /// The operation that showed that.
+    /// The operation that revealed `after`.
     pub shown_by: Option<usize>,
-    /// Whether it may be taken not to have happened: its fate is unknown, and nobody saw it.
+    /// Whether the operation can be ignored: its outcome is unknown and its effect was never
+    /// observed.
     pub is_void: bool,
 }
 
-/// What all operations on one key had to do with versions.
+/// The versions that all operations on one key read and wrote.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Versions {
-    /// Each of them.
+    /// The entry of each operation.
     pub seen: Vec<Seen>,
-    /// Whether all that was found is told; else `reads` and `after` may be missing where there was one.
+    /// Whether every observed version was identified. If not, `reads` and `after` may be missing.
     pub is_complete: bool,
-    /// What writes do to what was there.
+    /// The effect of writes on the previous contents.
     pub change: Change,
 }
 
-/// What writes do to what was there.
+/// The effect of writes on a key's previous contents.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum Change {
-    /// They replace it.
+    /// Writes replace the contents.
     #[default]
     Replace,
-    /// They add to it, so that each version shows all before it.
+    /// Writes append, so each version reveals all earlier ones.
     Add,
-    /// Some this, some that.
+    /// Some writes replace and others append.
     Either,
 }
 
-/// Why the versions of a key are not known.
+/// The reason why the versions of a key are unknown.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Unclear {
-    /// The values do not tell.
+    /// The values do not identify the writes.
     Ambiguous(String),
-    /// No order of whatever can explain these operations.
+    /// No order can explain these operations.
     Impossible(Vec<usize>),
 }
 
@@ -76,15 +77,15 @@ impl fmt::Display for Unclear {
     }
 }
 
-/// Puts together what single answers show.
+/// Builds `Versions` from the evidence of individual responses.
 pub(crate) struct Shown {
     seen: Vec<Seen>,
-    /// What is known to be directly after a version, and the operation that showed it.
+    /// For each version, the write that directly follows it and the operation that revealed this.
     next: HashMap<Version, (usize, usize)>,
     is_read: Vec<bool>,
 }
 
-/// Two operations show different things.
+/// Two operations whose observations contradict each other.
 pub(crate) struct Contradiction(pub(crate) usize, pub(crate) usize);
 
 impl Shown {
@@ -108,7 +109,7 @@ impl Shown {
         }
     }
 
-    /// Whether somebody found what it wrote.
+    /// Whether any operation observed `write`.
     pub(crate) fn is_read(&self, write: usize) -> bool {
         self.is_read[write]
     }
@@ -137,7 +138,7 @@ impl Shown {
         Ok(())
     }
 
-    /// What all of them had to do with versions; those of unknown fate that nobody saw did not happen.
+    /// Returns the versions. Marks unobserved operations with an unknown outcome as void.
     pub(crate) fn finish(
         mut self,
         is_complete: bool,

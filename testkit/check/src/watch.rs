@@ -1,88 +1,88 @@
-//! Whether what a watcher was told is what happened.
+//! Checks the events that a watcher received against the events that happened.
 //!
-//! Modelled on etcd's robustness tests (etcd: `tests/robustness/validate/watch.go`), rule by rule. The
-//! reference is the whole history of events; [`check_history`] says whether it can be one, and whether
-//! every acknowledged write is in it.
+//! The rules follow etcd's robustness tests (etcd: `tests/robustness/validate/watch.go`). The
+//! reference is the complete event history. [`check_history`] checks that this history is
+//! consistent and contains every acknowledged write.
 //!
-//! A watch may be resumed at other servers as often as it likes: what is judged is all that it was
-//! told, in the order in which it was told.
+//! A watch may be resumed on other servers any number of times. The check covers everything that it
+//! received, in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::Bytes;
 
-/// One change of one key.
+/// A change of one key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Event {
-    /// When it happened; all changes of one transaction have the same revision.
+    /// The revision of the change. All changes of one transaction have the same revision.
     pub revision: u64,
-    /// To which key.
+    /// The key that changed.
     pub key: Bytes,
-    /// What the key holds since; `None`: it was deleted.
+    /// The new value. `None` means that the key was deleted.
     pub value: Option<Bytes>,
-    /// What the key held before, if it was there and that was asked for.
+    /// The previous value, if there was one and it was requested.
     pub prev: Option<Bytes>,
-    /// Whether it created the key.
+    /// Whether the change created the key.
     pub is_create: bool,
 }
 
-/// What a watcher was told at once.
+/// A batch of events that a watcher received.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Told {
-    /// Everything up to this revision has been told now.
+    /// The watch is complete up to and including this revision.
     pub through: u64,
-    /// What happened; nothing if this only tells how far the watch has come.
+    /// The events. Empty for a progress notification.
     pub events: Vec<Event>,
 }
 
-/// A watch, and all that it was told.
+/// A watch and everything that it received.
 pub struct Watched<'a> {
-    /// The first revision that it wants.
+    /// The first revision requested.
     pub from: u64,
-    /// Which events it wants, of those from that revision on.
+    /// The watch's filter for events from revision `from` on.
     pub wants: &'a dyn Fn(&Event) -> bool,
-    /// Whether it wants to know what was before.
+    /// Whether previous values were requested.
     pub prev: bool,
-    /// What it was told, in order.
+    /// The batches received, in order.
     pub told: Vec<Told>,
 }
 
-/// What a watch must keep.
+/// A guarantee of a watch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rule {
-    /// Only events that were asked for are told.
+    /// Only requested events are delivered.
     Filter,
     /// Revisions rise.
     Ordered,
-    /// No event is told twice.
+    /// No event is delivered twice.
     Unique,
-    /// Events of one revision are told together.
+    /// Events of one revision are delivered in one batch.
     Atomic,
-    /// What was said to be complete was.
+    /// A revision is reported as complete only after all events up to it were delivered.
     Bookmarkable,
-    /// Everything between the first and the last told event is told.
+    /// No event is missing between the first and the last delivered event.
     Reliable,
-    /// Everything from the first wanted revision on is told.
+    /// Delivery starts at the first requested revision.
     Resumable,
-    /// What is told is what happened.
+    /// Delivered events match the history.
     Faithful,
-    /// What is said to have been before was, and is said where it was asked for.
+    /// The previous value is correct, and is included if requested.
     PrevKv,
-    /// What is said to create its key does, and nothing else.
+    /// `is_create` is set exactly on the events that create their key.
     IsCreate,
 }
 
-/// A rule that was not kept.
+/// A violation of a rule.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Broken {
-    /// Which one.
+    /// The violated rule.
     pub rule: Rule,
-    /// How.
+    /// Description of the violation.
     pub detail: String,
 }
 
-/// Judges what a watcher was told by `history`, all that happened, in order.
+/// Checks what a watcher received against `history`, which lists all events in order.
 ///
 /// # Errors
 /// The first rule that was [`Broken`].
@@ -118,7 +118,7 @@ fn filter(watched: &Watched<'_>) -> Result<(), Broken> {
     unwanted.map_or(Ok(()), |event| Err(Rule::Filter.broken_by(event)))
 }
 
-/// Compares what was told with what happened, up to what was said to be complete.
+/// Compares the received events with the history, up to the revision `complete`.
 fn against(history: &[Event], watched: &Watched<'_>, complete: u64) -> Result<(), Broken> {
     let within = |event: &&Event| {
         (watched.from..=complete).contains(&event.revision) && (watched.wants)(event)
@@ -143,7 +143,7 @@ fn against(history: &[Event], watched: &Watched<'_>, complete: u64) -> Result<()
         is_first = false;
     }
     match wanted.next() {
-        // Said to be complete, and not told.
+        // The event's revision was reported as complete, but the event was not delivered.
         Some(missing) => Err(Rule::Bookmarkable.broken_by(missing)),
         None => Ok(()),
     }
@@ -165,7 +165,7 @@ fn compare(event: &Event, expected: &Event, prev: bool) -> Result<(), Broken> {
 /// An acknowledged write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Write {
-    /// The revision that it was told to have.
+    /// The revision in the acknowledgement.
     pub revision: u64,
     /// The key.
     pub key: Bytes,
@@ -173,12 +173,12 @@ pub struct Write {
     pub value: Option<Bytes>,
 }
 
-/// Whether `history` can be all that happened after revision `compacted`: without gaps, each event
-/// following from the ones before, with every one of the acknowledged `writes` in its place. Events
-/// of keys that are first seen here are taken at their word.
+/// Checks that `history` can be the complete history after revision `compacted`. It must have no
+/// gaps, each event must follow from the earlier ones, and each of the acknowledged `writes` must
+/// appear at its revision. The first event of each key is trusted.
 ///
 /// # Errors
-/// What is wrong.
+/// The first violation found.
 pub fn check_history(compacted: u64, history: &[Event], writes: &[Write]) -> Result<(), Broken> {
     let mut keys = BTreeMap::<&Bytes, Option<&Bytes>>::new();
     let mut last = compacted;

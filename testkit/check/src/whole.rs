@@ -1,4 +1,4 @@
-//! A model of all keys at once, for what cannot be judged key by key.
+//! A model of all keys at once, for guarantees that cannot be checked key by key.
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -8,7 +8,7 @@ use imbl::OrdMap;
 use crate::versions::{Change, Seen, Unclear, Version, Versions};
 use crate::{Model, Operation};
 
-/// All keys of this model, judged together.
+/// Wraps a model so that all its keys are checked together.
 pub(crate) struct Whole<'a, M>(pub(crate) &'a M);
 
 /// The keys that were changed.

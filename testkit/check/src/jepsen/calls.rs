@@ -1,4 +1,4 @@
-//! What was asked together with what came back, and the keys that it was about.
+//! Pairs invocations with their completions and extracts their keys.
 
 use std::collections::HashMap;
 
@@ -8,7 +8,7 @@ use crate::form::Form;
 use crate::source::Source;
 use crate::{Operation, Return};
 
-/// An operation: what was asked, and what came back if that is known. What failed had no effect and is none.
+/// An invocation with its result, if known. Failed operations had no effect and are dropped.
 #[derive(Debug)]
 pub(super) struct Call<'a> {
     pub(super) client: u64,
@@ -16,19 +16,19 @@ pub(super) struct Call<'a> {
     pub(super) key: Option<Form<'a>>,
     pub(super) value: Form<'a>,
     pub(super) found: Option<Form<'a>>,
-    /// When, counted in events.
+    /// Logical start time, counted in events.
     begin: u64,
     end: u64,
-    /// Where it stands in the text, and its end.
+    /// Byte offsets of the invocation and the completion.
     pub(super) places: (usize, Option<usize>),
 }
 
 impl<'a> Call<'a> {
-    /// Puts events together, in the order in which operations began.
+    /// Pairs the events into calls, in invocation order.
     pub(super) fn all(source: &Source, events: Vec<Event<'a>>) -> Result<Vec<Self>, ReadError> {
         let mut open = HashMap::<u64, usize>::new();
         let mut calls = Vec::<Option<Self>>::new();
-        // Nothing happens at 0, so that something may have happened before.
+        // Time 0 is reserved for the initial writes.
         for (now, event) in (1..).zip(events) {
             let refuse = |why| Err(ReadError::at(source.line(event.place), why));
             if event.kind == Kind::Invoke {
@@ -54,7 +54,7 @@ impl<'a> Call<'a> {
                 continue;
             }
             let Some(number) = open.remove(&event.client) else {
-                // Who says something without being asked does not say that anything happened.
+                // An `:info` event without an invocation reports no operation.
                 if event.kind == Kind::Info {
                     continue;
                 }
@@ -77,7 +77,7 @@ impl<'a> Call<'a> {
         Ok(calls.into_iter().flatten().collect())
     }
 
-    /// The operation of a model.
+    /// Converts the call to an operation of a model.
     pub(super) fn operation<I, O>(&self, input: I, output: Option<O>) -> Operation<I, O> {
         let returned = output.map(|output| Return { at: self.end, output });
         Operation { client: self.client, invoked: self.begin, input, returned }
@@ -88,8 +88,8 @@ impl<'a> Call<'a> {
     }
 }
 
-/// Takes the keys out of the values, where these are pairs of both: `[key value]`, and `[key nil]` for a read.
-/// That is how `jepsen.independent` writes many registers into one history.
+/// Splits values of the form `[key value]`, or `[key nil]` for a read, into key and value.
+/// `jepsen.independent` uses this form to put many registers into one history.
 pub(super) fn divide(source: &Source, calls: &mut [Call<'_>]) -> Result<(), ReadError> {
     if let Some(other) = calls.iter().find(|call| call.key.is_some())
         && let Some(call) = calls.iter().find(|call| call.key.is_none())
@@ -108,7 +108,7 @@ pub(super) fn divide(source: &Source, calls: &mut [Call<'_>]) -> Result<(), Read
         Some((_, value)) if call.asks == "cas" => value.pair().is_some(),
         pair => pair.is_some(),
     };
-    // A read asks for nothing but a key, so it tells keys from values that are pairs.
+    // A read carries only a key, so reads distinguish keyed histories from pair values.
     let mut reads = calls.iter().filter(|call| is_read(call)).peekable();
     let is_divided = match reads.peek() {
         Some(read) => has_key(read),

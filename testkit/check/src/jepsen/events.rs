@@ -1,4 +1,4 @@
-//! What processes did, one event after the other, as Jepsen and those who write like it note it down.
+//! Parses the events of a Jepsen-style history. These notations are accepted:
 //!
 //! ```text
 //! {:process 0, :type :invoke, :f :cas, :value [1 2], :index 4}
@@ -13,15 +13,15 @@ use crate::file::ReadError;
 use crate::form::{self, Form, Forms, Notation};
 use crate::source::Source;
 
-/// The begin or the end of an operation.
+/// The invocation or the completion of an operation.
 #[derive(Debug)]
 pub(super) struct Event<'a> {
-    /// Where it stands in the text.
+    /// Byte offset in the text.
     pub(super) place: usize,
     pub(super) client: u64,
     pub(super) kind: Kind,
     pub(super) asks: String,
-    /// A field of its own that names the key.
+    /// The `:key` field, if present.
     pub(super) key: Option<Form<'a>>,
     pub(super) value: Form<'a>,
     index: Option<u64>,
@@ -47,7 +47,7 @@ impl Kind {
     }
 }
 
-/// What is asked by those who break the system, which is no evidence.
+/// Name of the fault-injecting process. Its events are ignored.
 const NEMESIS: &str = "nemesis";
 
 /// Reads all events, in the order in which they happened.
@@ -65,7 +65,7 @@ pub(super) fn read(source: &Source, notation: Notation) -> Result<Vec<Event<'_>>
             events
         }
     };
-    // Who sorted the lines by something else has kept their numbers; some count for each process.
+    // Restore the order by `:index`, but only if it is unique: some tools count per process.
     let numbers: HashSet<_> = events.iter().filter_map(|event| event.index).collect();
     if numbers.len() == events.len() {
         events.sort_by_key(|event| event.index);
@@ -73,7 +73,7 @@ pub(super) fn read(source: &Source, notation: Notation) -> Result<Vec<Event<'_>>
     Ok(events)
 }
 
-/// Processes by their names, which mostly are numbers.
+/// Assigns ids to processes whose names are not numbers.
 #[derive(Default)]
 struct Processes(HashMap<String, u64>);
 
@@ -88,7 +88,7 @@ impl Processes {
     }
 }
 
-/// What a map says; nothing, if it is about the nemesis.
+/// Parses an event from a map. Returns `None` for nemesis events.
 fn of_map<'a>(
     place: usize,
     map: &Form<'a>,
@@ -102,7 +102,7 @@ fn of_map<'a>(
             "an operation has no {name}; it needs process, type (invoke, ok, fail or info), f and value"
         )
     };
-    // Who does not name processes has one.
+    // Events without a process all belong to one process.
     let process = map.field("process").unwrap_or(&Form::Nil);
     if process.word() == Some(NEMESIS) {
         return Ok(None);
@@ -125,7 +125,7 @@ fn no_type(found: &str) -> String {
     format!("{found} is no type of event; there are :invoke, :ok, :fail and :info")
 }
 
-/// Whether it is a list of `[:append 1 2]`, `[:r 1 nil]` and the like.
+/// Whether `value` is a list of steps such as `[:append 1 2]` and `[:r 1 nil]`.
 pub(super) fn is_transaction(value: &Form<'_>) -> bool {
     let is_step = |step: &Form<'_>| match step {
         Form::List(parts) => {
@@ -136,7 +136,7 @@ pub(super) fn is_transaction(value: &Form<'_>) -> bool {
     matches!(value, Form::List(steps) if !steps.is_empty() && steps.iter().all(is_step))
 }
 
-/// Lines of words. In a log, other lines stand between them.
+/// Parses one event per line. In a log file, unrelated lines are skipped.
 fn of_lines<'a>(
     source: &'a Source,
     processes: &mut Processes,
@@ -173,7 +173,7 @@ fn of_lines<'a>(
     }
 }
 
-/// The process of a line, what follows, and whether a logger wrote something before.
+/// Splits a line into the process, the rest, and whether a log prefix preceded them.
 pub(super) fn words(line: &str) -> Option<(&str, &str, bool)> {
     let next = |text: &str| text.find(char::is_whitespace).unwrap_or(text.len());
     let mut text = line;
@@ -183,7 +183,7 @@ pub(super) fn words(line: &str) -> Option<(&str, &str, bool)> {
         let rest = rest.trim_start();
         let kind = &rest[..next(rest)];
         let is_process = process.parse::<u64>().is_ok() || process.ends_with(NEMESIS);
-        // Without a prefix, whatever begins like an event must be one.
+        // Without a prefix, a line that starts like an event must be a valid event.
         if is_process && Kind::named(kind).is_some() && kind.starts_with(':')
             || !has_prefix && kind.starts_with(':')
         {
@@ -225,7 +225,7 @@ fn of_words<'a>(
             }
             value
         }
-        // Why it failed may stand there instead.
+        // The value's position may hold an error description instead.
         Kind::Invoke | Kind::Ok | Kind::Fail | Kind::Info => Form::Nil,
     };
     let asks = asks.trim_start_matches(':').to_owned();

@@ -1,4 +1,4 @@
-//! Which model a history is of, and its operations in the words of that model.
+//! Detects the model of a Jepsen history and converts its calls to that model's operations.
 
 use std::collections::BTreeSet;
 
@@ -15,13 +15,13 @@ use crate::{Operation, lists, queues, registers};
 
 type Read = Result<(Content, Vec<Place>), ReadError>;
 
-/// What is asked of one kind of thing.
+/// Operation names of each model.
 const REGISTERS: &[&str] = &["read", "get", "write", "put", "cas", "append", "delete"];
 const QUEUES: &[&str] = &["enqueue", "dequeue", "drain"];
 const MUTEXES: &[&str] = &["acquire", "release", "lock", "unlock"];
 const SETS: &[&str] = &["add", "read"];
 
-/// Finds the model by what was asked, which must agree with `kind`.
+/// Detects the model from the operation names and converts the calls. The model must match `kind`.
 pub(super) fn history(source: &Source, calls: &[Call<'_>], kind: Option<Kind>) -> Read {
     let asks = |call: &Call<'_>, family: &[&str]| family.contains(&&call.asks[..]);
     let has_adds = calls.iter().any(|call| call.asks == "add");
@@ -71,7 +71,7 @@ pub(super) fn history(source: &Source, calls: &[Call<'_>], kind: Option<Kind>) -
     }
 }
 
-/// How values are told apart as bytes: text as it is, unless something else could look the same.
+/// Encodes values as bytes. Strings are quoted only if a non-string value could look the same.
 pub(super) struct Spelling {
     is_quoted: bool,
 }
@@ -109,11 +109,11 @@ pub(super) fn places(calls: &[Call<'_>]) -> Vec<Place> {
     calls.iter().map(|call| Place::at(call.places.0, call.places.1)).collect()
 }
 
-/// What was there before all writes.
+/// The value of a register before any write.
 struct Initial {
-    /// What a read finds then: `nil`, or the empty text of a store that knows no other nothing.
+    /// The result of a read of an unwritten key: `nil`, or `""` if the store returns only strings.
     nothing: Form<'static>,
-    /// Whether somebody writes the same, or deletes, so that it is a value like others.
+    /// Whether a write or delete also produces this value, which makes it an ordinary value.
     is_written: bool,
 }
 
@@ -137,7 +137,7 @@ impl Initial {
         Self { is_written: written(&nothing), nothing }
     }
 
-    /// A value that was found or expected.
+    /// Encodes a read or expected value. Returns `None` if it means that the key is absent.
     fn found(&self, spelling: &Spelling, value: &Form<'_>) -> Option<Bytes> {
         let is_there = self.is_written || *value != self.nothing;
         is_there.then(|| spelling.bytes(value))
@@ -201,7 +201,7 @@ fn registers(source: &Source, calls: &[Call<'_>]) -> Read {
     Ok((Content::History(History::Registers(history)), [before, places(calls)].concat()))
 }
 
-/// To acquire is to swap nothing for something, to release is to take it away.
+/// Models an acquire as a compare-and-swap on an absent key, and a release as a delete.
 fn mutexes(_: &Source, calls: &[Call<'_>]) -> Read {
     use registers::{Input, Output};
     let key = Spelling::keys(calls);
@@ -275,7 +275,7 @@ fn queues(source: &Source, calls: &[Call<'_>]) -> Read {
             ("dequeue", found) => {
                 history.push(call.operation(Input::Dequeue { key }, found.as_ref().map(taken)));
             }
-            // Whoever drains takes one value after the other.
+            // A drain is one dequeue per value.
             (_, Some(Form::List(drained))) => {
                 let one = |it| call.operation(Input::Dequeue { key: key.clone() }, Some(taken(it)));
                 history.extend(drained.iter().map(one));

@@ -1,4 +1,4 @@
-//! Transactions as Elle's users write them, and what is one without saying so.
+//! Reads transactions in Elle's format, and sets, which are modeled as transactions.
 //!
 //! ```text
 //! {:process 0, :type :ok, :f :txn, :value [[:append :x 1] [:r :y [1 2]]]}
@@ -17,10 +17,10 @@ use crate::recording::{Content, Place};
 use crate::source::Source;
 use crate::transactions::{Input, Output, Step};
 
-/// What a set of so many members and reads may come to: each read is asked about each member.
+/// Limit on reads times members of a set history, because each read checks each member.
 const MAX_STEPS: usize = 20_000_000;
 
-/// The parts of `[:append :x 1]`; a read may say nothing of what it will find.
+/// Splits a step such as `[:append :x 1]`. A read may omit its value.
 fn parts<'a, 'b>(step: &'a Form<'b>) -> Option<(&'a str, &'a Form<'b>, &'a Form<'b>)> {
     match step {
         Form::List(parts) => match &parts[..] {
@@ -41,7 +41,7 @@ fn steps<'a, 'b>(value: &'a Form<'b>) -> &'a [Form<'b>] {
     }
 }
 
-/// What a read found: a list, a value, or nothing.
+/// Returns the result of a read as a slice of zero or more values.
 fn found<'a, 'b>(value: &'a Form<'b>) -> &'a [Form<'b>] {
     match value {
         Form::Nil => &[],
@@ -98,7 +98,7 @@ pub(super) fn transactions(
     Ok((Content::Transactions(history), places(calls)))
 }
 
-/// What was added, or found.
+/// Returns the member that a call added, or the members that it read.
 fn members<'a, 'b>(call: &'a Call<'b>) -> &'a [Form<'b>] {
     match &call.found {
         _ if call.asks == "add" => std::slice::from_ref(&call.value),
@@ -107,8 +107,8 @@ fn members<'a, 'b>(call: &'a Call<'b>) -> &'a [Form<'b>] {
     }
 }
 
-/// A set is as many lists as it has members, each with one element or none: who adds appends, and who reads the set
-/// reads all lists at once.
+/// Models a set as one list per member, each with at most one element. An add appends to one list.
+/// A read reads all lists atomically.
 pub(super) fn sets(
     source: &Source,
     calls: &[Call<'_>],
@@ -116,7 +116,7 @@ pub(super) fn sets(
     let is_add = |call: &&Call<'_>| call.asks == "add";
     let all: Vec<_> = calls.iter().flat_map(members).collect();
     let (values, keys) = (Spelling::of(all.iter().copied()), Spelling::keys(calls));
-    // By set, its members.
+    // For each set, maps each member to the key of its list.
     let mut sets = BTreeMap::<Bytes, BTreeMap<Bytes, Bytes>>::new();
     for call in calls {
         let set = keys(call);

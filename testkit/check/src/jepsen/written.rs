@@ -1,4 +1,4 @@
-//! Events as they stand in the file, for people who look for them there.
+//! Quotes events as the file spells them, so that users can find them there.
 
 use clojure_reader::edn;
 use serde_json::Value;
@@ -7,18 +7,18 @@ use super::events::{Kind, words};
 use crate::form::{self, Form, Notation};
 use crate::source::Source;
 
-/// One event in its own words.
+/// The fields of one event, as spelled in the file.
 struct Said {
     process: String,
     kind: String,
     asks: String,
     key: Option<String>,
     value: Option<String>,
-    /// The first of a value that is a pair.
+    /// The first element, if the value is a pair.
     first: Option<String>,
 }
 
-/// Who asked, and what, with the answer if there was one.
+/// Returns the process and the text of an operation, including its response if there was one.
 pub(crate) fn written(
     source: &Source,
     notation: Notation,
@@ -35,7 +35,7 @@ pub(crate) fn written(
     Some((asked.process, format!("{}{fate}", words.join(" "))))
 }
 
-/// The key that an event is about, where keys are.
+/// Returns the key of an event in a history that has keys.
 pub(crate) fn key(source: &Source, notation: Notation, place: usize) -> Option<String> {
     let said = Said::at(source, notation, place)?;
     said.key.or(said.first)

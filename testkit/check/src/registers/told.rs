@@ -1,4 +1,4 @@
-//! Answers as people write them: what a get found may stand by itself, and `null` is nothing.
+//! Lenient parsing of responses. A get's result may be a bare value, and `null` means no such key.
 
 use std::fmt;
 
@@ -42,7 +42,7 @@ struct Entry {
     revision: Option<u64>,
 }
 
-/// A list is nothing that a register holds, though it would do for the fields of an entry.
+/// Parses a get's result. Rejects arrays, which serde would accept as the fields of an `Entry`.
 fn found<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Found, D::Error> {
     let found = Value::deserialize(deserializer)?;
     let refuse = || D::Error::custom(format!("{found} is not {FOUND}"));

@@ -1,8 +1,9 @@
-//! Which write made what an operation on a register found.
+//! Determines which write produced the value that a register operation observed.
 //!
-//! A value is what a put or a compare-and-swap wrote, and what was appended since. So a value that can
-//! be cut into such pieces in one way only, each written once, tells all of them, in order. Deletions
-//! are not told apart by what is found after them: then the versions are not complete.
+//! A value consists of what a put or compare-and-swap wrote, followed by later appends. If each
+//! piece was written once and the value splits into pieces in only one way, it identifies all those
+//! writes, in order. Reads cannot distinguish deletions, so the versions are incomplete if there
+//! are any.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -15,7 +16,7 @@ use crate::versions::{Change, Contradiction, Shown, Unclear, Version, Versions};
 
 type Asked<'a> = &'a Operation<Input, Output>;
 
-/// What was written, and by whom.
+/// The written pieces, each with the operation that wrote it.
 struct Pieces {
     writers: HashMap<Bytes, usize>,
     lengths: BTreeSet<usize>,
@@ -23,7 +24,7 @@ struct Pieces {
     has_deletions: bool,
 }
 
-/// Which version each operation found and made.
+/// Determines the version that each operation read and wrote.
 pub(super) fn versions(operations: &[Asked<'_>]) -> Result<Versions, Unclear> {
     let pieces = Pieces::of(operations)?;
     let mut shown = Shown::new(operations.len());
@@ -36,7 +37,8 @@ pub(super) fn versions(operations: &[Asked<'_>]) -> Result<Versions, Unclear> {
             pieces.take_in(place, operation, operations, &mut shown)?;
         }
     }
-    // One that was seen did happen, and so found what it expected; that may show others.
+    // An observed compare-and-swap succeeded, so it read its expected value. That may confirm
+    // others.
     while let Some(happened) = doubtful.iter().position(|place| shown.is_read(*place)) {
         let place = doubtful.swap_remove(happened);
         pieces.take_in(place, operations[place], operations, &mut shown)?;
@@ -84,7 +86,7 @@ impl Pieces {
         Ok(pieces)
     }
 
-    /// What one operation shows.
+    /// Records in `shown` what one operation read and wrote.
     fn take_in(
         &self,
         place: usize,
@@ -118,7 +120,7 @@ impl Pieces {
         })
     }
 
-    /// The operation `place` found these pieces, one after the other.
+    /// Records that the operation `place` observed the writes in `cut`, in that order.
     fn put_in_order(
         &self,
         place: usize,
@@ -147,7 +149,7 @@ impl Pieces {
         }
     }
 
-    /// The operation, and all whose writes it shows.
+    /// Returns the operation and all writes that it observed.
     fn behind(&self, place: usize, operations: &[Asked<'_>]) -> Vec<usize> {
         let found = match (&operations[place].input, operations[place].output()) {
             (Input::Cas { expect, .. }, _) => expect.as_ref(),
@@ -159,7 +161,8 @@ impl Pieces {
         behind
     }
 
-    /// The writes that made this value, in order; `None` if nothing can have made it.
+    /// Splits `value` into the writes that produced it, in order. `None` if no writes can produce
+    /// it.
     fn cut(
         &self,
         value: Option<&Bytes>,
@@ -169,7 +172,7 @@ impl Pieces {
         if !self.has_appends {
             return Ok(self.writers.get(value).map(|write| vec![*write]));
         }
-        // For each length of the value: in how many ways it can be cut so far, and the last piece.
+        // For each prefix length: the number of ways to split the prefix, and its last piece.
         let mut ways = vec![(0u8, 0usize); value.len() + 1];
         ways[0].0 = 1;
         for begin in 0..value.len() {
@@ -208,12 +211,12 @@ impl Pieces {
     }
 }
 
-/// Whether it is a compare-and-swap of which nobody knows whether it found what it expected.
+/// Whether the operation is a compare-and-swap with an unknown outcome.
 fn is_doubtful(operation: Asked<'_>) -> bool {
     operation.returned.is_none() && matches!(operation.input, Input::Cas { .. })
 }
 
-/// What the write adds.
+/// Returns the bytes that the operation writes.
 fn piece<'a>(operation: Asked<'a>) -> &'a [u8] {
     match &operation.input {
         Input::Put { value, .. } | Input::Append { value, .. } | Input::Cas { value, .. } => value,

@@ -1,8 +1,9 @@
-//! What must come before what in every sequential order, where the values tell who read from whom.
+//! Derives the precedence edges that every sequential order must respect, given the reads-from
+//! relation.
 //!
-//! Beside each client's order, and writes before those who read them: whoever comes before a read, and
-//! wrote the same key, comes before the write that was read; and who comes after that write comes after
-//! the read.
+//! The graph starts with session order and reads-from edges. Two rules add more, for writes to the
+//! key of a read. A write that precedes the read also precedes the write that was read. A write
+//! that follows the write that was read also follows the read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -44,8 +45,8 @@ where
     }
 }
 
-/// The same, with each key in an order that keeps time, if there is one: mostly a history is linearizable
-/// or nearly so, and then these orders agree.
+/// Extends `graph` with an order for each key that follows the recorded times, if the result is
+/// acyclic. Most histories are linearizable or nearly so, and then these orders agree.
 fn with_time<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
@@ -71,9 +72,9 @@ fn with_time<M: Model>(
 struct Saturation<'a> {
     relations: &'a Relations,
     graph: Graph,
-    /// For each write, who found it: those that only read, and the one that wrote the next version.
+    /// For each write: its read-only readers, and the operation that wrote the next version.
     readers: Vec<(Vec<usize>, Option<usize>)>,
-    /// For each write that others only read, a node after all of them.
+    /// For each write with read-only readers, an auxiliary node that follows all of them.
     all_read: Vec<Option<usize>>,
 }
 
@@ -117,7 +118,7 @@ impl<'a> Saturation<'a> {
         saturation
     }
 
-    /// Who found what was there before all writes comes before these.
+    /// Orders the readers of the initial version before all writes of the key.
     fn before_all_writes(&mut self, key: usize, readers: &[usize], direct: Option<usize>) {
         let found = self.graph.node();
         for reader in readers {
@@ -131,7 +132,7 @@ impl<'a> Saturation<'a> {
         direct.iter().for_each(|direct| self.graph.add(found, *direct, FIRST));
     }
 
-    /// Those that only read a version come before the one that made the next.
+    /// Orders the read-only readers of a version before the write of the next version.
     fn before_next(&mut self, write: usize) {
         let (readers, direct) = &self.readers[write];
         if readers.is_empty() {
@@ -145,7 +146,7 @@ impl<'a> Saturation<'a> {
         self.all_read[write] = Some(all);
     }
 
-    /// In a list, what nobody found comes after all that somebody found, and after those who found it.
+    /// Orders the unobserved appends of a list after the observed appends and their readers.
     fn unread_last(&mut self, of_initial: &[(Vec<usize>, Option<usize>)]) {
         for (key, (_, first)) in of_initial.iter().enumerate() {
             let Some(mut last) = *first else { continue };
@@ -161,7 +162,7 @@ impl<'a> Saturation<'a> {
         }
     }
 
-    /// Adds until nothing is left to add.
+    /// Adds edges until a fixed point is reached. Fails with a cycle.
     fn run(mut self) -> Result<Graph, Vec<(usize, Why)>> {
         loop {
             let clocks = self.relations.clocks(&self.graph, &self.graph.sort()?);
@@ -173,7 +174,7 @@ impl<'a> Saturation<'a> {
         }
     }
 
-    /// What must come before what, and does not yet.
+    /// Returns the required edges that the graph does not yet imply.
     fn missing(&self, clocks: &Clocks) -> Vec<(usize, usize, Why)> {
         let mut missing = Vec::new();
         let is_known = |from: usize, to: usize| {
@@ -205,8 +206,8 @@ impl<'a> Saturation<'a> {
     }
 }
 
-/// Whether some order of `graph` is a run of the model: the next is who was asked first, of those of whom
-/// nobody is still to come that found what it overwrites.
+/// Whether a greedy topological order of `graph` is a run of the model. Picks the earliest invoked
+/// operation that does not overwrite a version with pending reads.
 fn is_explained<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
@@ -249,7 +250,7 @@ fn is_explained<M: Model>(
             if own.writes {
                 now[own.key] = node;
             }
-            // The key has changed, or one less is still to come.
+            // The key changed or has one pending read fewer, so retry its parked operations.
             ready.extend(parked[own.key].drain(..).map(|node| (when(node), node)));
         }
         done += 1;

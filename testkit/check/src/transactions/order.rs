@@ -1,9 +1,9 @@
-//! The order of transactions, from what their reads tell.
+//! Infers the order of transactions from their reads.
 //!
-//! Where each element is appended once, a read tells which appends came before it, and in which order; and that
-//! all others on the same list came after it. Together with time, or the order of each client, that is all that an
-//! order must keep: there is one unless something must come before itself. A register that is written once is a list
-//! of one element.
+//! If each element is appended once, a read reveals which appends preceded it, and in which order.
+//! All other appends to that list follow the read. Real time or client order supplies the only
+//! other constraints, so a valid order exists unless they form a cycle. A register that is written
+//! once counts as a list of one element.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -20,7 +20,7 @@ const FOUND: &str = "the next found what it wrote";
 const MISSED: &str = "it did not find what the next wrote";
 const ORDERED: &str = "what it wrote stands before what the next wrote, as was found by";
 
-/// The verdict, if the values tell it.
+/// Returns the verdict if the values determine it.
 pub(super) fn judge(history: &[Transaction], kept: Order) -> Option<Verdict> {
     let lists = Lists::of(history)?;
     let mut graph = Graph::new(history.len());
@@ -35,7 +35,7 @@ pub(super) fn judge(history: &[Transaction], kept: Order) -> Option<Verdict> {
         Ok(order) => order,
         Err(found) => return Some(circle(found, history)),
     };
-    // The order is not taken on trust.
+    // Verify the order by replaying it on the model.
     let mut state = Transactions.initial();
     for place in order.into_iter().filter(|place| *place < history.len()) {
         if lists.happened[place] {
@@ -46,7 +46,7 @@ pub(super) fn judge(history: &[Transaction], kept: Order) -> Option<Verdict> {
     Some(Verdict::Ok)
 }
 
-/// Who ended before another began, through one node for each end.
+/// Adds the real-time edges, through one auxiliary node per end time.
 fn time(history: &[Transaction], graph: &mut Graph) {
     let begins = history.iter().enumerate().map(|(place, it)| (it.invoked, false, place));
     let ends = history
@@ -70,7 +70,7 @@ fn time(history: &[Transaction], graph: &mut Graph) {
     }
 }
 
-/// The order of each client. What was never answered may take effect long after.
+/// Adds the client-order edges. A transaction without a response may take effect much later.
 fn clients(history: &[Transaction], graph: &mut Graph) {
     let mut last = HashMap::new();
     let mut places: Vec<_> = (0..history.len()).collect();
@@ -87,18 +87,18 @@ fn clients(history: &[Transaction], graph: &mut Graph) {
     }
 }
 
-/// What all reads together tell.
+/// The information gathered from all reads and writes.
 struct Lists<'a> {
-    /// Who wrote each element of each key.
+    /// The transaction that wrote each element of each key.
     writers: HashMap<(&'a Bytes, &'a Bytes), usize>,
-    /// By key, the longest list that was found, and by whom.
+    /// For each key, the longest list read and its reader.
     longest: HashMap<&'a Bytes, (&'a [Bytes], usize)>,
-    /// Whether each was answered, or somebody found what it wrote.
+    /// Whether each transaction got a response or had a write observed.
     happened: Vec<bool>,
 }
 
 impl<'a> Lists<'a> {
-    /// Nothing, if something was written twice.
+    /// Returns `None` if an element or a register was written twice.
     fn of(history: &'a [Transaction]) -> Option<Self> {
         let mut writers = HashMap::new();
         let mut written = HashMap::<_, bool>::new();
@@ -135,9 +135,10 @@ impl<'a> Lists<'a> {
         Some(Self { writers, longest, happened })
     }
 
-    /// Notes who comes before whom, unless a single read or two tell nonsense.
+    /// Adds the edges that the reads imply. Fails if one read is impossible or two contradict each
+    /// other.
     fn compare(&self, history: &'a [Transaction], graph: &mut Graph) -> Result<(), Verdict> {
-        // By key, what surely was written, and is in no list.
+        // For each key, the transactions whose writes certainly happened but were never read.
         let mut unread = HashMap::<&Bytes, BTreeSet<usize>>::new();
         for ((key, element), writer) in &self.writers {
             let is_read = self.longest.get(key).is_some_and(|(list, _)| list.contains(element));
@@ -190,7 +191,8 @@ impl<'a> Lists<'a> {
         Ok(())
     }
 
-    /// Why the writer of one element came before that of another, as a list shows that has the first.
+    /// Returns the path from the writer of `one` to the writer of `next`, as proved by a `list`
+    /// that contains `one`.
     fn before(
         &self,
         key: &Bytes,
@@ -207,8 +209,8 @@ impl<'a> Lists<'a> {
     }
 }
 
-/// What each read found besides what its own transaction had written before, which must stand at the end; and the
-/// same as an earlier read of the same key.
+/// Returns each read's result without the transaction's own earlier writes. Returns `None` if those
+/// writes are not at the end, or if the rest differs from an earlier read of the same key.
 fn outside<'a>(input: &Input, found: &'a [Vec<Bytes>]) -> Option<Vec<&'a [Bytes]>> {
     let mut own = HashMap::<&Bytes, Vec<&Bytes>>::new();
     let mut before = HashMap::new();
@@ -234,7 +236,7 @@ fn outside<'a>(input: &Input, found: &'a [Vec<Bytes>]) -> Option<Vec<&'a [Bytes]
     Some(outside)
 }
 
-/// A transaction that found what nobody can have written, or contradicts itself.
+/// The verdict for a transaction that read a value that was never written, or contradicts itself.
 fn alone(place: usize) -> Verdict {
     let evidence = Evidence::Stuck { order: vec![], candidates: vec![place], state: String::new() };
     Verdict::Illegal(Counterexample { about: "all keys".into(), evidence })
