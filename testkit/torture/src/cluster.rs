@@ -1,4 +1,4 @@
-//! The nodes: their files, their processes, and what is done to these.
+//! A local cluster: creates the nodes' files, and starts, signals and stops their processes.
 
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
@@ -26,7 +26,7 @@ use crate::disk::Disk;
 
 type Result<T> = std::result::Result<T, Error>;
 
-/// A cluster of processes that belong to this one, and the network between them.
+/// A cluster of child processes, and the network between them.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     dir: PathBuf,
@@ -34,9 +34,9 @@ pub(crate) struct Cluster {
     described: config::Cluster,
     network: Network,
     processes: Mutex<BTreeMap<u64, Process>>,
-    /// Where each node keeps its data.
+    /// The data directory of each node.
     data: BTreeMap<u64, PathBuf>,
-    /// Disks of their own, if they have some. Taken down after the processes.
+    /// Each node's own disk, if any. Unmounted after the processes are dropped.
     disks: BTreeMap<u64, Disk>,
     _hold: Hold,
 }
@@ -46,13 +46,13 @@ pub(crate) struct Cluster {
 struct Process {
     pid: u32,
     ended: watch::Receiver<Option<ExitStatus>>,
-    /// Whether it may end: somebody told it to, or broke what it needs.
+    /// Whether an exit is expected, because the node was signalled or its data was damaged.
     may_end: bool,
 }
 
 impl Cluster {
-    /// Makes the files of a new cluster in `dir`, with one node to spare; on disks of their own if that is
-    /// wanted and can be done.
+    /// Creates the files of a new cluster in `dir`, with one spare node. If `wants_disks` is set,
+    /// gives each node its own disk, or returns the reason why that failed.
     pub(crate) fn make(
         dir: &Path,
         service: &str,
@@ -112,7 +112,7 @@ impl Cluster {
         Ok((Self::open(dir)?, no_disks))
     }
 
-    /// The cluster that was made in `dir`, with no node started.
+    /// Opens the cluster in `dir` without starting any node.
     pub(crate) fn open(dir: &Path) -> Result<Self> {
         let dir = dir.canonicalize().map_err(cannot_use(dir))?;
         let described = config::Cluster::read(&dir.join(CLUSTER_FILE))?;
@@ -147,12 +147,12 @@ impl Cluster {
         self.described.nodes.iter().map(|member| member.id)
     }
 
-    /// Where a node serves clients.
+    /// The client address of a node.
     pub(crate) fn client(&self, node: u64) -> &str {
         &self.member(node).client
     }
 
-    /// The same, for clients of any service.
+    /// The client and HTTP addresses of a node.
     pub(crate) fn server(&self, node: u64) -> Server {
         let Member { client, http, .. } = self.member(node).clone();
         Server { client, http }
@@ -163,12 +163,12 @@ impl Cluster {
         member.expect("only nodes of this cluster are asked for")
     }
 
-    /// How its servers are called.
+    /// Client options for this cluster.
     pub(crate) fn options(&self) -> Options {
         Options { cluster: Some(ClusterId(self.described.cluster)), ..Options::default() }
     }
 
-    /// Where a node keeps its data.
+    /// The data directory of a node.
     pub(crate) fn data(&self, node: u64) -> &Path {
         &self.data[&node]
     }
@@ -188,7 +188,7 @@ impl Cluster {
         layout::node_file(&self.dir, node)
     }
 
-    /// Starts a node. What it says goes on at the end of its file.
+    /// Starts a node. Its stderr is appended to its log file.
     pub(crate) fn start(&self, node: u64) -> Result<()> {
         let log = layout::log_file(&self.dir, node);
         let cannot = |error: std::io::Error| {
@@ -202,7 +202,7 @@ impl Cluster {
         let pid = child.id().expect("it has not been waited for");
         let (tell, ended) = watch::channel(None);
         tokio::spawn(async move {
-            // Nobody else waits for it, so waiting cannot fail.
+            // No other task waits for this child, so waiting cannot fail.
             let status = child.wait().await.unwrap_or_default();
             tell.send_replace(Some(status));
         });
@@ -222,19 +222,19 @@ impl Cluster {
             && process.ended.borrow().is_none()
             && let Some(pid) = Pid::from_raw(process.pid as i32)
         {
-            // It may be ending by itself just now.
+            // The process may be exiting right now.
             kill_process(pid, signal).ok();
         }
     }
 
-    /// From now on it is no surprise if this node ends.
+    /// Marks an exit of this node as expected.
     pub(crate) fn let_end(&self, node: u64) {
         if let Some(process) = self.lock().get_mut(&node) {
             process.may_end = true;
         }
     }
 
-    /// Waits until a node, which may end, has; how.
+    /// Waits for a node to exit and returns its status.
     pub(crate) async fn ended(&self, node: u64) -> Option<ExitStatus> {
         let mut process = self.lock().get(&node)?.clone();
         let status = *process.ended.wait_for(Option::is_some).await.ok()?;
@@ -249,7 +249,7 @@ impl Cluster {
         self.ended(node).await
     }
 
-    /// A node that ended though it had no reason to, and what it said last.
+    /// Describes a node that exited unexpectedly, if there is one.
     pub(crate) fn casualty(&self) -> Option<String> {
         let processes = self.lock();
         let (node, process) = processes
@@ -258,7 +258,7 @@ impl Cluster {
         Some(self.obituary(*node, (*process.ended.borrow())?))
     }
 
-    /// How a node ended, in words, and what it said last.
+    /// Describes a node's exit status and its last log line.
     pub(crate) fn obituary(&self, node: u64, status: ExitStatus) -> String {
         let how = match (status.code(), status.signal()) {
             (Some(code), _) => format!("exit code {code}"),
@@ -269,14 +269,14 @@ impl Cluster {
         format!("node {node} ended with {how}: {said}")
     }
 
-    /// Runs a command about this cluster, as people do.
+    /// Runs a `synod` command against this cluster.
     pub(crate) async fn synod(&self, arguments: &[&str]) -> std::io::Result<Output> {
         let mut command = self.program();
         command.env("SYNOD_CLUSTER", self.dir.join(CLUSTER_FILE)).args(arguments);
         command.kill_on_drop(true).output().await
     }
 
-    /// Asks all nodes to stop, and waits until they have.
+    /// Sends SIGTERM to all nodes and waits until they exit.
     pub(crate) async fn stop(&self) {
         for node in self.running() {
             self.let_end(node);
@@ -288,10 +288,10 @@ impl Cluster {
         }
     }
 
-    /// This program, in the cluster's directory, knowing of no other cluster.
+    /// A command that runs this executable in the cluster's directory.
     fn program(&self) -> Command {
         let mut command = Command::new(&self.program);
-        // Ctrl-C is for this process; it passes on what it means.
+        // A separate process group keeps Ctrl-C from reaching the child directly.
         command.current_dir(&self.dir).stdin(Stdio::null()).process_group(0);
         command
     }
@@ -309,9 +309,9 @@ impl Drop for Cluster {
     }
 }
 
-/// Makes a disk for each node, or none at all and says why.
+/// Creates a disk for each node. On failure, removes them all and returns the reason.
 fn make_disks(dir: &Path, count: u64) -> std::result::Result<(), String> {
-    // Whoever opens the cluster mounts them anew.
+    // `Cluster::open` mounts them again.
     let made =
         (1..=count).try_for_each(|node| Disk::make(&image(dir, node), &mount(dir, node)).map(drop));
     if made.is_err() {

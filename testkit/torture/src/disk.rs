@@ -1,5 +1,5 @@
-//! A disk of its own for each node: a file with a file system in it, mounted, where the system lets us. It can be
-//! filled to the last byte, and made to stand still (frozen), with nobody else's files on it.
+//! A private disk for each node: a loop-mounted image file, if the system permits mounting. The
+//! disk can be filled or frozen without affecting other files.
 
 use std::fs::File;
 use std::io;
@@ -12,17 +12,17 @@ use rustix::io::Errno;
 /// Beside the 256 MiB that a node keeps free by default, room for its log and snapshots. The file is sparse.
 const SIZE_BYTES: u64 = 1 << 30;
 
-/// The least that a file system gives.
+/// The file system's smallest unit of allocation.
 const BLOCK_BYTES: u64 = 4096;
 
-/// A mounted file system. Taken down when dropped.
+/// A mounted file system. Unmounted on drop.
 #[derive(Debug)]
 pub(crate) struct Disk {
     mount: PathBuf,
 }
 
 impl Disk {
-    /// Makes one in the file `image` and mounts it at `mount`.
+    /// Creates a file system in the file `image` and mounts it at `mount`.
     pub(crate) fn make(image: &Path, mount: &Path) -> Result<Self, String> {
         let file = File::create_new(image).map_err(|error| error.to_string())?;
         file.set_len(SIZE_BYTES).map_err(|error| error.to_string())?;
@@ -30,10 +30,11 @@ impl Disk {
         Self::open(image, mount)
     }
 
-    /// Mounts the one in the file `image` at `mount`.
+    /// Mounts the file system in the file `image` at `mount`.
     pub(crate) fn open(image: &Path, mount: &Path) -> Result<Self, String> {
         std::fs::create_dir_all(mount).map_err(|error| error.to_string())?;
-        // An earlier torture may have been ended by force; else it is not there.
+        // A killed earlier run may have left the disk mounted and frozen. Otherwise these commands
+        // fail.
         run("fsfreeze", &["-u".as_ref(), mount]).ok();
         run("umount", &[mount]).ok();
         run("mount", &["-o".as_ref(), "loop".as_ref(), image, mount])?;
@@ -42,7 +43,7 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Takes all that is left, without writing to it.
+    /// Allocates all free space to a ballast file, without writing data.
     pub(crate) fn fill(&self) -> io::Result<()> {
         let ballast = File::create(self.ballast())?;
         let (mut taken, mut piece) = (0, SIZE_BYTES);
@@ -56,18 +57,18 @@ impl Disk {
         Ok(())
     }
 
-    /// Gives it all back.
+    /// Releases the space taken by `fill`.
     pub(crate) fn free(&self) {
-        // It is only there while the disk is full.
+        // The ballast file exists only while the disk is full.
         std::fs::remove_file(self.ballast()).ok();
     }
 
-    /// From now on whoever writes or syncs waits.
+    /// Blocks all writes and syncs until `thaw`.
     pub(crate) fn freeze(&self) -> Result<(), String> {
         run("fsfreeze", &["-f".as_ref(), &self.mount])
     }
 
-    /// Whoever waits goes on.
+    /// Unblocks writes and syncs.
     pub(crate) fn thaw(&self) -> Result<(), String> {
         run("fsfreeze", &["-u".as_ref(), &self.mount])
     }
@@ -79,7 +80,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // Frozen or not; lazily, should a process still be ending on it.
+        // Thaw in case the disk is frozen. Unmount lazily in case a process still uses it.
         self.thaw().ok();
         run("umount", &["-l".as_ref(), &self.mount]).ok();
     }

@@ -1,21 +1,22 @@
-//! Why a torture could not begin, or go on.
+//! Errors that prevent a torture run from starting or continuing.
 
 use std::fmt;
 
-/// What is in the way. That a cluster is not sound is no error but a [`Verdict`](crate::Verdict).
+/// An error of the test harness. A faulty cluster is reported as a [`Verdict`](crate::Verdict)
+/// instead.
 #[derive(Debug)]
 pub enum Error {
-    /// The files, addresses or processes of the cluster.
+    /// A problem with the files, addresses or processes of the cluster.
     Cluster(synod_cluster::Error),
     /// No server answers.
     Unreachable(String),
-    /// The cluster did not serve before anything was broken.
+    /// The cluster was unhealthy before any fault was injected.
     NotWell(String),
     /// The report could not be written.
     Untold(String),
 }
 
-/// What a step of a torture came to.
+/// The result type of this crate.
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl fmt::Display for Error {

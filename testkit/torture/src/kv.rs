@@ -1,9 +1,9 @@
-//! The key-value store under torture.
+//! The torture workload for the key-value store.
 //!
-//! Clients put, append, delete, swap and read keys. A *pair* is two keys that are only written together, by
-//! transactions, and only read together: it is judged as one register, by the name that both begin with, and whoever
-//! finds two different values in it has found a violation. Watchers are told of everything that happens to all keys,
-//! and all replicas must hold the same in the end.
+//! Clients put, append, delete, swap and read keys. A *pair* is two keys that are only written
+//! together, by transactions, and only read together. It is checked as one register, named by the
+//! common prefix. Two different values in a pair are a violation. Watchers receive all changes of
+//! all keys, and all replicas must be equal at the end.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,38 +24,38 @@ mod watchers;
 
 use watchers::{Heard, Watchers};
 
-/// How long clients wait for an answer: some give up while others are still served.
+/// Client timeouts. They differ so that some clients give up while others are still served.
 const PATIENCE_MS: [u64; 3] = [500, 1_500, 5_000];
 
-/// How long the client waits that reads everything in the end.
+/// Timeout of the client that does the final reads.
 const LAST_PATIENCE_MS: u64 = 10_000;
 
-/// The store for one round.
+/// The key-value workload of one round.
 pub(crate) struct Kv {
-    /// What the names of all keys begin with.
+    /// The prefix of all keys.
     prefix: String,
     keys: u64,
     options: Options,
     watchers: Mutex<Option<Watchers>>,
-    /// What watchers were told.
+    /// The events that the watchers received.
     heard: Mutex<Vec<Heard>>,
-    /// A pair of keys that did not hold the same.
+    /// Description of the first pair whose keys differed.
     torn: Mutex<Option<String>>,
 }
 
-/// What a client keeps in mind.
+/// The state of one client.
 pub(crate) struct Client {
     number: u64,
-    /// How many calls it has made.
+    /// Number of calls made.
     count: u64,
-    /// What it has just read.
+    /// The key and value of the latest read.
     read: Option<(Bytes, Option<Bytes>)>,
-    /// What it reads in the end.
+    /// The keys that remain for the final reads.
     left: VecDeque<Bytes>,
 }
 
 impl Kv {
-    /// Clients of so many keys, whose names begin with `prefix`.
+    /// Creates a workload on `keys` keys that start with `prefix`.
     pub(crate) fn new(prefix: String, keys: u64, options: Options) -> Self {
         let (watchers, heard, torn) = (Mutex::default(), Mutex::default(), Mutex::default());
         Self { prefix, keys, options, watchers, heard, torn }
@@ -70,7 +70,7 @@ impl Kv {
         self.keys.div_ceil(4)
     }
 
-    /// What both keys of a pair begin with.
+    /// The common prefix of both keys of a pair.
     fn pair(&self, pair: u64) -> Bytes {
         format!("{}pair-{pair}/", self.prefix).into()
     }
@@ -113,7 +113,8 @@ impl Workload for Kv {
         let serial = (client.count << 10 | client.number) as usize;
         client.count += 1;
         let key = self.key(dice.below(self.keys));
-        // What it has just read it may swap, if nobody was faster.
+        // A compare-and-swap expects the value just read, and succeeds unless another client wrote
+        // first.
         let read = client.read.take();
         match dice.below(12) {
             0..3 => Input::Get { key },
@@ -238,7 +239,7 @@ impl Service for Kv {
     }
 
     async fn clean(&self, clerk: &Clerk) {
-        // What cannot be deleted now stays: it is little, and nobody uses these names again.
+        // Ignore failures: the leftovers are small, and these keys are never reused.
         let (start, end) = (Bytes::from(self.prefix.clone()), after(self.prefix.as_bytes()));
         if let Ok(range) = clerk.range(start, Some(end), u64::MAX).await {
             for (key, _) in range.entries {
@@ -252,17 +253,17 @@ fn addresses(servers: &[Server]) -> Vec<String> {
     servers.iter().map(|server| server.client.clone()).collect()
 }
 
-/// Whether this is the name of a pair.
+/// Whether `key` names a pair.
 fn is_pair(key: &Bytes) -> bool {
     key.ends_with(b"/")
 }
 
-/// The first name behind all that begin with `prefix`. Names are ASCII.
+/// An exclusive upper bound for all keys that start with `prefix`. Keys are ASCII.
 fn after(prefix: &[u8]) -> Bytes {
     [prefix, b"\x7f"].concat().into()
 }
 
-/// A read that was not answered says nothing.
+/// Maps a failed read to `NotDone`, because reads have no effect.
 fn read(result: Result<Output, ReadError>) -> Outcome<Output> {
     result.map_or_else(|error| Outcome::NotDone(error.to_string()), Outcome::Done)
 }

@@ -1,24 +1,27 @@
-//! The torture of clusters of real processes: what `synod torture` does.
+//! Fault injection on clusters of real processes. This crate implements `synod torture`.
 //!
-//! It goes in rounds. In each, clients call all servers while the [nemesis](Kind) strikes, each kind of fault by
-//! itself, so that they overlap; what they do together stays within what the protocol survives. Then everything is
-//! mended. The cluster must be well within a bound, all nodes must hold the same, one order must explain all that
-//! the clients saw, and watchers must have been told of it. What was seen is forgotten after that, so that hours
-//! take no more memory than minutes; what remains is a [`Report`], from which a torture that was ended goes on.
+//! A run consists of rounds. In each round, clients call all servers while the [nemesis](Kind)
+//! injects faults. Each kind of fault runs independently, so faults overlap, but together they stay
+//! within what the protocol tolerates. Then all faults are healed. The cluster must recover within
+//! a time limit, all nodes must hold the same data, the client history must be linearizable, and
+//! watchers must have received every write. The history is then discarded, so that long runs need
+//! no more memory than short ones. Only a [`Report`] is kept, from which an interrupted run can
+//! resume.
 //!
-//! | part | what it is |
+//! | part | purpose |
 //! |---|---|
-//! | [`Torture`] | rounds, one after the other |
-//! | `round` | clients at work, faults, repair, judgement |
-//! | [`Subject`], `service` | the services, and what one shows to be tortured |
+//! | [`Torture`] | runs the rounds |
+//! | `round` | one round: load, faults, recovery, checks |
+//! | [`Subject`], `service` | the supported services, and the trait that they implement |
 //! | `kv`, `store` | the key-value store, the tunable store |
-//! | `load`, `verdict` | its clients, and what is judged of what they saw |
-//! | `nemesis`, `nodes` | what goes wrong, and whom it may hit |
-//! | `cluster`, `disk` | processes of our own, and what is done to them |
-//! | [`Timeline`], [`Report`] | what happened when, and what it comes to |
+//! | `load`, `verdict` | the clients, and the checks of their history |
+//! | `nemesis`, `nodes` | the faults, and the nodes that they may affect |
+//! | `cluster`, `disk` | the child processes and their disks |
+//! | [`Timeline`], [`Report`] | statistics and faults over time, and the summary |
 //!
-//! The nodes are children of this process, and reach each other through [`synod_network`]. A cluster that runs elsewhere
-//! can be attached to: then clients and judges work as ever, and the only fault is that leadership moves.
+//! The nodes are children of this process, and reach each other through [`synod_network`]. A run
+//! can also attach to an external cluster. Clients and checkers then work as usual, but the only
+//! fault is leadership transfer.
 
 mod cluster;
 mod disk;

@@ -1,7 +1,7 @@
-//! Clients that make one call after the other and write down every answer.
+//! Clients that make calls sequentially and record every response.
 //!
-//! Each is connected through another server. A call that was surely not done is left out of the history; one of
-//! unknown fate stands without an end.
+//! The clients start at different servers. A call that certainly had no effect is omitted from the
+//! history. A call with an unknown outcome is recorded without a return.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,16 +21,16 @@ use crate::timeline::{End, Timeline};
 #[cfg(test)]
 mod tests;
 
-/// What clients do.
+/// Settings of the client load.
 #[derive(Clone, Debug)]
 pub(crate) struct Habits {
     pub(crate) clients: u64,
-    /// How many calls a second all of them together aim at.
+    /// Target rate of all clients together, in calls per second.
     pub(crate) rate: u64,
     pub(crate) seed: u64,
 }
 
-/// Clients at work.
+/// The running clients.
 pub(crate) struct Load<S: Service> {
     shared: Arc<Shared<S>>,
     clients: JoinSet<()>,
@@ -42,16 +42,16 @@ struct Shared<S: Service> {
     service: Arc<S>,
     begin: Instant,
     timeline: Timeline,
-    /// How long a client rests after a call, at the most.
+    /// Maximum pause of a client after a call.
     rest: Duration,
     stop: AtomicBool,
     calls: Mutex<Calls<S>>,
-    /// When the last write that was done was asked for, in nanoseconds.
+    /// Invocation time of the newest completed write, in nanoseconds.
     newest_write: watch::Sender<u64>,
 }
 
 impl<S: Service> Load<S> {
-    /// Connects all clients to the servers at these addresses, and lets them begin.
+    /// Connects all clients to `servers` and starts them.
     pub(crate) async fn start(
         service: &Arc<S>,
         servers: Vec<Server>,
@@ -95,7 +95,7 @@ impl<S: Service> Load<S> {
         Ok(Self { shared, clients, servers, connections })
     }
 
-    /// Waits until a write is done that is asked for from now on.
+    /// Waits for the completion of a write that is invoked after this call.
     pub(crate) async fn next_write(&self) {
         let now = self.shared.now();
         let mut newest = self.shared.newest_write.subscribe();
@@ -111,10 +111,10 @@ impl<S: Service> Load<S> {
         self.shared.timeline.close();
     }
 
-    /// Has one more client see all that is left.
+    /// Runs one more client, which observes the final state.
     ///
     /// # Errors
-    /// Why it does not, if a call of its own is not done.
+    /// The reason, if that client cannot connect or one of its calls fails.
     pub(crate) async fn see_all(&mut self) -> std::result::Result<(), String> {
         let Shared { service, .. } = &*self.shared;
         let connection = Arc::new(service.connect(&self.servers, LAST).await?);
@@ -135,7 +135,7 @@ impl<S: Service> Load<S> {
         &self.connections
     }
 
-    /// Ends all connections, and gives back what was called.
+    /// Closes all connections and returns the recorded calls.
     pub(crate) async fn finish(self) -> Calls<S> {
         let Shared { service, .. } = &*self.shared;
         if let Some(last) = self.connections.last() {
@@ -154,7 +154,7 @@ impl<S: Service> Shared<S> {
         self.begin.elapsed().as_nanos() as u64
     }
 
-    /// Makes a call, and writes it down.
+    /// Makes a call and records it.
     async fn call(
         &self,
         connection: &S::Connection,

@@ -1,7 +1,8 @@
-//! The nemesis: what goes wrong. Kinds of faults, each let loose by itself, so that they overlap.
+//! The nemesis, which injects faults. Each kind of fault runs in its own task, so faults overlap.
 //!
-//! A seed decides when each kind strikes, whom, how and for how long; what the machine makes of it differs
-//! from run to run. Every fault mends what it broke, early if it is time to, before it ends.
+//! A seed determines the time, target, variant and duration of each fault. The effects still differ
+//! from run to run. Every fault heals its damage before it ends, and ends early when the round
+//! does.
 
 use std::fmt;
 use std::sync::Arc;
@@ -37,7 +38,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Each with its name and what it is.
+    /// All kinds, with names and descriptions.
     pub const ALL: [(Self, &'static str, &'static str); 10] = [
         (Self::Kill, "kill", "kill -9, of one node, the leader or all, and started again"),
         (Self::Stop, "stop", "Suspended (SIGSTOP), and woken up"),
@@ -71,25 +72,25 @@ impl Kind {
         ),
     ];
 
-    /// Those that strike unless others are named.
+    /// The kinds that are enabled by default.
     #[must_use]
     pub fn usual() -> Vec<Self> {
         Self::ALL.iter().map(|(kind, ..)| *kind).filter(|kind| *kind != Self::Disk).collect()
     }
 
-    /// What it is called.
+    /// The name of this kind.
     #[must_use]
     pub fn name(self) -> &'static str {
         Self::ALL[self as usize].1
     }
 
-    /// What it is.
+    /// A description of this kind.
     #[must_use]
     pub fn words(self) -> &'static str {
         Self::ALL[self as usize].2
     }
 
-    /// How long it rests before it strikes again, on average.
+    /// Mean pause between two faults of this kind.
     fn gap(self) -> Duration {
         Duration::from_millis(match self {
             Self::Kill => 5_000,
@@ -105,7 +106,7 @@ impl Kind {
         })
     }
 
-    /// Whether it needs processes of our own.
+    /// Whether this kind needs control of the node processes.
     pub(super) fn needs_processes(self) -> bool {
         self != Self::Lead
     }
@@ -117,11 +118,11 @@ impl fmt::Display for Kind {
     }
 }
 
-/// Faults under way.
+/// The running fault tasks.
 pub(super) struct Nemesis(JoinSet<Result<(), Verdict>>);
 
 impl Nemesis {
-    /// Lets these kinds loose until it is calm.
+    /// Starts injecting faults of these kinds, until the target is set to calm.
     pub(super) fn start(target: &Arc<Target>, kinds: &[Kind], seed: u64) -> Self {
         target.set_calm(false);
         let mut set = JoinSet::new();
@@ -132,7 +133,7 @@ impl Nemesis {
         Self(set)
     }
 
-    /// Waits until one of them finds what must not be, if any does.
+    /// Waits until a fault task detects a failure. Never returns otherwise.
     pub(super) async fn found(&mut self) -> Verdict {
         while let Some(ended) = self.0.join_next().await {
             if let Err(found) = ended.expect("a fault does not panic") {
@@ -142,7 +143,7 @@ impl Nemesis {
         std::future::pending().await
     }
 
-    /// Waits until all of them have mended what they broke.
+    /// Waits until all fault tasks have healed their faults and ended.
     pub(super) async fn ended(&mut self) -> Result<(), Verdict> {
         while let Some(ended) = self.0.join_next().await {
             ended.expect("a fault does not panic")?;
@@ -151,7 +152,7 @@ impl Nemesis {
     }
 }
 
-/// Strikes again and again until it is calm.
+/// Injects faults of one kind repeatedly, until the target is set to calm.
 async fn rage(target: Arc<Target>, kind: Kind, mut random: Random) -> Result<(), Verdict> {
     loop {
         let gap = random.duration(kind.gap() / 4, kind.gap() * 7 / 4);
@@ -174,7 +175,7 @@ async fn rage(target: Arc<Target>, kind: Kind, mut random: Random) -> Result<(),
     }
 }
 
-/// A number of milliseconds, short ones as likely as long ones.
+/// Draws a duration between the bounds, roughly uniform on a logarithmic scale.
 fn span(random: &mut Random, least_ms: u64, most_ms: u64) -> Duration {
     let doublings = (most_ms / least_ms).ilog2();
     let least_ms = least_ms << random.below(u64::from(doublings) + 1);

@@ -1,27 +1,27 @@
-//! Which nodes are in whose hands, and how many more may be broken for good.
+//! Tracks which nodes are reserved by a fault, and how many more may lose their data.
 //!
-//! Nodes may be killed, suspended and cut off in any number: their disks remember. What a disk has lost
-//! others must have, so only a minority may be without its data at a time, and a node counts as without
-//! until the group has taken it in again and it has caught up.
+//! Any number of nodes may be killed, suspended or partitioned, because their data survives. Lost
+//! data must still exist on other nodes, so only a minority may be without data at a time. A node
+//! counts as without data until it has rejoined and caught up.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use synod_engine::Random;
 
-/// The nodes, and what is done to them. Clones share it.
+/// The membership and reservations of the nodes. Clones share the state.
 #[derive(Clone, Debug)]
 pub(super) struct Nodes(Arc<Mutex<State>>);
 
 #[derive(Debug)]
 struct State {
-    /// Those that belong to the group.
+    /// The members of the group.
     members: BTreeSet<u64>,
-    /// Those that a fault has in its hands.
+    /// The nodes reserved by a fault.
     taken: BTreeSet<u64>,
-    /// Those without their data.
+    /// The nodes that have lost their data.
     without_data: BTreeSet<u64>,
-    /// How many may be without it at a time.
+    /// Maximum size of `without_data`.
     may_lack: usize,
 }
 
@@ -33,7 +33,7 @@ impl Nodes {
         Self(Arc::new(Mutex::new(State { members, taken, without_data, may_lack })))
     }
 
-    /// Those that belong to the group.
+    /// The members of the group.
     pub(super) fn members(&self) -> Vec<u64> {
         self.lock().members.iter().copied().collect()
     }
@@ -48,14 +48,14 @@ impl Nodes {
         self.lock().members.remove(&node);
     }
 
-    /// Takes this member, if it is free.
+    /// Reserves this member, if it is free.
     pub(super) fn take(&self, node: u64) -> Option<Taken> {
         let mut nodes = self.lock();
         let is_free = nodes.members.contains(&node) && nodes.taken.insert(node);
         is_free.then(|| Taken { nodes: self.clone(), node, without_data: false })
     }
 
-    /// Takes any member that is free.
+    /// Reserves a random free member.
     pub(super) fn take_any(&self, random: &mut Random) -> Option<Taken> {
         let free: Vec<u64> = {
             let nodes = self.lock();
@@ -65,7 +65,7 @@ impl Nodes {
         self.take(free[place])
     }
 
-    /// Takes all members that are free.
+    /// Reserves all free members.
     pub(super) fn take_all(&self) -> Vec<Taken> {
         self.members().into_iter().filter_map(|node| self.take(node)).collect()
     }
@@ -75,7 +75,7 @@ impl Nodes {
     }
 }
 
-/// A node in somebody's hands; free again, and whole, when this is dropped.
+/// The reservation of a node. On drop, the node counts as free and as having its data.
 #[derive(Debug)]
 pub(super) struct Taken {
     nodes: Nodes,
@@ -84,7 +84,8 @@ pub(super) struct Taken {
 }
 
 impl Taken {
-    /// Whether this node may lose its data; then it counts as without until it is given back.
+    /// Requests permission for this node to lose its data. If granted, it counts as without data
+    /// until the reservation is dropped.
     pub(super) fn lose_data(&mut self) -> bool {
         let mut nodes = self.nodes.lock();
         self.without_data = nodes.without_data.len() < nodes.may_lack;

@@ -1,4 +1,4 @@
-//! What a torture comes to: a file that it can be resumed from, and a page for people.
+//! The report of a torture run: a JSON file from which the run can resume, and an HTML page.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,36 +18,36 @@ use crate::service::Subject;
 mod chart;
 mod page;
 
-/// The version written; the only one read.
+/// The format version. No other version is written or read.
 const VERSION: u32 = 1;
 
-/// All of it.
+/// The settings and results of a torture run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Report {
-    /// Of this file.
+    /// The version of the file format.
     pub version: u32,
-    /// Of this program.
+    /// The version of the program.
     pub synod: String,
-    /// What is tortured.
+    /// The service under test.
     #[serde(default)]
     pub service: Subject,
-    /// `None` if the cluster is not ours.
+    /// The replicated log in use. `None` for an external cluster.
     pub engine: Option<EngineName>,
-    /// How many nodes founded it, or were named.
+    /// Number of founding members, or of attached servers.
     pub nodes: u64,
-    /// What decides when which fault strikes whom.
+    /// The seed of the fault schedule.
     pub seed: u64,
-    /// The faults that strike.
+    /// The enabled kinds of faults.
     pub kinds: Vec<Kind>,
     /// Kinds that were asked for and are not possible here, and why.
     pub skipped: BTreeMap<Kind, String>,
-    /// How long it has gone on, its pauses left out.
+    /// Total running time, excluding the pauses between resumed runs.
     pub elapsed_ms: u64,
-    /// Who belonged to the group after the last round.
+    /// The members of the group after the last round.
     pub members: Vec<u64>,
-    /// What came of each round.
+    /// The outcome of each round.
     pub rounds: Vec<Outcome>,
-    /// What happened when.
+    /// Statistics and faults over time.
     pub record: Record,
 }
 
@@ -56,20 +56,21 @@ pub struct Report {
 pub struct Totals {
     /// Rounds.
     pub rounds: u64,
-    /// Calls that were done.
+    /// Number of completed calls.
     pub done: u64,
-    /// Calls that were surely not done.
+    /// Number of calls that certainly had no effect.
     pub not_done: u64,
-    /// Calls of unknown fate.
+    /// Number of calls with an unknown outcome.
     pub unknown: u64,
-    /// Operations judged.
+    /// Number of operations checked.
     pub judged: u64,
-    /// The longest time from calm to well, in milliseconds.
+    /// The longest time from the end of the faults to recovery, in milliseconds.
     pub slowest_recovery_ms: u64,
 }
 
 impl Report {
-    /// One of nothing yet: of this service in a cluster of this log, if it is ours, and so many nodes, by this program.
+    /// Creates an empty report. `engine` is `None` for an external cluster, and `synod` is the
+    /// program version.
     pub(crate) fn new(
         service: Subject,
         (engine, nodes): (Option<EngineName>, u64),
@@ -92,17 +93,17 @@ impl Report {
         }
     }
 
-    /// From now on these kinds of faults strike, except those for which `forbids` has a reason.
+    /// Enables `kinds`, except those for which `forbids` returns a reason.
     pub(crate) fn choose(&mut self, kinds: &[Kind], forbids: impl Fn(Kind) -> Option<String>) {
         self.skipped = kinds.iter().filter_map(|kind| Some((*kind, forbids(*kind)?))).collect();
         self.kinds = kinds.to_vec();
         self.kinds.retain(|kind| !self.skipped.contains_key(kind));
     }
 
-    /// Reads the one in `dir`.
+    /// Reads the report in `dir`.
     ///
     /// # Errors
-    /// If there is none that can be read.
+    /// If the file is missing, invalid or of another version.
     pub fn read(dir: &Path) -> Result<Self> {
         let path = file(dir);
         let cannot = |why: String| {
@@ -118,14 +119,14 @@ impl Report {
         }
     }
 
-    /// Writes it and its page to `dir`, each whole or not at all.
+    /// Writes the JSON file and the HTML page to `dir`, each atomically.
     pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
         let text = serde_json::to_string(self)?;
         replace(&file(dir), &text)?;
         replace(&page(dir), &page::of(self))
     }
 
-    /// The worst of all rounds.
+    /// The worst verdict of all rounds.
     #[must_use]
     pub fn verdict(&self) -> &Verdict {
         let bad = |round: &&Outcome| !round.verdict.goes_on();
@@ -134,7 +135,7 @@ impl Report {
         worst.map_or(&Verdict::Ok, |round| &round.verdict)
     }
 
-    /// How long it has gone on, its pauses left out.
+    /// Total running time, excluding the pauses between resumed runs.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         Duration::from_millis(self.elapsed_ms)
@@ -157,13 +158,13 @@ impl Report {
     }
 }
 
-/// The report's place.
+/// The path of the JSON report in `dir`.
 #[must_use]
 pub fn file(dir: &Path) -> PathBuf {
     dir.join("report.json")
 }
 
-/// The page's place.
+/// The path of the HTML page in `dir`.
 #[must_use]
 pub fn page(dir: &Path) -> PathBuf {
     dir.join("report.html")

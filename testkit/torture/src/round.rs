@@ -1,4 +1,4 @@
-//! A round: clients at work, faults let loose, everything mended, and what was seen judged.
+//! A round: run the clients, inject faults, heal them, and check the history.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,44 +16,44 @@ use super::verdict::{Verdict, judge};
 use crate::error::{Error, Result};
 use crate::service::Service;
 
-/// How often it is looked whether a node ended that should not have.
+/// Interval between checks for unexpected node exits.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// What makes a round.
+/// The settings of a round.
 pub(super) struct Round<'a> {
     pub(super) number: u64,
     pub(super) habits: Habits,
     pub(super) kinds: &'a [Kind],
-    /// How long faults are loose.
+    /// Duration of the fault phase.
     pub(super) time: Duration,
-    /// Within which time all must be well once they have ended.
+    /// Time limit for recovery after the fault phase.
     pub(super) bound: Duration,
-    /// Where the history is kept if it is not well.
+    /// The file in which the history is saved if its check does not pass.
     pub(super) kept: &'a Path,
 }
 
-/// What came of a round.
+/// The result of a round.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Outcome {
-    /// Which round, from 1.
+    /// The round number, starting at 1.
     pub number: u64,
-    /// When it began, since the begin of the torture.
+    /// Start of the round, relative to the start of the run.
     pub from_ms: u64,
-    /// When everything began to be mended.
+    /// End of the fault phase, relative to the start of the run.
     pub calm_ms: u64,
-    /// How long it took from then until all was well.
+    /// Time from the end of the fault phase until recovery.
     pub recovery_ms: u64,
-    /// Operations judged.
+    /// Number of operations checked.
     pub operations: u64,
-    /// How many of them are of unknown fate.
+    /// Number of checked operations with an unknown outcome.
     pub unknown: u64,
-    /// What is said of it.
+    /// The verdict of the round.
     #[serde(flatten)]
     pub verdict: Verdict,
 }
 
 impl Round<'_> {
-    /// Runs it; early to its end once it was asked to `stop`.
+    /// Runs the round. A `stop` request ends the fault phase early.
     pub(super) async fn run<S: Service>(
         &self,
         service: S,
@@ -91,7 +91,7 @@ impl Round<'_> {
         let kept = self.kept.to_owned();
         let judge = move || judge(&*service, &history, &kept);
         let judged = tokio::task::spawn_blocking(judge).await.expect("a judge does not panic");
-        // A violation says more than that the cluster stood still afterwards.
+        // A violation takes precedence over a later stall.
         let verdict = match (judged, found) {
             (violation @ Verdict::Violation(_), _) => violation,
             (_, Some(found)) => found,
@@ -101,7 +101,7 @@ impl Round<'_> {
         Ok(Outcome { number, from_ms, calm_ms, recovery_ms, operations, unknown, verdict })
     }
 
-    /// Waits until all that was broken is mended and the cluster is well, within the bound.
+    /// Waits, within the time limit, until all faults are healed and the cluster is healthy.
     async fn recover<S: Service>(
         &self,
         target: &Target,
@@ -126,7 +126,7 @@ impl Round<'_> {
         })
     }
 
-    /// Has a client see everything once more, and looks at what the servers hold.
+    /// Runs the final reads, then inspects the servers' state.
     async fn inspect<S: Service>(
         &self,
         service: &S,
@@ -140,7 +140,7 @@ impl Round<'_> {
     }
 }
 
-/// Waits for a node to end that should not.
+/// Waits until a node exits unexpectedly.
 async fn casualty(target: &Target) -> Verdict {
     loop {
         if let Some(what) = target.cluster.as_ref().and_then(super::cluster::Cluster::casualty) {

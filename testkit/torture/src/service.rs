@@ -1,5 +1,5 @@
-//! What a service shows to be tortured: calls and a model, as all workbenches ask for, and what there is besides
-//! clients. One that nodes serve as JSON needs nothing more than a place in [`Subject`].
+//! The interface of a service under torture: a workload and a model, plus hooks for checks beyond
+//! the clients. A service that nodes serve as JSON only needs a variant in [`Subject`].
 
 use std::future::{Future, ready};
 use std::sync::Arc;
@@ -12,16 +12,16 @@ use tokio::time::{Instant, sleep};
 
 use crate::verdict::Verdict;
 
-/// The number of the client that sees all that is left in the end.
+/// The number of the client that observes the final state.
 pub(crate) const LAST: u64 = u64::MAX;
 
-/// How long it may take until all nodes show the same of a state that does not change.
+/// Time limit for all nodes to report the same state once it has stopped changing.
 const AGREE: Duration = Duration::from_secs(10);
 
-/// Between two questions.
+/// Interval between status requests.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// What can be tortured.
+/// A service that can be tortured.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Subject {
@@ -35,14 +35,14 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// Each with the name by which nodes host it, and what it is.
+    /// All services, with the names that nodes host them under, and descriptions.
     pub const ALL: [(Self, &'static str, &'static str); 3] = [
         (Self::Kv, "kv", "The key-value store"),
         (Self::Queue, "queue", "The work queue"),
         (Self::Store, "store", "The tunable store"),
     ];
 
-    /// The name by which nodes host it.
+    /// The name that nodes host the service under.
     #[must_use]
     pub fn name(self) -> &'static str {
         Self::ALL[self as usize].1
@@ -51,13 +51,14 @@ impl Subject {
 
 /// A service for the length of one round.
 pub(crate) trait Service: Live + Judged {
-    /// The clients are about to begin: whatever watches them does, too.
+    /// Runs before the clients start, for example to start watchers.
     fn begin(&self, servers: &[Server]) -> impl Future<Output = Result<(), String>> + Send {
         let _ = servers;
         ready(Ok(()))
     }
 
-    /// All is mended and every client has ended: looks at what the servers hold, within this time.
+    /// Checks the servers' state within the given time. Runs after all faults are healed and all
+    /// clients have stopped.
     fn inspect(
         &self,
         servers: &[Server],
@@ -65,7 +66,7 @@ pub(crate) trait Service: Live + Judged {
         within: Duration,
     ) -> impl Future<Output = Result<(), Verdict>> + Send;
 
-    /// Removes what the clients left, so that hours leave no more than minutes.
+    /// Removes the clients' data, so that it does not accumulate over a long run.
     fn clean(&self, connection: &Self::Connection) -> impl Future<Output = ()> + Send {
         let _ = connection;
         ready(())
@@ -73,7 +74,7 @@ pub(crate) trait Service: Live + Judged {
 }
 
 impl<W: Posted + Judged> Service for W {
-    /// All nodes must be ready to serve it, and show the same of its state.
+    /// Checks that all nodes are ready to serve the service and report the same state.
     async fn inspect(
         &self,
         servers: &[Server],

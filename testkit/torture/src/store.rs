@@ -1,4 +1,5 @@
-//! The tunable store under torture: the clients of its simulation, with W = 2, and the same judge.
+//! The torture workload for the tunable store. Reuses the clients, with W = 2, and the checker of
+//! its simulation.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -15,16 +16,17 @@ use synod_workload::{Calls, History, Judged, Live, Outcome, Server, Workload};
 use crate::service::{LAST, Service};
 use crate::verdict::Verdict;
 
-/// For the first round, and for the last reads.
+/// Timeout for the store to settle before a round, and for the final reads.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Each client goes on to another key after so many calls, so that later writes cover up no loss.
+/// Number of calls after which a client moves to another key, so that later writes do not hide a
+/// loss.
 const CALLS_PER_KEY: u64 = 20;
 
 /// The store for one round.
 pub(crate) struct Store {
     prefix: String,
-    /// How many keys a client works on at a time.
+    /// Number of keys that a client uses at a time.
     keys: u64,
     /// The highest key that was used.
     highest: AtomicU64,
@@ -43,7 +45,7 @@ fn connect(servers: &[Server]) -> Client {
 impl Workload for Store {
     type Call = Asked;
     type Answer = Answer;
-    /// With the number of its calls.
+    /// The simulation's client and its number of calls.
     type Client = (synod_store_sim::Client, u64);
 
     fn client(&self, number: u64) -> Self::Client {

@@ -1,5 +1,5 @@
-//! What clients, faults and judges have in common: the servers, their processes if they are ours, the
-//! record of what happens, and whether it is time to mend.
+//! State shared by clients, faults and checkers: the servers, their processes if local, the
+//! timeline, and the flag that ends the fault phase.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,47 +16,48 @@ use super::cluster::Cluster;
 use super::nodes::{Nodes, Taken};
 use super::timeline::Timeline;
 
-/// Between two questions.
+/// Interval between status requests.
 pub(super) const ASK_EVERY: Duration = Duration::from_millis(50);
 
-/// How long a server may take to say how it is.
+/// Timeout of a status request.
 const ANSWER_MS: u64 = 500;
 
 /// A cluster under torture.
 #[derive(Debug)]
 pub(super) struct Target {
-    /// Its processes, if they are ours.
+    /// The node processes, if this run started them.
     pub(super) cluster: Option<Cluster>,
-    /// Its servers, if they are not.
+    /// The servers of an external cluster.
     pub(super) attached: Vec<Server>,
-    /// How its servers are called.
+    /// Client options for the servers.
     pub(super) options: Options,
     pub(super) nodes: Nodes,
     pub(super) timeline: Timeline,
-    /// True while nothing is to be broken, and what is broken to be mended.
+    /// True outside the fault phase: no fault may start, and active faults must heal.
     calm: watch::Sender<bool>,
 }
 
 impl Target {
-    /// Processes that are ours.
+    /// Targets a cluster of child processes.
     pub(super) fn of(cluster: Cluster, members: Vec<u64>, timeline: Timeline) -> Self {
         let (options, nodes) = (cluster.options(), Nodes::new(members));
         let (cluster, attached, calm) = (Some(cluster), Vec::new(), watch::channel(true).0);
         Self { cluster, attached, options, nodes, timeline, calm }
     }
 
-    /// Servers that run elsewhere.
+    /// Targets the servers of an external cluster.
     pub(super) fn at(attached: Vec<Server>, timeline: Timeline) -> Self {
         let (options, nodes, calm) = (Options::default(), Nodes::new([]), watch::channel(true).0);
         Self { cluster: None, attached, options, nodes, timeline, calm }
     }
 
-    /// The processes. Faults that need some are only let loose where there are.
+    /// The node processes. Panics for an external cluster, where faults that need them are
+    /// disabled.
     pub(super) fn cluster(&self) -> &Cluster {
         self.cluster.as_ref().expect("faults that break processes are for our own")
     }
 
-    /// Where the servers are reached.
+    /// The addresses of the current servers.
     pub(super) fn servers(&self) -> Vec<Server> {
         match &self.cluster {
             Some(cluster) => {
@@ -66,7 +67,7 @@ impl Target {
         }
     }
 
-    /// Faults may begin, or must end.
+    /// Ends (`true`) or starts (`false`) the fault phase.
     pub(super) fn set_calm(&self, is_calm: bool) {
         self.calm.send_replace(is_calm);
     }
@@ -75,7 +76,7 @@ impl Target {
         *self.calm.borrow()
     }
 
-    /// Waits so long, or until everything is to be mended.
+    /// Sleeps for `time`, or until the fault phase ends.
     pub(super) async fn hold(&self, time: Duration) {
         let mut calm = self.calm.subscribe();
         tokio::select! {
@@ -84,7 +85,7 @@ impl Target {
         }
     }
 
-    /// How the servers say they are, by their addresses.
+    /// Fetches the status of each reachable server, keyed by address.
     pub(super) async fn reports(&self) -> BTreeMap<String, NodeReport> {
         let options =
             Options { open_timeout_ms: ANSWER_MS, timeout_ms: ANSWER_MS, ..self.options.clone() };
@@ -99,14 +100,14 @@ impl Target {
         asked.join_all().await.into_iter().flatten().collect()
     }
 
-    /// Who leads, in the newest epoch in which one says so.
+    /// Returns the status of the leader with the newest epoch.
     pub(super) async fn leader(&self) -> Option<NodeReport> {
         let reports = self.reports().await.into_values();
         let leaders = reports.filter(|report| report.log.role == Role::Leader);
         leaders.max_by_key(|report| report.log.epoch)
     }
 
-    /// Takes the leader one time in three, else any node that is free.
+    /// Reserves the leader one time in three, otherwise a random free node.
     pub(super) async fn victim(&self, random: &mut Random) -> Option<Taken> {
         if random.below(3) == 0
             && let Some(leader) = self.leader().await
@@ -128,8 +129,8 @@ impl Target {
         }
     }
 
-    /// Waits until one node leads, all are ready, and all have applied what is committed now. What is not
-    /// so yet is written to `missing`.
+    /// Waits until there is a leader and all nodes are ready and have applied the current commit
+    /// index. Writes the unmet condition to `missing`.
     pub(super) async fn well(&self, missing: &mut String) {
         let count = self.servers().len();
         let mut wanted = None;

@@ -1,5 +1,4 @@
-//! What happened when: how many operations ended in each second and how long they took, and which faults
-//! were under way.
+//! Records throughput and latency per second, and the start and end of each fault.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -11,7 +10,7 @@ use tracing::info;
 
 use super::nemesis::Kind;
 
-/// How an operation ended.
+/// The outcome of an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum End {
     Done,
@@ -19,51 +18,51 @@ pub(super) enum End {
     Unknown,
 }
 
-/// One second.
+/// Statistics of the operations that ended in one second.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Second {
-    /// Which one, since the begin of the torture, its pauses left out.
+    /// Seconds since the start of the run, excluding pauses.
     pub(super) at: u64,
     pub(super) done: u32,
     pub(super) not_done: u32,
     pub(super) unknown: u32,
-    /// Latencies of what was done, in microseconds; 0 if nothing was.
+    /// Latencies of completed operations, in microseconds. 0 if there were none.
     pub(super) p50_us: u32,
     pub(super) p99_us: u32,
     pub(super) max_us: u32,
 }
 
-/// A fault, from its begin to the moment in which everything that it broke was mended.
+/// An injected fault, from its start until it was fully healed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Fault {
     pub(super) kind: Kind,
     pub(super) what: String,
     pub(super) from_ms: u64,
-    /// `None` while it is under way.
+    /// `None` while the fault is active.
     pub(super) until_ms: Option<u64>,
 }
 
-/// The time in which no write was done.
+/// An interval in which no write completed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Gap {
-    /// When it began.
+    /// Start of the interval, relative to the start of the run.
     pub from_ms: u64,
-    /// How long it was.
+    /// Length of the interval, in milliseconds.
     pub ms: u64,
 }
 
-/// All that happened.
+/// The statistics and faults of a whole run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Record {
     /// All seconds in which calls ended.
     pub seconds: Vec<Second>,
     /// All faults.
     pub faults: Vec<Fault>,
-    /// The longest time in which no write was done.
+    /// The longest interval in which no write completed.
     pub longest_gap: Gap,
 }
 
-/// Keeps the record while time passes. Clones keep the same.
+/// Builds a `Record` during a run. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Timeline {
     begin: Instant,
@@ -77,12 +76,12 @@ struct Shared {
     record: Record,
     now: Second,
     latencies: Vec<u32>,
-    /// When the last write was done, while clients write.
+    /// Time of the last completed write. `None` while no clients run.
     wrote_ms: Option<u64>,
 }
 
 impl Timeline {
-    /// Goes on behind `record`, of which so much time has passed.
+    /// Continues `record`, which already covers the time `before`.
     pub(super) fn resume(record: Record, before: Duration) -> Self {
         let shared = Arc::new(Mutex::new(Shared { record, ..Shared::default() }));
         Self { begin: Instant::now(), before, shared }
@@ -94,7 +93,7 @@ impl Timeline {
         self.before + self.begin.elapsed()
     }
 
-    /// An operation ended, so long after it was asked for.
+    /// Records the end of an operation and its latency.
     pub(super) fn note(&self, end: End, is_write: bool, latency: Duration) {
         let now_ms = self.now().as_millis() as u64;
         let mut shared = self.lock();
@@ -112,13 +111,13 @@ impl Timeline {
         }
     }
 
-    /// Clients write from now on.
+    /// Starts measuring gaps between writes.
     pub(super) fn open(&self) {
         let now_ms = self.now().as_millis() as u64;
         self.lock().wrote_ms = Some(now_ms);
     }
 
-    /// Clients write no more.
+    /// Stops measuring gaps between writes, and closes the current second.
     pub(super) fn close(&self) {
         let now_ms = self.now().as_millis() as u64;
         let mut shared = self.lock();
@@ -127,7 +126,7 @@ impl Timeline {
         shared.turn(now_ms / 1_000 + 1);
     }
 
-    /// A fault begins; it ends when what is returned is dropped.
+    /// Records the start of a fault. Dropping the result records its end.
     pub(super) fn fault(&self, kind: Kind, what: String) -> UnderWay {
         let from_ms = self.now().as_millis() as u64;
         info!("{kind}: {what}");
@@ -136,7 +135,8 @@ impl Timeline {
         UnderWay { timeline: self.clone(), place: shared.record.faults.len() - 1 }
     }
 
-    /// How many operations were done in the last second that is over, and which faults are under way.
+    /// Returns the number of operations completed in the last recorded second, and the active
+    /// faults.
     #[must_use]
     pub fn glance(&self) -> (u32, Vec<Kind>) {
         let shared = self.lock();
@@ -145,7 +145,7 @@ impl Timeline {
         (done, faults.map(|fault| fault.kind).collect())
     }
 
-    /// What happened so far.
+    /// Returns a copy of the record so far.
     pub(super) fn record(&self) -> Record {
         self.lock().record.clone()
     }
@@ -156,7 +156,7 @@ impl Timeline {
 }
 
 impl Record {
-    /// How many faults of each kind there were.
+    /// Counts the faults of each kind.
     #[must_use]
     pub fn counts(&self) -> BTreeMap<Kind, usize> {
         let mut counts = BTreeMap::new();
@@ -204,7 +204,7 @@ pub(super) struct UnderWay {
 }
 
 impl UnderWay {
-    /// What else is to be said of it.
+    /// Appends to the fault's description.
     pub(super) fn add(&self, words: &str) {
         self.timeline.lock().record.faults[self.place].what.push_str(words);
     }

@@ -1,4 +1,4 @@
-//! A torture under way: rounds, one after the other, and the report that is written after each.
+//! Runs the rounds of a torture and writes the report after each.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,48 +22,48 @@ use crate::store::Store;
 use crate::target::{ASK_EVERY, Target};
 use crate::timeline::Timeline;
 
-/// How long a cluster may take to be well before the first round.
+/// Time limit for the cluster to become healthy before the first round.
 const FIRST: Duration = Duration::from_secs(60);
 
-/// How long the workers of a queue may be silent: longer than another leader takes to be found.
+/// Timeout of the queue's workers. Longer than a leader election takes.
 const SILENCE: Duration = Duration::from_secs(5);
 
-/// What is to be tortured, how, and for how long.
+/// The settings of a torture run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Where the nodes keep their data, and the report is written.
+    /// The directory for the nodes' data and the report.
     pub dir: PathBuf,
-    /// Which program this is, for the report.
+    /// The program version, for the report.
     pub version: String,
-    /// Whether to go on with what was ended there.
+    /// Whether to resume the run in `dir`.
     pub resume: bool,
-    /// What is tortured; resumed, what it was.
+    /// The service under test. A resumed run keeps its original service.
     pub service: Subject,
-    /// The replicated log of nodes of our own.
+    /// The replicated log that the started nodes use.
     pub engine: EngineName,
-    /// How many nodes of our own there are to begin with.
+    /// Number of founding members to start.
     pub nodes: u64,
-    /// Servers that run elsewhere, in place of nodes of our own.
+    /// Servers of an external cluster to use instead of starting nodes.
     pub attached: Vec<Server>,
-    /// The faults that are to strike.
+    /// The kinds of faults to inject.
     pub kinds: Vec<Kind>,
-    /// What decides when which fault strikes whom, and what clients ask.
+    /// The seed of the fault schedule and the client calls.
     pub seed: u64,
-    /// For how long in all, resumed or not.
+    /// Total running time, including the time before a resume.
     pub time: Duration,
-    /// How long faults strike before everything is mended and judged.
+    /// Duration of the fault phase of each round.
     pub round: Duration,
-    /// Within which time all must be well again after a round.
+    /// Time limit for recovery after each fault phase.
     pub bound: Duration,
-    /// How many clients, each with one call under way.
+    /// Number of clients, each with one call in flight.
     pub clients: u64,
-    /// How many calls a second all clients together aim at.
+    /// Target rate of all clients together, in calls per second.
     pub rate: u64,
-    /// How many keys of a store the calls of a round are about.
+    /// Number of keys that a round uses, for the stores.
     pub keys: u64,
 }
 
-/// A torture under way.
+/// A torture run in progress.
 pub struct Torture {
     plan: Plan,
     report: Report,
@@ -71,10 +71,11 @@ pub struct Torture {
 }
 
 impl Torture {
-    /// Makes the cluster, or finds what was ended; starts the nodes, and waits until they are well.
+    /// Creates or reopens the cluster, starts the nodes, and waits until they are healthy.
     ///
     /// # Errors
-    /// If that cannot be, or not within a minute. Nothing was broken then.
+    /// If setup fails, or the cluster is not healthy within a minute. No fault has been injected
+    /// then.
     pub async fn begin(plan: Plan) -> Result<Self> {
         let is_own = plan.attached.is_empty();
         let new = |engine, nodes| {
@@ -124,28 +125,29 @@ impl Torture {
         Ok(torture)
     }
 
-    /// What happens, as it happens.
+    /// The live timeline of the run.
     #[must_use]
     pub fn timeline(&self) -> &Timeline {
         &self.target.timeline
     }
 
-    /// What came of it so far.
+    /// The report of the rounds so far.
     #[must_use]
     pub fn report(&self) -> &Report {
         &self.report
     }
 
-    /// Whether there is time for another round, and sense in it.
+    /// Whether another round should run: time remains and no round has failed.
     #[must_use]
     pub fn goes_on(&self) -> bool {
         self.report.elapsed() < self.plan.time && self.report.verdict().goes_on()
     }
 
-    /// Runs the next round, shorter once it was asked to `stop`, or if little time is left, and writes the report.
+    /// Runs the next round and writes the report. The round is shortened by a `stop` request or if
+    /// little time remains.
     ///
     /// # Errors
-    /// If clients find no server any more, or the report cannot be written.
+    /// If the clients cannot reach any server, or the report cannot be written.
     pub async fn round(&mut self, stop: watch::Receiver<u32>) -> Result<&Outcome> {
         let number = self.report.rounds.len() as u64 + 1;
         let kept = self.plan.dir.join(format!("kept/round-{number}.jsonl"));
@@ -187,7 +189,7 @@ impl Torture {
         Ok(&self.report.rounds[number as usize - 1])
     }
 
-    /// Stops the nodes, if they are ours.
+    /// Stops the nodes that this run started, and returns the report.
     pub async fn end(self) -> Report {
         if let Some(cluster) = &self.target.cluster {
             cluster.stop().await;
@@ -195,8 +197,8 @@ impl Torture {
         self.report
     }
 
-    /// Starts the nodes and waits until they are well. A torture that was ended by force may have forgotten
-    /// who belongs to the group by then: the group knows.
+    /// Starts the nodes and waits until they are healthy. Takes the membership from the leader,
+    /// because the report of a killed run may be out of date.
     async fn start(&self) -> Result<()> {
         let mut missing = String::new();
         let well = async {
@@ -233,7 +235,8 @@ impl Torture {
     }
 }
 
-/// A number that no other round has, in this torture or an earlier one of the same cluster.
+/// The current Unix time in milliseconds, used as a round id that is unique across runs on a
+/// cluster.
 fn moment() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     since.unwrap_or_default().as_millis() as u64

@@ -1,4 +1,4 @@
-//! What is judged, and what comes of it.
+//! Checks the history of a round and produces a verdict.
 
 use std::fs::File;
 use std::io::BufWriter;
@@ -8,25 +8,25 @@ use serde::{Deserialize, Serialize};
 use synod_check::{DEFAULT_MAX_STEPS, check, draw, file};
 use synod_workload::{History, Judged};
 
-/// What is said of a round, and of all of them.
+/// The verdict of a round, or of a whole run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "verdict", content = "told", rename_all = "snake_case")]
 pub enum Verdict {
-    /// One order explains all that clients saw, watchers were told it, all nodes ended with the same, and
-    /// writing went on.
+    /// The history is legal, watchers received it, all nodes ended with the same state, and writes
+    /// resumed.
     Ok,
-    /// Something was answered, or is held by a node, that cannot be.
+    /// A response or a node's state is impossible for a correct service.
     Violation(String),
-    /// The judge gave up. Not to be taken for well.
+    /// The checker gave up. This does not count as success.
     Undecided(String),
-    /// All was mended, and the cluster was not well in time.
+    /// The cluster did not recover in time after the faults were healed.
     Stalled(String),
-    /// A node ended though nothing gave it reason to.
+    /// A node exited unexpectedly.
     Died(String),
 }
 
 impl Verdict {
-    /// In one word.
+    /// The verdict as one word.
     #[must_use]
     pub fn word(&self) -> &'static str {
         match self {
@@ -38,7 +38,7 @@ impl Verdict {
         }
     }
 
-    /// What there is to be said besides.
+    /// The details of the verdict. Empty for `Ok`.
     #[must_use]
     pub fn told(&self) -> &str {
         match self {
@@ -56,7 +56,8 @@ impl Verdict {
     }
 }
 
-/// Judges what clients saw. If it is not well, the history is kept as `kept`, with a drawing beside it.
+/// Checks the history. Unless it passes, saves it to `kept`, with a drawing if it is not
+/// linearizable.
 pub(crate) fn judge<S: Judged>(service: &S, history: &History<S>, kept: &Path) -> Verdict {
     let examined = || service.examine(history).map_err(Verdict::Violation);
     let (verdict, drawing) = match check(&S::Model::default(), history, DEFAULT_MAX_STEPS) {

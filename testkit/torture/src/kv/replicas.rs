@@ -1,4 +1,4 @@
-//! What each server holds, asked directly: all of them must hold the same.
+//! Queries each server directly and checks that all replicas are equal.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -10,13 +10,13 @@ use tokio::time::{sleep, timeout};
 use super::after;
 use crate::verdict::Verdict;
 
-/// How often a server is asked that has not come so far.
+/// Interval between queries to a server that has not caught up.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// How long one may take to show what it holds.
+/// Timeout for one server to return its contents.
 const SHOW: Duration = Duration::from_secs(10);
 
-/// Looks whether all of them hold the same keys with this prefix, at this revision or a later one.
+/// Checks that all servers hold the same entries under `prefix`, at revision `seen` or later.
 pub(super) async fn agree(
     servers: &[String],
     options: &Options,
@@ -39,7 +39,7 @@ pub(super) async fn agree(
     Ok(())
 }
 
-/// What a server holds of these keys: name, revision, value.
+/// Fetches a server's entries under `prefix`, as lines of key, value and revision.
 async fn hold(
     address: &str,
     options: &Options,
@@ -52,7 +52,7 @@ async fn hold(
         loop {
             match look(address, &query, seen, options).await {
                 Ok(Some(Answer::Range { entries, .. })) => return entries,
-                // It cannot answer yet, or has not come so far.
+                // The server is not ready or has not reached the revision.
                 Ok(_) | Err(_) => sleep(ASK_EVERY).await,
             }
         }
@@ -66,7 +66,7 @@ async fn hold(
     Ok(entries.iter().map(line).collect())
 }
 
-/// What one holds and the other does not, the first three of each.
+/// Describes the first three lines that are unique to each side.
 fn difference(these: &[String], those: &[String]) -> String {
     let mut words = String::new();
     let only = |a: &[String], b: &[String]| {

@@ -1,5 +1,5 @@
-//! Watchers: one begun through each server, told everything that happens to the keys of a round, whatever
-//! breaks; and the judge of what they were told.
+//! Starts one watcher through each server, and checks that each receives every change of the
+//! round's keys despite faults.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,23 +18,23 @@ use crate::verdict::Verdict;
 /// An operation of a history.
 type Recorded = Operation<Input, Output>;
 
-/// Watchers at work.
+/// The running watchers.
 pub(super) struct Watchers {
     watching: JoinSet<Result<Heard, WatchError>>,
-    /// Up to which revision they are to be told, once that is known.
+    /// The revision at which the watchers may stop, once known.
     until: watch::Sender<Option<u64>>,
 }
 
-/// What a watcher was told.
+/// The events that one watcher received.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Heard {
-    /// The first revision that it was promised.
+    /// The first revision that the watch covers.
     pub(super) from: u64,
     pub(super) told: Vec<Told>,
 }
 
 impl Watchers {
-    /// Begins one through each of the servers at `addresses`, for the keys that begin with `prefix`.
+    /// Starts a watcher through each server in `addresses`, for the keys that start with `prefix`.
     pub(super) async fn start(
         addresses: &[String],
         options: &Options,
@@ -56,8 +56,8 @@ impl Watchers {
         Ok(Self { watching, until })
     }
 
-    /// What they were told, each up to this revision at least. One of whom a server could not keep what it
-    /// would have had to be told next was told so, and is left out.
+    /// Waits until each watcher has reached revision `until`, and returns its events. Omits
+    /// watchers that ended because their next revision was compacted.
     pub(super) async fn end(mut self, until: u64, bound: Duration) -> Result<Vec<Heard>, Verdict> {
         self.until.send_replace(Some(until));
         let mut all = Vec::new();
@@ -81,7 +81,7 @@ impl Watchers {
     }
 }
 
-/// Listens until it was told enough. Its clerk lives as long.
+/// Collects events up to the revision `until`. Keeps the clerk alive meanwhile.
 async fn listen(
     (_clerk, mut watcher): (Clerk, Watcher),
     from: u64,
@@ -116,8 +116,8 @@ fn judged(event: &synod_clerk::Event) -> Event {
     }
 }
 
-/// Whether all watchers were told the same, and every write of `history` that was done. What the first was
-/// told is taken for what happened.
+/// Checks that all watchers received the same events, including every completed write of `history`.
+/// The first watcher's events are the reference.
 pub(super) fn judge(all: &[Heard], history: &[Recorded]) -> Result<(), String> {
     let Some(first) = all.first() else { return Ok(()) };
     let happened: Vec<Event> = first.told.iter().flat_map(|told| &told.events).cloned().collect();
@@ -134,7 +134,7 @@ pub(super) fn judge(all: &[Heard], history: &[Recorded]) -> Result<(), String> {
             continue;
         };
         let key = operation.input.key();
-        // A pair is written by the name that both of its keys begin with.
+        // The history records a write to a pair under the common prefix of its keys.
         let half = Bytes::from([key, &b"a"[..]].concat());
         let told = by_place.get(&(*revision, key)).or_else(|| by_place.get(&(*revision, &half)));
         let is_told = told.is_some_and(|told| match &operation.input {

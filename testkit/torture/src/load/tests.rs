@@ -1,4 +1,4 @@
-//! The work queue under the clients of a torture, at a node that is only played, and may be made to err.
+//! Runs the work queue's torture clients against a mock node with optional injected bugs.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,12 +24,12 @@ use crate::verdict::{Verdict, judge};
 
 const SILENCE: Duration = Duration::from_millis(300);
 
-/// What is wrong with the node.
+/// A bug injected into the mock node.
 #[derive(Clone, Copy, PartialEq)]
 enum Fault {
-    /// It acknowledges a task, and forgets it.
+    /// Acknowledges a task but does not store it.
     Forgets,
-    /// It offers tasks again whose workers are not silent for too long.
+    /// Offers tasks again before their workers time out.
     IsImpatient,
 }
 
@@ -38,7 +38,7 @@ struct Node {
     queue: Queue,
     commands: u64,
     pushes: u64,
-    /// When the worker of each attempt was heard last.
+    /// The time of the last contact with the worker of each attempt.
     heard: BTreeMap<u64, Instant>,
 }
 
@@ -91,7 +91,7 @@ impl Node {
     }
 }
 
-/// Serves it; where.
+/// Serves the mock node over HTTP and returns its address.
 async fn serve(node: Arc<Mutex<Node>>) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -115,8 +115,8 @@ async fn serve(node: Arc<Mutex<Node>>) -> Server {
     Server { client: address.clone(), http: Some(address) }
 }
 
-/// What is said of such a node after some clients have called it, and what `synod check` says of the history that is
-/// kept.
+/// Runs clients against a mock node. Returns the round's verdict, and the verdict of `synod check`
+/// on the saved history.
 async fn judged(fault: Option<Fault>) -> (Verdict, Option<synod_check::Verdict>) {
     let (queue, heard) = (Queue::default(), BTreeMap::new());
     let node = Arc::new(Mutex::new(Node { fault, queue, commands: 0, pushes: 0, heard }));

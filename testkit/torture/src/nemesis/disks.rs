@@ -1,5 +1,5 @@
-//! What crashes and years do to a log: a torn end, which a start must cut, and a flipped bit in what was
-//! synced, with which a start must be refused; and disks that are full or stand still.
+//! Storage faults: a torn log tail, which a node must truncate at startup; a flipped bit in synced
+//! data, with which it must refuse to start; and full or frozen disks.
 
 use std::fs::File;
 use std::io;
@@ -17,16 +17,16 @@ use super::{Kind, span};
 use crate::target::Target;
 use crate::verdict::Verdict;
 
-/// How long a node may take to find that its log is damaged.
+/// Time limit for a node to detect that its log is damaged.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// How a node ends whose data is damaged: the exit code of `synod` for data.
+/// The exit code of `synod` for damaged data.
 const DAMAGED: i32 = 6;
 
-/// The most bytes of a torn end.
+/// Maximum size of a torn tail.
 const MOST_TORN_BYTES: u64 = 100_000;
 
-/// Kills a node while it writes, and leaves behind its last batch what a write leaves that was never synced.
+/// Kills a node and writes a torn tail after its last batch, as an unsynced write could leave.
 pub(super) async fn torn(target: &Target, random: &mut Random) -> Result<(), Verdict> {
     let Some(taken) = target.victim(random).await else { return Ok(()) };
     let node = taken.node;
@@ -40,8 +40,8 @@ pub(super) async fn torn(target: &Target, random: &mut Random) -> Result<(), Ver
     start(target, node)
 }
 
-/// Kills a node and flips a bit of what its log proves to have been synced. The node must not start with it;
-/// repaired and taken in again, it must catch up.
+/// Kills a node and flips a bit in a batch that is known to be synced. The node must refuse to
+/// start. After being repaired and rejoining, it must catch up.
 pub(super) async fn damage(target: &Target, random: &mut Random) -> Result<(), Verdict> {
     let Some(mut taken) = target.victim(random).await else { return Ok(()) };
     if !taken.lose_data() {
@@ -87,7 +87,7 @@ pub(super) async fn damage(target: &Target, random: &mut Random) -> Result<(), V
     Ok(())
 }
 
-/// Fills the disk of a node for a while, or has it stand still.
+/// Fills or freezes the disk of a node for a while.
 pub(super) async fn suffer(target: &Target, random: &mut Random) -> Result<(), Verdict> {
     let Some(taken) = target.victim(random).await else { return Ok(()) };
     let node = taken.node;
@@ -107,15 +107,15 @@ pub(super) async fn suffer(target: &Target, random: &mut Random) -> Result<(), V
     Ok(())
 }
 
-/// Removes what `synod repair` moved aside: a torture of hours repairs often.
+/// Removes the data that `synod repair` moved aside, because long runs repair often.
 fn forget(target: &Target, node: u64) {
     for number in 1..=9 {
-        // Only the last is there, if any.
+        // At most one of these directories exists.
         std::fs::remove_dir_all(target.cluster().data(node).join(format!("damaged-{number}"))).ok();
     }
 }
 
-/// Where the log of a node, which does not run, ends.
+/// Finds the end and the synced batches of a stopped node's log.
 fn survey(target: &Target, node: u64) -> Result<Option<Survey>, Verdict> {
     Log::survey(&target.cluster().data(node).join("log")).map_err(|error| {
         Verdict::Violation(format!("after kill -9 the log of node {node} is refused: {error}"))
@@ -126,7 +126,7 @@ fn unbroken(node: u64, error: &io::Error) -> Verdict {
     Verdict::Died(format!("the log of node {node} could not be broken: {error}"))
 }
 
-/// Writes a torn end: bytes that mean nothing, or bytes of an earlier batch.
+/// Writes a torn tail: random bytes, or a copy of an earlier batch.
 fn tear(survey: &Survey, random: &mut Random) -> io::Result<String> {
     let file = File::options().read(true).write(true).open(&survey.file)?;
     let room = file.metadata()?.len().saturating_sub(survey.end).min(MOST_TORN_BYTES);
@@ -147,7 +147,7 @@ fn tear(survey: &Survey, random: &mut Random) -> io::Result<String> {
     Ok(format!(", {} bytes {kind} behind its end", bytes.len()))
 }
 
-/// Flips a bit; where.
+/// Flips a bit in a synced batch and describes its location.
 fn flip(survey: &Survey, random: &mut Random) -> io::Result<String> {
     let file = File::options().read(true).write(true).open(&survey.file)?;
     let batch = &survey.proven[random.below(survey.proven.len() as u64) as usize];

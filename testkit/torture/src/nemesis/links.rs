@@ -1,4 +1,4 @@
-//! Links that are cut, in all the shapes that are known to hurt, and links that are slow.
+//! Network faults: slow links, and partitions in the shapes known to cause trouble.
 
 use std::fmt::Write;
 
@@ -67,7 +67,8 @@ fn every_way(nodes: &[u64]) -> Vec<Way> {
     pairs.filter(|(a, b)| a != b).collect()
 }
 
-/// Which ways are cut between these nodes, and what that looks like; `None` if there are too few of them.
+/// Draws a partition shape. Returns its description and the links to cut, or `None` for fewer than
+/// two nodes.
 fn shape(nodes: &[u64], random: &mut Random) -> Option<(String, Vec<Way>)> {
     let all = every_way(nodes);
     let (count, one) = (nodes.len(), *nodes.first()? as usize);

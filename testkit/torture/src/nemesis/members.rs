@@ -1,4 +1,4 @@
-//! Members that come and go, and leadership that moves.
+//! Faults that change the membership or transfer leadership.
 
 use std::time::Duration;
 
@@ -14,13 +14,14 @@ use super::processes::start;
 use crate::target::{ASK_EVERY, Target};
 use crate::verdict::Verdict;
 
-/// How long one attempt at a change may take, in milliseconds.
+/// Timeout of one attempt at a membership change, in milliseconds.
 const ATTEMPT_MS: &str = "10000";
 
-/// Between two attempts.
+/// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Takes the spare node in, has it lead half the time, and lets another one go, which is the spare then.
+/// Adds the spare node, makes it leader half of the time, and removes another node, which becomes
+/// the spare.
 pub(super) async fn churn(target: &Target, random: &mut Random) -> Result<(), Verdict> {
     let cluster = target.cluster();
     let members = target.nodes.members();
@@ -35,7 +36,7 @@ pub(super) async fn churn(target: &Target, random: &mut Random) -> Result<(), Ve
     target.nodes.admit(new);
     let held = target.nodes.take(new);
     if random.below(2) == 0 {
-        // It may be that another leads by then, or nobody moved.
+        // The transfer may fail, or another node may become leader.
         cluster.synod(&["members", "lead", &new.to_string()]).await.ok();
     }
     drop(held);
@@ -45,7 +46,7 @@ pub(super) async fn churn(target: &Target, random: &mut Random) -> Result<(), Ve
     Ok(())
 }
 
-/// Asks whoever leads to hand leadership over.
+/// Asks the leader to transfer leadership to a random voter.
 pub(super) async fn lead(target: &Target, random: &mut Random) {
     let Some(leader) = target.leader().await else { return };
     let others = leader.log.members.iter().filter(|member| member.seat == Seat::Voter);
@@ -58,11 +59,11 @@ pub(super) async fn lead(target: &Target, random: &mut Random) {
     let what = format!("from node {} to node {}", leader.log.node.0, to.0);
     let _under_way = target.timeline.fault(Kind::Lead, what);
     let transfer = synod_clerk::Operation::Transfer(Some(to));
-    // It may be refused, or come to nothing.
+    // The transfer may be refused or fail.
     operate(&leader.contact.client_address, &transfer, &target.options).await.ok();
 }
 
-/// Makes an empty directory for a node that waits to be taken in, whatever it was before.
+/// Deletes a node's data and configures it to join as a new member.
 fn empty(target: &Target, node: u64) -> Result<(), String> {
     let cluster = target.cluster();
     let data = cluster.data(node);
@@ -77,7 +78,7 @@ fn empty(target: &Target, node: u64) -> Result<(), String> {
         .map_err(|error| format!("{} cannot be written: {error}", path.display()))
 }
 
-/// Waits until a node that is no member, or none any more, serves.
+/// Waits until a node answers status requests. The node need not be a member.
 pub(super) async fn serves(target: &Target, node: u64) {
     let address = target.cluster().client(node).to_owned();
     while status_of(&address, &target.options).await.is_err() {
@@ -85,8 +86,8 @@ pub(super) async fn serves(target: &Target, node: u64) {
     }
 }
 
-/// Asks the group for a change, as operators do, until it is done. That may take until the faults have
-/// ended; then it has to be done in time.
+/// Retries a `synod members` command until it succeeds. Success may have to wait until the faults
+/// end. The recovery time limit applies from then on.
 pub(super) async fn insist(target: &Target, change: &[&str]) {
     let words = [&["members", "--timeout-ms", ATTEMPT_MS], change].concat();
     loop {

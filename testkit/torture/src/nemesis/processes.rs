@@ -1,4 +1,4 @@
-//! Processes that die, sleep, and stop in order.
+//! Process faults: kills, suspensions and graceful restarts.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use crate::nodes::Taken;
 use crate::target::Target;
 use crate::verdict::Verdict;
 
-/// How long a node may take to stop in order, and to be ready afterwards.
+/// Time limit for a node to stop gracefully, and to become ready again.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Starts a node; what comes of it if that cannot be done.
+/// Starts a node, and converts a failure to a verdict.
 pub(super) fn start(target: &Target, node: u64) -> Result<(), Verdict> {
     target.cluster().start(node).map_err(|error| Verdict::Died(error.to_string()))
 }
@@ -41,7 +41,7 @@ pub(super) async fn kill(target: &Target, random: &mut Random) -> Result<(), Ver
     taken.iter().try_for_each(|taken| start(target, taken.node))
 }
 
-/// Suspends a node for a while: it keeps its connections, and says nothing.
+/// Suspends a node for a while. Its connections stay open, but it sends nothing.
 pub(super) async fn stop(target: &Target, random: &mut Random) {
     let Some(taken) = target.victim(random).await else { return };
     let _under_way = target.timeline.fault(Kind::Stop, names([&taken]));
@@ -50,7 +50,7 @@ pub(super) async fn stop(target: &Target, random: &mut Random) {
     target.cluster().signal(taken.node, Signal::CONT);
 }
 
-/// Stops and starts all nodes in order, each when the one before is ready again.
+/// Does a rolling restart: stops each node gracefully once the previous one is ready again.
 pub(super) async fn restart(target: &Target, random: &mut Random) -> Result<(), Verdict> {
     let _under_way = target.timeline.fault(Kind::Restart, "all, one after the other".into());
     let mut nodes = target.nodes.members();
@@ -59,7 +59,7 @@ pub(super) async fn restart(target: &Target, random: &mut Random) -> Result<(), 
     }
     for node in nodes {
         let Some(taken) = target.nodes.take(node) else { continue };
-        // What has not begun cannot end in order.
+        // A node that has not finished starting cannot stop gracefully.
         tokio::select! {
             () = serves(target, node) => {}
             () = target.hold(PATIENCE) => break,
@@ -87,7 +87,7 @@ pub(super) async fn restart(target: &Target, random: &mut Random) -> Result<(), 
     Ok(())
 }
 
-/// Which nodes, in words.
+/// Formats the ids of the nodes.
 pub(super) fn names<'a>(taken: impl IntoIterator<Item = &'a Taken>) -> String {
     let names: Vec<String> = taken.into_iter().map(|taken| taken.node.to_string()).collect();
     format!("node {}", names.join(", "))

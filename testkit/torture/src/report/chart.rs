@@ -16,10 +16,10 @@ const HEIGHT: f64 = 120.0;
 const LANE: f64 = 16.0;
 const GAP: f64 = 34.0;
 
-/// About so many points are drawn at the most; of more, several seconds are one point.
+/// Approximate maximum number of points drawn. Longer runs merge several seconds into one point.
 const POINTS: u64 = 900;
 
-/// The drawings of what happened in so many milliseconds.
+/// Draws the charts of a run that lasted `elapsed_ms`.
 pub(super) fn charts(record: &Record, elapsed_ms: u64) -> String {
     let mut chart = Chart { svg: String::new(), elapsed_ms: elapsed_ms.max(1_000) };
     chart.draw(record).expect("text takes text");
@@ -61,7 +61,7 @@ impl Chart {
         self.line("#c53030", points.iter().map(|point| (point.at, y(failed(point)))))
     }
 
-    /// On a logarithmic scale, from 0.1 ms to 10 s.
+    /// Draws the latencies on a logarithmic scale, from 0.1 ms to 10 s.
     fn latency(&mut self, points: &[Second]) -> fmt::Result {
         const DECADES: f64 = 5.0;
         let top = 2.0 * GAP + HEIGHT;
@@ -140,7 +140,7 @@ impl Chart {
         )
     }
 
-    /// Through these seconds and heights.
+    /// Draws a line through points given as second and y coordinate.
     fn line(&mut self, colour: &str, points: impl Iterator<Item = (u64, f64)>) -> fmt::Result {
         write!(self.svg, "<polyline fill=\"none\" stroke=\"{colour}\" points=\"")?;
         for (second, y) in points {
@@ -150,7 +150,7 @@ impl Chart {
     }
 }
 
-/// So many seconds are one point: the mean of what was done, and the worst latency.
+/// Merges every `together` seconds into one point, with the mean counts and the worst latencies.
 fn points(seconds: &[Second], together: u64) -> Vec<Second> {
     let mut points: Vec<Second> = Vec::new();
     for second in seconds {

@@ -1,4 +1,4 @@
-//! The page: one file of HTML with the drawings in it, which needs nothing else.
+//! Renders a report as a self-contained HTML page with charts.
 
 use std::fmt::{self, Display, Write};
 use std::time::Duration;
@@ -99,7 +99,7 @@ fn at(ms: u64) -> String {
     span::show(Duration::from_millis(ms))
 }
 
-/// Text within HTML.
+/// Text that is escaped for HTML when displayed.
 pub(super) struct Escaped<'a>(pub(super) &'a str);
 
 impl Display for Escaped<'_> {
