@@ -1,10 +1,10 @@
-//! A network between nodes of one machine that can be cut, in one direction or both, in three ways, and
-//! slowed down.
+//! A TCP proxy network for nodes on one machine. Links can be slowed down, or cut in three ways, in
+//! one direction or both.
 //!
-//! Each node is reached by the others through a listener of this network, which passes on what it is
-//! sent to where the node really listens. Who dialled is read in its hello. So each direction between
-//! each two nodes has a fate and a pace of its own, whichever of them dialled. It runs on a thread of its
-//! own: whoever uses it may block theirs.
+//! Peers reach each node through a listener of this network, which forwards to the node's real
+//! address. The dialing node is identified from its hello. Each direction between two nodes
+//! therefore has its own `Fate` and `Pace`, whichever node dialed. The network runs on its own
+//! thread, so callers may block.
 //!
 //! ```no_run
 //! use synod_network::{Fate, Network};
@@ -20,8 +20,8 @@
 //! # }
 //! ```
 //!
-//! Only links between nodes of `synod_runtime` pass: who dials says so at first, and whatever says something else
-//! is hung up on. Datagrams have no way through.
+//! Only connections between nodes of `synod_runtime` are forwarded. A connection that does not
+//! start with a hello is closed. Datagrams are not supported.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -39,42 +39,42 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
-/// What becomes of bytes on their way from one node to another.
+/// The treatment of bytes sent from one node to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
-    /// They arrive.
+    /// Bytes are delivered.
     Passes,
-    /// They wait, and arrive when the network is whole again: a cut that TCP survives.
+    /// Bytes are held until the network heals. TCP connections survive this cut.
     Hangs,
-    /// They are lost without a trace. The connection is of no use afterwards, and ends.
+    /// Bytes are dropped silently. The connection is unusable afterwards and is closed.
     Vanishes,
-    /// The connection is reset, and every new one at once.
+    /// The connection is reset, and so is every new one.
     Breaks,
 }
 
-/// How bytes travel on a way that is slow.
+/// The latency and bandwidth of a slow link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pace {
-    /// How long each piece waits before it goes on.
+    /// Delay before each chunk is forwarded.
     pub delay: Duration,
-    /// How many bytes go on in a second.
+    /// Bandwidth, in bytes per second.
     pub bytes_per_second: u64,
 }
 
 impl Pace {
-    /// How long a piece of so many bytes takes.
+    /// The time needed to forward a chunk of `bytes` bytes.
     fn time(self, bytes: usize) -> Duration {
         self.delay + Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.max(1) as f64)
     }
 }
 
-/// From which node to which.
+/// A directed link: source node and destination node.
 pub type Way = (usize, usize);
 
-/// The most bytes that are passed on at once.
+/// Size of the read buffer of each direction.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// The network between the nodes. Ends with this value, and all connections with it.
+/// The network between the nodes. Dropping it closes all connections.
 #[derive(Debug)]
 pub struct Network {
     shared: Arc<Shared>,
@@ -84,17 +84,17 @@ pub struct Network {
 
 #[derive(Debug)]
 struct Shared {
-    /// Ways that are not here are whole.
+    /// Links without an entry deliver normally.
     fates: watch::Sender<BTreeMap<Way, Fate>>,
-    /// Ways that are not here are as fast as the machine.
+    /// Links without an entry run at full speed.
     paces: watch::Sender<BTreeMap<Way, Pace>>,
 }
 
 impl Network {
-    /// A network that is whole, and reaches nobody yet.
+    /// Starts a network with no faults and no nodes.
     ///
     /// # Errors
-    /// If the system gives it no thread or no events.
+    /// If the thread or its event loop cannot be created.
     pub fn start() -> io::Result<Self> {
         let (fates, paces) = (watch::channel(BTreeMap::new()).0, watch::channel(BTreeMap::new()).0);
         let shared = Arc::new(Shared { fates, paces });
@@ -106,7 +106,8 @@ impl Network {
         Ok(Self { shared, handle, thread: Some((stop, thread)) })
     }
 
-    /// Passes on whatever is sent to `node`, which listens at `to`; where the others reach it.
+    /// Forwards a free local port to `node`, which listens at `to`. Returns the address for its
+    /// peers.
     ///
     /// # Errors
     /// If no port is free.
@@ -114,10 +115,10 @@ impl Network {
         self.lead(node, SocketAddr::from(([127, 0, 0, 1], 0)), to)
     }
 
-    /// Passes on whatever is sent to `at` to `node`, which listens at `to`; where the others reach it.
+    /// Forwards `at` to `node`, which listens at `to`. Returns the address for its peers.
     ///
     /// # Errors
-    /// If `at` cannot be listened on.
+    /// If `at` cannot be bound.
     pub fn lead(&self, node: usize, at: SocketAddr, to: SocketAddr) -> io::Result<SocketAddr> {
         let listener = TcpListener::bind(at)?;
         let address = listener.local_addr()?;
@@ -130,10 +131,10 @@ impl Network {
                 match listener.accept().await {
                     Ok((stream, _)) => {
                         let shared = shared.clone();
-                        // Whoever is cut off dials again.
+                        // Errors are ignored, because a disconnected peer dials again.
                         tokio::spawn(async move { shared.relay(stream, (node, to)).await.ok() });
                     }
-                    // Too many open files, for one: it passes.
+                    // Accept errors, such as too many open files, are temporary.
                     Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
                 }
             }
@@ -141,7 +142,7 @@ impl Network {
         Ok(address)
     }
 
-    /// Decides what becomes of bytes on each of these ways from now on.
+    /// Applies `fate` to these links from now on.
     pub fn cut(&self, ways: impl IntoIterator<Item = Way>, fate: Fate) {
         self.shared.fates.send_modify(|fates| {
             fates.extend(ways.into_iter().map(|way| (way, fate)));
@@ -154,26 +155,26 @@ impl Network {
         self.cut(others.flat_map(|other| [(node, *other), (*other, node)]), fate);
     }
 
-    /// Of these nodes only those linked here can talk to each other.
+    /// Cuts all links among `nodes` except `links`, which stay open in both directions.
     pub fn shape(&self, nodes: &[usize], links: &[Way], fate: Fate) {
         let is_linked = |a, b| links.contains(&(a, b)) || links.contains(&(b, a));
         let ways = nodes.iter().flat_map(|a| nodes.iter().map(|b| (*a, *b)));
         self.cut(ways.filter(|(a, b)| a != b && !is_linked(*a, *b)), fate);
     }
 
-    /// Slows these ways down.
+    /// Slows these links down.
     pub fn slow(&self, ways: impl IntoIterator<Item = Way>, pace: Pace) {
         self.shared.paces.send_modify(|paces| {
             paces.extend(ways.into_iter().map(|way| (way, pace)));
         });
     }
 
-    /// Makes it whole again. What is slow stays slow.
+    /// Removes all cuts. Slow links stay slow.
     pub fn heal(&self) {
         self.shared.fates.send_modify(BTreeMap::clear);
     }
 
-    /// Makes all of it fast again.
+    /// Restores full speed on all links.
     pub fn hurry(&self) {
         self.shared.paces.send_modify(BTreeMap::clear);
     }
@@ -189,10 +190,10 @@ impl Drop for Network {
 }
 
 impl Shared {
-    /// Passes on a connection to the node `to`, which listens at `at`.
+    /// Relays a connection to the node `to`, which listens at `at`.
     async fn relay(&self, mut stream: TcpStream, (to, at): (usize, SocketAddr)) -> io::Result<()> {
         let (from, hello) = introduction(&mut stream).await?;
-        // The greeting of a connection goes both ways.
+        // A handshake needs both directions.
         self.passes((from, to)).await?;
         self.passes((to, from)).await?;
         let onward = TcpStream::connect(at).await?;
@@ -207,7 +208,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Waits until bytes pass on this way.
+    /// Waits until the link delivers. Fails if it resets connections.
     async fn passes(&self, way: Way) -> io::Result<()> {
         match self.decided(way, |fate| matches!(fate, Fate::Passes | Fate::Breaks)).await {
             Fate::Breaks => Err(io::ErrorKind::ConnectionReset.into()),
@@ -215,7 +216,7 @@ impl Shared {
         }
     }
 
-    /// Waits for a fate of this kind.
+    /// Waits until the link's fate satisfies `is_awaited`.
     async fn decided(&self, way: Way, is_awaited: impl Fn(Fate) -> bool) -> Fate {
         let fate = |fates: &BTreeMap<Way, Fate>| fates.get(&way).copied().unwrap_or(Fate::Passes);
         let mut fates = self.fates.subscribe();
@@ -223,8 +224,8 @@ impl Shared {
         fate(&fates.expect("the network lives as long as this task"))
     }
 
-    /// Passes on one direction of a connection, of which `chunk` was read, until it ends, or is of no use
-    /// any more.
+    /// Forwards one direction of a connection until it closes or fails. `chunk` holds bytes already
+    /// read.
     async fn pump(
         &self,
         way: Way,
@@ -266,15 +267,16 @@ impl Shared {
     }
 }
 
-/// Cluster, who, whom, incarnation, what for.
+/// Cluster, source node, destination node, incarnation and purpose.
 type Greeting = (ClusterId, NodeId, NodeId, Incarnation, u8);
 
-/// What the dialler says first, and who it says it is.
+/// Reads the hello. Returns the id of the dialing node and all bytes read.
 async fn introduction(stream: &mut TcpStream) -> io::Result<(usize, BytesMut)> {
     let mut said = BytesMut::new();
     loop {
         if let Some(hello) = frame::read(&mut said.clone(), 1 << 10).map_err(io::Error::other)? {
-            // After the magic and the version: the greeting, and the engine if that says its name.
+            // The magic and version are followed by the greeting and, optionally, the engine's
+            // name.
             let (_, NodeId(who), ..) = synod_codec::decode::<Greeting>(&hello.payload[10..])
                 .or_else(|_| {
                     synod_codec::decode::<(_, String)>(&hello.payload[10..]).map(|said| said.0)
