@@ -1,8 +1,9 @@
-//! Services that nodes serve as JSON over HTTP, at `/NAME/…`: calls to one, at one node after the other.
+//! A client for services that nodes serve as JSON over HTTP at `/NAME/…`. It tries the nodes in
+//! turn.
 //!
-//! Connections are kept, one for each call that is under way. How long a call is repeated, and where, is as in any client
-//! of such a service (`docs/reference/node.md`): whoever is refused asks the next node; whoever is not answered does so
-//! only if the service knows a request that comes twice.
+//! Connections are reused, one per call in flight. Retries work as in any client of such a service
+//! (`docs/reference/node.md`). A refused request goes to the next node. An unanswered request is
+//! retried only if the service deduplicates it.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,65 +23,66 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{Live, Outcome, Server, Workload};
 
-/// That of the process: a load is one user's.
+/// The process's credential. All clients of a workload act as one user.
 static CREDENTIAL: LazyLock<Option<String>> =
     LazyLock::new(|| Connector::current().credential().map(Credential::to_header));
 
-/// How long a client waits for an answer, whoever gives it.
+/// Timeout of a call, across all nodes.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long for one node, and between two.
+/// Timeout of one attempt at one node. `PAUSE` is the delay between attempts.
 const ATTEMPT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The longest answer that is read.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 
-/// Such a service. A call is written as serde writes an enum: its name is the route, the rest the body.
+/// A service served as JSON over HTTP. Each call serializes as an enum: the variant name is the
+/// route, and the contents are the body.
 pub trait Posted: Workload<Call: Serialize, Answer: DeserializeOwned> {
-    /// What nodes call it.
+    /// The name that nodes host the service under.
     const SERVICE: &'static str;
 }
 
 /// A client of such a service, for any number of calls at a time.
 pub struct Client {
     nodes: Vec<String>,
-    /// How often it went on to the next node.
+    /// Number of switches to the next node. Selects the current node.
     turn: AtomicUsize,
-    /// Connections without a call, and to which node.
+    /// Idle connections, each with the index of its node.
     idle: Mutex<Vec<(usize, Connection)>>,
 }
 
 type Connection = SendRequest<Full<Bytes>>;
 
-/// How a request ended at one node.
+/// The result of a request to one node.
 enum Attempt {
     Answered(Bytes),
-    /// Nothing was changed, nor would be by another node.
+    /// The request is invalid. It had no effect, and no other node would accept it.
     Senseless(String),
-    /// Nothing was changed.
+    /// The request had no effect.
     Refused(String),
-    /// It may take effect.
+    /// The request may take effect.
     Lost(String),
 }
 
-/// How nodes say that their service is.
+/// The status of a service, as reported by a node.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Health {
-    /// Whether it is to be sent traffic.
+    /// Whether the node is ready for traffic.
     pub is_ready: bool,
-    /// The epoch of its log.
+    /// The epoch of the service's log.
     pub epoch: u64,
-    /// How much of its log the node has applied.
+    /// The last log index that the node has applied.
     pub applied: u64,
-    /// What it shows of its state.
+    /// The service-specific status fields.
     pub state: Map<String, Value>,
 }
 
 impl Client {
-    /// One that asks the first of these first.
+    /// Creates a client that tries `servers` in order.
     ///
     /// # Errors
-    /// If it is known of none where it speaks HTTP.
+    /// If no server has an HTTP address.
     pub fn new(servers: &[Server]) -> Result<Self, String> {
         let nodes: Vec<String> = servers.iter().filter_map(|server| server.http.clone()).collect();
         match nodes.is_empty() {
@@ -91,7 +93,7 @@ impl Client {
         }
     }
 
-    /// Asks until somebody answers, or its patience ends.
+    /// Sends a request, retrying at other nodes until one answers or the call times out.
     async fn post(&self, path: &str, body: Bytes, may_repeat: bool) -> Outcome<Bytes> {
         let deadline = Instant::now() + PATIENCE;
         let mut lost = false;
@@ -111,7 +113,7 @@ impl Client {
                     format!("{} is silent", self.nodes[node])
                 }
             };
-            // Others may have gone on already.
+            // A concurrent call may already have switched nodes.
             let next = turn.wrapping_add(1);
             self.turn.compare_exchange(turn, next, Ordering::Relaxed, Ordering::Relaxed).ok();
             if lost && !may_repeat || Instant::now() + PAUSE > deadline {
@@ -146,7 +148,7 @@ impl Client {
         }
     }
 
-    /// A connection to this node that is at rest and still open.
+    /// Takes an idle, open connection to this node, if there is one.
     async fn kept(&self, node: usize) -> Option<Connection> {
         loop {
             let (_, mut connection) = {
@@ -169,12 +171,12 @@ async fn connect(address: &str) -> Result<Connection, String> {
     let connected = connected.await;
     let (sender, connection) =
         connected.map_err(|error| format!("{address} cannot be reached: {error}"))?;
-    // It ends with whoever sends.
+    // The connection task ends when the sender is dropped.
     tokio::spawn(connection);
     Ok(sender)
 }
 
-/// A request, and its answer.
+/// Sends a request and reads the response.
 async fn exchange(
     connection: &mut Connection,
     address: &str,
@@ -203,7 +205,7 @@ async fn exchange(
     Ok((status, body.to_bytes()))
 }
 
-/// How the node that speaks HTTP at `address` says that its `service` is; nothing if it does not say it in time.
+/// Fetches the status of `service` from the HTTP `address`. Returns `None` on any error or timeout.
 pub async fn health(address: &str, service: &str) -> Option<Health> {
     let asking = async {
         let mut connection = connect(address).await.ok()?;
@@ -220,7 +222,7 @@ pub async fn health(address: &str, service: &str) -> Option<Health> {
     timeout(ATTEMPT, asking).await.ok().flatten()
 }
 
-/// What a node says of the log beneath any service.
+/// The status fields that describe the replicated log, not the service.
 const LOG: [&str; 10] = [
     "role", "leader", "term", "last", "commit", "applied", "snapshot", "voters", "ready", "reason",
 ];

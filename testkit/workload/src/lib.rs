@@ -1,16 +1,18 @@
-//! What the workbench must know of a service.
+//! The traits through which the test tools drive and check a service.
 //!
-//! | trait | what it says | who asks |
+//! | trait | defines | used by |
 //! |---|---|---|
-//! | [`Workload`] | what clients ask next | all |
-//! | [`Judged`] | what a correct service answers, as a [model](synod_check::Model) | simulator, torture |
-//! | [`Live`] | how a call is made over a socket | torture, benchmarks |
+//! | [`Workload`] | the next call of each client | all |
+//! | [`Judged`] | the correct responses, as a [model](synod_check::Model) | simulator, torture |
+//! | [`Live`] | how to make a call over a socket | torture, benchmarks |
 //!
-//! A call is data: the same one is drawn for the simulator and for real servers, recorded, and judged. How it is made
-//! in the simulator is said where that is. [`registers`] draws the calls of key-value stores, [`queue`] those of the work queue.
+//! A call is data, so the same call can be generated, recorded and checked for the simulator and
+//! for real servers. Each simulation defines how it executes calls. [`registers`] generates the
+//! calls of key-value stores, and [`queue`] those of the work queue.
 //!
-//! A service that nodes serve as JSON is live by its name ([`http`]); one of many objects brings one of them as its model
-//! ([`objects`]). With a line in [`MODELS`], `synod check` judges its histories, too.
+//! A service that nodes serve as JSON only needs to supply its name to be `Live` ([`http`]). A
+//! service of many independent objects only needs the model of one object ([`objects`]). With an
+//! entry in [`MODELS`], `synod check` can check its histories too.
 
 use std::fmt::{Debug, Display};
 use std::future::Future;
@@ -25,109 +27,111 @@ pub mod objects;
 pub mod queue;
 pub mod registers;
 
-/// The models of services, by the names that their histories bear.
+/// The models of services, under the names used in their history files.
 pub const MODELS: &[Foreign] = &[Foreign::new::<objects::Objects<synod_queue::Model>>(
     "tasks",
     "tasks of a work queue: pushed, offered, held, done, over, gone",
 )];
 
-/// How a call ended.
+/// The outcome of a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome<A> {
-    /// It took effect, with this answer.
+    /// The call took effect, with this response.
     Done(A),
-    /// It did not take effect and never will, for this reason.
+    /// The call did not take effect and never will, for this reason.
     NotDone(String),
-    /// It may have taken effect, or may yet, or never.
+    /// The call may have taken effect, may do so later, or may never.
     Unknown(String),
 }
 
-/// What the clients of a service ask.
+/// Generates the calls of a service's clients.
 pub trait Workload: Send + Sync + 'static {
-    /// What is asked.
+    /// A request.
     type Call: Clone + Debug + Send + Sync;
-    /// What is answered.
+    /// A response.
     type Answer: Clone + Debug + Send + Sync;
-    /// What a client keeps in mind from call to call: what it read last, which task it works on.
+    /// The state of a client between calls, such as its last read or its current task.
     type Client: Send;
 
-    /// A client that has asked nothing yet. No other has its number.
+    /// Creates the initial state of a client. `number` must be unique.
     fn client(&self, number: u64) -> Self::Client;
 
-    /// What this client asks next. Whatever it would have remembered is unique, so that answers tell who wrote what.
+    /// Generates the client's next call. Written values are unique, so that responses identify the
+    /// writes.
     fn draw(&self, client: &mut Self::Client, dice: &mut Dice) -> Self::Call;
 
-    /// How the last call of this client ended.
+    /// Updates the client with the outcome of its last call.
     fn ended(&self, client: &mut Self::Client, call: &Self::Call, outcome: &Outcome<Self::Answer>) {
         let _ = (client, call, outcome);
     }
 
-    /// Whether the call changes nothing, whatever is answered.
+    /// Whether the call is read-only, whatever the response.
     fn is_read(&self, call: &Self::Call) -> bool;
 
-    /// What calls like this one are told as by benchmarks.
+    /// The label under which benchmarks report this call.
     fn kind(&self, call: &Self::Call) -> &'static str {
         if self.is_read(call) { "reads" } else { "writes" }
     }
 
-    /// Whether the call is done once, however often it is made.
+    /// Whether the call is safe to retry, because it takes effect at most once.
     fn may_repeat(&self, call: &Self::Call) -> bool {
         self.is_read(call)
     }
 }
 
-/// What is asked in the words of a model.
+/// The request type of a workload's model.
 pub type Input<W> = <<W as Judged>::Model as Model>::Input;
-/// What is answered in the words of a model.
+/// The response type of a workload's model.
 pub type Output<W> = <<W as Judged>::Model as Model>::Output;
 /// All calls of all clients, as they were made.
 pub type Calls<W> = Vec<Operation<<W as Workload>::Call, <W as Workload>::Answer>>;
-/// What is evidence of them.
+/// The calls converted to operations of the model.
 pub type History<W> = Vec<Operation<Input<W>, Output<W>>>;
 
-/// A service whose answers can be judged.
+/// A workload whose responses can be checked against a model.
 pub trait Judged: Workload {
-    /// What it would be if calls were made one after the other.
+    /// The sequential specification of the service.
     type Model: Default
         + Model<Input: Clone + Display + Serialize + Send, Output: Clone + Display + Serialize + Send>;
 
-    /// What its histories are called in files; `None` for those of key-value stores.
+    /// The model name in history files. `None` for key-value stores.
     fn name(&self) -> Option<&'static str> {
         None
     }
 
-    /// What one more client asks once nothing is broken any more, so that all that was acknowledged shows; `None`
-    /// when it has seen everything.
+    /// Generates the next call of a final client, which runs after all faults are healed and
+    /// observes every acknowledged write. Returns `None` when that client is done.
     fn last(&self, client: &mut Self::Client) -> Option<Self::Call>;
 
-    /// The calls in the words of the model. What is no evidence is left out: reads without an answer, for one.
+    /// Converts the calls to operations of the model. Omits those that prove nothing, such as
+    /// unanswered reads.
     fn history(&self, calls: Calls<Self>) -> History<Self>;
 
-    /// What else must be true of a history that the model explains.
+    /// Runs additional checks on a history that satisfies the model.
     ///
     /// # Errors
-    /// What is not, in words.
+    /// A description of the violation.
     fn examine(&self, history: &History<Self>) -> Result<(), String> {
         let _ = history;
         Ok(())
     }
 }
 
-/// Where the clients of a node's services find it, `host:port`.
+/// The addresses of a node's services, as `host:port`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Server {
-    /// Those of the store.
+    /// The address for clients of the key-value store.
     pub client: String,
-    /// Those of services that speak HTTP, if that is known.
+    /// The address of the HTTP services, if known.
     pub http: Option<String>,
 }
 
 /// A service whose servers can be called.
 pub trait Live: Workload {
-    /// How a client is connected.
+    /// A client's connection to the servers.
     type Connection: Send + Sync + 'static;
 
-    /// Connects the client of this number to these servers, the first one first.
+    /// Connects the client with this number to `servers`, trying them in order.
     fn connect(
         &self,
         servers: &[Server],

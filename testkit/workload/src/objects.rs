@@ -1,5 +1,6 @@
-//! A model for services of many objects that are judged each by itself: tasks, locks, jobs. A service says what one
-//! object comes to, and which step of which object each answer proves; the rest is the same for all.
+//! A generic model for services of many independent objects, such as tasks, locks or jobs. A
+//! service defines the transitions of one object, and which step of which object each response
+//! proves.
 
 use std::fmt::{self, Debug, Display};
 use std::hash::Hash;
@@ -9,12 +10,12 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_check::{Model, Operation, Return};
 
-/// One object of a service, as it would be if everything happened one after the other. It begins as the default.
+/// The sequential specification of one object. Its initial state is `Default`.
 pub trait Object: Clone + Default + PartialEq + Hash + Debug + Send + 'static {
-    /// What can happen to it.
+    /// A transition of the object.
     type Step: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'static;
 
-    /// The object after this; `None` if a correct service would not do that.
+    /// Returns the object after `step`, or `None` if a correct service would not take that step.
     fn after(&self, step: &Self::Step) -> Option<Self>;
 }
 
@@ -25,21 +26,22 @@ pub struct Objects<T>(PhantomData<fn() -> T>);
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Input<S> {
-    /// Which object.
+    /// The object's key.
     pub key: String,
-    /// What happened to it.
+    /// The step that the object took.
     pub step: S,
 }
 
-/// That it surely happened.
+/// Confirmation that a step happened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Output {
-    /// Between question and answer.
+    /// The step happened between the invocation and the response.
     Happened,
 }
 
-/// A step that happened while this call was made; or may have, or may yet, if the call was not answered.
+/// Creates an operation for a step that happened during `call`. If the call has no response, the
+/// step's outcome is unknown.
 pub fn proven<C, A, S>(call: &Operation<C, A>, key: &str, step: S) -> Operation<Input<S>, Output> {
     let Operation { client, invoked, .. } = *call;
     let input = Input { key: key.to_owned(), step };

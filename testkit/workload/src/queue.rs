@@ -1,4 +1,4 @@
-//! Those who push tasks into the replicated work queue, and those who work at them: a client does both.
+//! The workload for the replicated work queue. Each client both pushes tasks and works on them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use crate::{Calls, History, Judged, Outcome, Workload};
 #[cfg(test)]
 mod tests;
 
-/// How all tasks of the workbench begin. Those of others are left alone, and offered again.
+/// The prefix of all test tasks. Other tasks are not completed, so the queue offers them again.
 const OURS: &str = "workbench/";
 
-/// How long a take waits for a task.
+/// Maximum time that a take waits for a task.
 const WAIT_MS: u64 = 1_000;
 
 /// The workload.
@@ -33,7 +33,7 @@ pub struct Tasks {
     is_steady: bool,
 }
 
-/// What is asked of the queue, as over HTTP; and about which task, where that does not say it.
+/// A request to the queue, as sent over HTTP. `work` names the task where the request does not.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[allow(missing_docs, reason = "`synod_queue` says what each is")]
@@ -58,44 +58,46 @@ pub enum Call {
     Size,
 }
 
-/// What it answers.
+/// A response of the queue.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 #[serde(untagged)]
 pub enum Answer {
-    /// To what is written to the log.
+    /// The response to a request that is written to the log.
     Written(Response),
-    /// To what is not.
+    /// The response to a request that is not written to the log.
     Read(Said),
 }
 
 const NOTHING_IS_LEFT: Answer = Answer::Read(Said::Size(0, 0));
 
-/// A client, and what it is at.
+/// The state of one client.
 pub struct Worker {
     number: u64,
     requests: Requests,
     pushed: u64,
     taken: u64,
     holds: Option<Offer>,
-    /// The last client: what it was told last of how much there is to do.
+    /// The latest queue size received. Used by the final client.
     left: Option<Answer>,
 }
 
 impl Tasks {
-    /// Workers may be silent for so long, and rely on their tasks for so long, since clocks need not run alike. No two
-    /// rounds on one queue have the same number.
+    /// Creates the workload. `silence` is the queue's timeout for a worker. `relied_on` is how long
+    /// a worker assumes that it holds its task, which may differ because clocks drift. `round` must
+    /// be unique per queue.
     #[must_use]
     pub fn new(round: u64, silence: Duration, relied_on: Duration) -> Self {
         Self { round, silence, relied_on, is_steady: false }
     }
 
-    /// For benchmarks: a client pushes a task, takes one, has done it, and forgets none, as workers do that die.
+    /// Creates a benchmark workload. Each client repeats push, take and done, and never abandons a
+    /// task.
     #[must_use]
     pub fn steady(round: u64) -> Self {
         Self { is_steady: true, ..Self::new(round, Duration::from_secs(3), Duration::ZERO) }
     }
 
-    /// How the tasks of this round begin.
+    /// The prefix of this round's tasks.
     fn prefix(&self) -> String {
         format!("{OURS}{:x}-", self.round)
     }
@@ -167,7 +169,7 @@ impl Workload for Tasks {
         }
     }
 
-    /// Requests have numbers.
+    /// Requests are numbered, so the queue deduplicates them.
     fn may_repeat(&self, _: &Call) -> bool {
         true
     }
@@ -192,7 +194,7 @@ impl Judged for Tasks {
         Some("tasks")
     }
 
-    /// Does whatever is left, until nothing is.
+    /// Completes the remaining tasks until the queue is empty.
     fn last(&self, client: &mut Worker) -> Option<Call> {
         match (&client.holds, client.left.take()) {
             (Some(offer), _) => Some(done(&mut client.requests, offer)),
@@ -208,7 +210,8 @@ impl Judged for Tasks {
             let about = proves(call).filter(|(task, _)| task.starts_with(&ours));
             let Some((task, step)) = about else { continue };
             history.push(proven(call, task, step));
-            // Its worker relies on it, from when it asked, unless that is over by the time of the answer.
+            // The worker must hold the task for `relied_on` from the invocation, unless the
+            // response came later.
             let until = call.invoked + self.relied_on.as_nanos() as u64;
             if let Step::Offered(attempt) | Step::Held(attempt) = step
                 && call.returned.as_ref().is_some_and(|returned| returned.at < until)
@@ -217,7 +220,7 @@ impl Judged for Tasks {
                 history.push(proven(&relied_on, task, Step::Held(attempt)));
             }
         }
-        // Whoever is told that nothing is left says so of every task.
+        // An empty queue proves that every task is gone.
         let empty = calls.iter().filter(|call| call.output() == Some(&NOTHING_IS_LEFT));
         if let Some(empty) = empty.max_by_key(|call| call.invoked) {
             let tasks: BTreeSet<String> = history.iter().map(|it| it.input.key.clone()).collect();
@@ -227,7 +230,7 @@ impl Judged for Tasks {
     }
 }
 
-/// What happened to which task, by what was asked and answered.
+/// Returns the task and the step that a call proves, if any.
 fn proves(call: &Operation<Call, Answer>) -> Option<(&str, Step)> {
     Some(match (&call.input, call.output()) {
         (Call::Push(push), Some(Answer::Written(Response::Pushed(_))) | None) => {

@@ -1,4 +1,5 @@
-//! Calls on keys, in the words of the judge. No two writes have the same value, and a value says which writes made it.
+//! Generates key-value calls as inputs of the register model. Every write has a unique value, so a
+//! stored value identifies the writes that produced it.
 
 use bytes::Bytes;
 use synod_check::registers::Input;
@@ -10,16 +11,16 @@ pub fn key(number: u64) -> Bytes {
     Bytes::from(format!("k{number}"))
 }
 
-/// A value that no other write has: `serial` is its own, in brackets so that no value contains another,
-/// and in so many digits that the value has this length, or as many as it needs.
+/// Returns a unique value: `serial` in brackets, so that no value contains another, padded with
+/// zeros to at least `bytes` bytes.
 fn value(serial: usize, bytes: usize) -> Bytes {
     let short = format!("{serial}]");
     let zeros = "0".repeat(bytes.saturating_sub(1 + short.len()));
     Bytes::from(format!("[{zeros}{short}"))
 }
 
-/// A write to `key` whose value no other write has, nor this length if it is not enough. A
-/// compare-and-swap expects what was `seen` last.
+/// Generates a write to `key` with a unique value of at least `bytes` bytes. A compare-and-swap
+/// expects the value last `seen`.
 pub fn draw_write(
     dice: &mut Dice,
     key: Bytes,
@@ -35,8 +36,7 @@ pub fn draw_write(
     }
 }
 
-/// A part of a transaction over several keys: a write to one of them, on condition that it is as it was
-/// `seen` last or on none.
+/// Generates one write of a multi-key transaction: a put, or a compare-and-swap on `expect`.
 pub fn draw_part(
     dice: &mut Dice,
     key: Bytes,
@@ -47,7 +47,7 @@ pub fn draw_part(
     if dice.chance(500_000) { Input::Put { key, value } } else { Input::Cas { key, expect, value } }
 }
 
-/// Two or three of so many keys, this one first.
+/// Draws two or three distinct key numbers below `keys`, starting with `first`.
 pub fn draw_keys(dice: &mut Dice, first: u64, keys: u64) -> Vec<u64> {
     let count = dice.between(2, 3).min(keys);
     let step = dice.between(1, (keys - 1) / (count - 1));

@@ -1,4 +1,4 @@
-//! What answers of the queue prove, and what a correct one would not say.
+//! Tests that the queue's model accepts correct responses and rejects incorrect ones.
 
 use synod_check::{DEFAULT_MAX_STEPS, Verdict, check};
 
