@@ -1,5 +1,5 @@
-//! Several nodes, and a network that the test moves by hand. Every step of every node is checked against the
-//! invariants.
+//! Several nodes and a network that the test controls. Every step of every node is checked against
+//! the invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,41 +9,41 @@ use synod_engine::{Input, Instant, Invariants, LinkState, NodeId, Sometimes, Ste
 
 use crate::{Happened, Node};
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, Debug)]
 pub struct Envelope<M> {
-    /// Who said it.
+    /// The sender's id.
     pub from: u64,
-    /// To whom.
+    /// The recipient's id.
     pub to: u64,
-    /// What.
+    /// The message.
     pub message: M,
 }
 
-/// The timers of a protocol that tests set off by hand.
+/// The timers of a protocol that tests fire manually.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timers<T> {
-    /// Whoever it fires at looks for another leader.
+    /// The timer that starts an election.
     pub election: T,
-    /// Whoever leads says so.
+    /// The timer that makes a leader send heartbeats.
     pub heartbeat: T,
 }
 
-/// The nodes 1, 2, … and what is between them.
+/// The nodes 1, 2, … and the network between them.
 #[derive(Clone)]
 #[allow(missing_debug_implementations, reason = "engines show themselves by their views")]
 pub struct Cluster<E: ReplicatedLog, I> {
-    /// By name.
+    /// The nodes, by id.
     pub nodes: BTreeMap<u64, Node<E>>,
-    /// What is on its way, the oldest first.
+    /// The messages in flight, oldest first.
     pub network: Vec<Envelope<E::Message>>,
-    /// What is sent this way is lost, and nobody knows.
+    /// Directed links, as `(from, to)`, that drop messages silently.
     pub cut: BTreeSet<(u64, u64)>,
     /// Every message arrives twice.
     pub doubles: bool,
-    /// What the invariants found first.
+    /// The first invariant violation found.
     pub violation: Option<Violation>,
-    /// What was reached.
+    /// The coverage points reached.
     pub sometimes: Sometimes,
     invariants: I,
     by_hand: Timers<E::Timer>,
@@ -54,7 +54,7 @@ where
     E: ReplicatedLog,
     I: Invariants<E> + Default,
 {
-    /// Of these nodes, which have just started.
+    /// Creates a cluster of newly started nodes.
     pub fn of(nodes: impl IntoIterator<Item = Node<E>>, by_hand: Timers<E::Timer>) -> Self {
         let mut cluster = Self {
             nodes: nodes.into_iter().map(|node| (node.id().0, node)).collect(),
@@ -72,7 +72,7 @@ where
         cluster
     }
 
-    /// A node comes that has just started.
+    /// Adds a newly started node.
     pub fn enter(&mut self, mut node: Node<E>) {
         node.now = self.now();
         let id = node.id().0;
@@ -81,16 +81,16 @@ where
         self.watch(id);
     }
 
-    /// The node of this name.
+    /// Returns the node with this id.
     ///
     /// # Panics
-    /// If there is none.
+    /// If there is no such node.
     pub fn node(&mut self, id: u64) -> &mut Node<E> {
         self.nodes.get_mut(&id).expect("a node of this cluster")
     }
 
-    /// Lets `act` act on a node, checks each step, and puts on the network what it sent. All clocks
-    /// show the same time.
+    /// Runs `act` on a node, checks each step, and moves its sent messages to the network. Advances
+    /// all clocks to that node's time.
     pub fn at<T>(&mut self, id: u64, act: impl FnOnce(&mut Node<E>) -> T) -> T {
         let result = act(self.node(id));
         let now = self.nodes[&id].now;
@@ -99,7 +99,7 @@ where
         result
     }
 
-    /// An input at a node, and the flush.
+    /// Feeds an input to a node, then flushes.
     pub fn input(&mut self, id: u64, input: Input<E>) {
         self.at(id, |node| {
             node.input(input);
@@ -130,14 +130,14 @@ where
         }
     }
 
-    /// A node comes back with what is durable.
+    /// Reports to the invariants that a node recovered from its durable records.
     fn recovered(&mut self, id: u64) {
         let rebuilt = self.nodes[&id].rebuilt();
         let result = self.invariants.recovered(NodeId(id), &rebuilt);
         self.violation = self.violation.take().or(result.err());
     }
 
-    /// What the invariants found first, in words.
+    /// Runs the checkpoint invariants and describes the first violation found so far.
     pub fn found(&mut self) -> Option<String> {
         let Self { nodes, invariants, .. } = self;
         let up = nodes.iter().filter(|(_, node)| node.is_up);
@@ -146,27 +146,27 @@ where
         self.violation.as_ref().map(ToString::to_string)
     }
 
-    /// Panics unless the invariants held so far.
+    /// Asserts that the invariants have held so far.
     ///
     /// # Panics
-    /// With what they found.
+    /// With the first violation.
     pub fn assert_sound(&mut self) {
         assert_eq!(self.found(), None);
     }
 
-    /// Dies, with what it had not made durable and what is under way to it.
+    /// Crashes a node. Its unsynced records and the messages in flight to it are lost.
     pub fn crash(&mut self, id: u64) {
         self.at(id, Node::crash);
         self.network.retain(|envelope| envelope.to != id);
     }
 
-    /// Starts from what is durable.
+    /// Restarts a node from its durable records.
     pub fn restart(&mut self, id: u64) {
         self.recovered(id);
         self.at(id, Node::start);
     }
 
-    /// Dies and starts again, before anything that is under way to it arrives.
+    /// Crashes and restarts a node. Messages in flight to it are kept.
     pub fn reboot(&mut self, id: u64) {
         self.at(id, Node::crash);
         self.restart(id);
@@ -190,7 +190,7 @@ where
         self.cut.clear();
     }
 
-    /// The session between two nodes ends, with what is under way in it, and a new one begins.
+    /// Closes the session between two nodes, dropping its messages in flight, and opens a new one.
     pub fn reconnect(&mut self, a: u64, b: u64) {
         self.network.retain(|it| ![(a, b), (b, a)].contains(&(it.from, it.to)));
         for state in [LinkState::Closed, LinkState::Opened] {
@@ -202,7 +202,7 @@ where
         }
     }
 
-    /// Delivers the message at this place of the network.
+    /// Delivers the message at this index of `network`.
     pub fn deliver(&mut self, place: usize) {
         let Envelope { from, to, message } = self.network.remove(place);
         if self.nodes[&to].is_up {
@@ -210,7 +210,8 @@ where
         }
     }
 
-    /// Delivers the oldest message, unless `lost` selects it; whether there was one.
+    /// Delivers the oldest message, or drops it if `lost` selects it. Returns whether there was
+    /// one.
     fn deliver_next(&mut self, mut lost: impl FnMut(&Envelope<E::Message>) -> bool) -> bool {
         let Some(envelope) = self.network.first() else { return false };
         if lost(envelope) {
@@ -221,15 +222,15 @@ where
         true
     }
 
-    /// Delivers everything, in order, until nothing is on its way.
+    /// Delivers messages in order until none is in flight.
     pub fn settle(&mut self) {
         self.settle_but(|_| false);
     }
 
-    /// As [`settle`](Self::settle), losing what `lost` selects.
+    /// Like [`settle`](Self::settle), but drops the messages that `lost` selects.
     ///
     /// # Panics
-    /// If that never ends.
+    /// If messages are still in flight after 100,000 deliveries.
     pub fn settle_but(&mut self, mut lost: impl FnMut(&Envelope<E::Message>) -> bool) {
         for _ in 0..100_000 {
             if !self.deliver_next(&mut lost) {
@@ -240,12 +241,12 @@ where
         panic!("the network never falls silent: n{from} to n{to} {message}\n{}", self.picture());
     }
 
-    /// Lets so much time pass: timers fire when they are due, messages arrive at once.
+    /// Advances the clock by `time`. Timers fire when due, and messages arrive immediately.
     pub fn run(&mut self, time: Duration) {
         self.run_but(time, |_| false);
     }
 
-    /// As [`run`](Self::run), losing what `lost` selects.
+    /// Like [`run`](Self::run), but drops the messages that `lost` selects.
     pub fn run_but(&mut self, time: Duration, mut lost: impl FnMut(&Envelope<E::Message>) -> bool) {
         let end = self.now() + time;
         self.settle_but(&mut lost);
@@ -256,8 +257,8 @@ where
         self.nodes.values_mut().for_each(|node| node.now = node.now.max(end));
     }
 
-    /// Lets messages arrive at once and timers fire as they come due, until `done`; whether that came
-    /// within 60 seconds. What `lost` selects is lost.
+    /// Delivers messages immediately and fires timers when due, until `done` holds. Returns whether
+    /// it held within 60 simulated seconds. Drops the messages that `lost` selects.
     pub fn run_until_but(
         &mut self,
         mut lost: impl FnMut(&Envelope<E::Message>) -> bool,
@@ -283,7 +284,7 @@ where
         self.run_until_but(|_| false, done)
     }
 
-    /// Lets node `id` time out, whatever comes of it.
+    /// Fires the election timer of node `id` and settles, whatever the result.
     pub fn campaign(&mut self, id: u64) {
         self.campaign_but(id, |_| false);
     }
@@ -295,22 +296,22 @@ where
         self.settle_but(lost);
     }
 
-    /// Lets node `id` time out and win with what answers.
+    /// Fires the election timer of node `id` and asserts that it wins.
     pub fn elect(&mut self, id: u64) {
         self.elect_but(id, |_| false);
     }
 
-    /// As [`elect`](Self::elect), losing what `lost` selects.
+    /// Like [`elect`](Self::elect), but drops the messages that `lost` selects.
     ///
     /// # Panics
-    /// If it does not win.
+    /// If the node does not win.
     pub fn elect_but(&mut self, id: u64, lost: impl FnMut(&Envelope<E::Message>) -> bool) {
         self.campaign_but(id, lost);
         let node = &self.nodes[&id];
         assert_eq!(node.engine.status().role, Role::Leader, "{}", node.view());
     }
 
-    /// Lets learners catch up: their leader notices at its heartbeats.
+    /// Runs two heartbeat rounds, so that the leader notices learners that have caught up.
     pub fn beat(&mut self, leader: u64) {
         let heartbeat = self.by_hand.heartbeat;
         for _ in 0..2 {
@@ -352,7 +353,7 @@ where
         self.nodes.values().map(|node| node.engine.status().last.0).collect()
     }
 
-    /// All nodes, a line each.
+    /// Formats the view of each node on its own line.
     #[must_use]
     pub fn picture(&self) -> String {
         let line = |(id, node): (&u64, &Node<E>)| {

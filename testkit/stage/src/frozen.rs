@@ -1,14 +1,15 @@
-//! Bytes that never change: what a released version said and wrote.
+//! Checks that wire and storage encodings stay identical to those of a released version.
 
 use std::fmt::Debug;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Compares each value with its line of `frozen`, in hexadecimal digits, both ways.
+/// Checks each value against its line of hexadecimal digits in `frozen`, by encoding and by
+/// decoding.
 ///
 /// # Panics
-/// If one is written otherwise, or what is written there is read otherwise.
+/// If a value encodes to other bytes, or the bytes decode to another value.
 #[track_caller]
 pub fn assert_frozen<T>(values: &[T], frozen: &str)
 where

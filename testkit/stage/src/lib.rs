@@ -1,14 +1,14 @@
-//! Nodes of any replicated log on a bench, for tests that tell a story.
+//! A manual driver for scenario tests of any replicated log.
 //!
-//! A [`Node`] is one engine and its driver: a test says what it hears and when its disk writes, and looks at what
-//! it persists, sends and tells. A [`Cluster`] is several of them and a network that the test moves by hand; every
-//! step is checked against the invariants of the protocol. [`words`] spell entries, snapshots and changes as short
-//! as they can be. [`assert_frozen`] is for
-//! their bytes.
+//! A [`Node`] is one engine with its driver. A test decides which messages it receives and when its
+//! disk syncs, and inspects its records, messages and events. A [`Cluster`] is several nodes and a
+//! network that the test controls. Every step is checked against the protocol's invariants.
+//! [`words`] has short constructors for entries, snapshots and membership changes.
+//! [`assert_frozen`] checks that encodings do not change.
 //!
-//! What only one protocol knows (how its elections are won, what its messages say) stays with its tests, as
-//! traits on these. Where nobody cares for the order of things but time and chance, `synod-sim` is the better
-//! driver.
+//! Protocol-specific helpers, such as those for elections and messages, stay in the protocol's
+//! tests as extension traits. If time and randomness should decide the order of events, use
+//! `synod-sim` instead.
 
 mod cluster;
 mod frozen;

@@ -1,7 +1,7 @@
-//! One node: what it persists, sends and tells is laid out for the test to look at.
+//! A single node whose records, messages and events a test can inspect.
 //!
-//! Held effects wait in a [`HeldQueue`] until [`Node::sync`], as in a real driver; most tests leave the disk
-//! [`Disk::Instant`].
+//! Held effects wait in a [`HeldQueue`] until [`Node::sync`], as in a real driver. Most tests keep
+//! the default [`Disk::Instant`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,21 +23,21 @@ pub enum Disk {
     Manual,
 }
 
-/// What becomes of a task that reads old log.
+/// The handling of tasks that read old log entries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OldLog {
-    /// It ends at once, with what the records hold.
+    /// The task completes immediately with the entries in the records.
     AtOnce,
-    /// It fails at once.
+    /// The task fails immediately.
     Unreadable,
-    /// It waits among the other tasks; see [`Node::read_log`].
+    /// The task stays pending until the test completes it. See [`Node::read_log`].
     Waits,
 }
 
-/// What the invariants look at, in its order.
+/// An observation for the invariants.
 #[derive(Clone)]
 pub enum Happened<E: ReplicatedLog> {
-    /// A step, by its effects and what the node had become.
+    /// A step: its effects and the engine's state after it.
     Step(Vec<Effect<E>>, Box<E>),
     /// An effect took place, persisting included.
     Performed(Effect<E>),
@@ -47,33 +47,34 @@ pub enum Happened<E: ReplicatedLog> {
 #[derive(Clone)]
 #[allow(missing_debug_implementations, reason = "an engine shows itself by its view")]
 pub struct Node<E: ReplicatedLog> {
-    /// As it is now.
+    /// The engine's current state.
     pub engine: E,
     /// Whether records become durable by themselves.
     pub disk: Disk,
-    /// What becomes of tasks that read old log.
+    /// The handling of tasks that read old log entries.
     pub old_log: OldLog,
-    /// What [`said_to`](Self::said_to) leaves out: what is said all the time.
+    /// Selects routine messages, which [`said_to`](Self::said_to) omits.
     pub is_background: fn(&E::Message) -> bool,
-    /// Whether it runs.
+    /// Whether the node is running.
     pub is_up: bool,
-    /// Its clock.
+    /// The node's clock.
     pub now: Instant,
-    /// When each timer is due.
+    /// The deadline of each timer.
     pub timers: BTreeMap<E::Timer, Instant>,
-    /// What left the node and was not taken yet.
+    /// Sent messages that the test has not taken yet.
     pub sent: Vec<(NodeId, E::Message)>,
-    /// What the local user was told and nobody took yet.
+    /// Emitted events that the test has not taken yet.
     pub events: Vec<Event>,
-    /// What is under way.
+    /// The pending tasks.
     pub tasks: Vec<(TaskId, Task)>,
-    /// All that it ever wrote, durable or not.
+    /// All records written, durable or not.
     pub records: Vec<E::Record>,
-    /// What happened and nobody looked at yet.
+    /// Observations that have not been checked yet, in order.
     pub happened: Vec<Happened<E>>,
     id: NodeId,
     durable: usize,
-    /// Where the records are that the node counts, as of its start.
+    /// Index in `records` of the first record replayed at the last start. The engine counts from
+    /// there.
     counted_from: usize,
     held: HeldQueue<Effect<E>>,
     config: E::Config,
@@ -81,7 +82,7 @@ pub struct Node<E: ReplicatedLog> {
 }
 
 impl<E: ReplicatedLog> Node<E> {
-    /// A node that finds these records, started.
+    /// Creates and starts a node that recovers from `records`.
     pub fn recover(config: E::Config, records: impl IntoIterator<Item = E::Record>) -> Self {
         let engine = E::new(config.clone());
         let id = engine.status().node;
@@ -110,7 +111,7 @@ impl<E: ReplicatedLog> Node<E> {
         node
     }
 
-    /// Dies, with what was not durable.
+    /// Crashes the node. Records that are not durable are lost.
     pub fn crash(&mut self) {
         self.records.truncate(self.durable);
         self.held = HeldQueue::default();
@@ -119,7 +120,7 @@ impl<E: ReplicatedLog> Node<E> {
         self.is_up = false;
     }
 
-    /// Starts from what is durable.
+    /// Starts the node from its durable records.
     pub fn start(&mut self) {
         self.engine = self.rebuilt();
         self.is_up = true;
@@ -128,13 +129,13 @@ impl<E: ReplicatedLog> Node<E> {
         self.input(Input::Flush);
     }
 
-    /// Dies, and starts again.
+    /// Crashes and restarts the node.
     pub fn reboot(&mut self) {
         self.crash();
         self.start();
     }
 
-    /// What a start would make of the durable records.
+    /// Builds a new engine from the durable records, as a restart would.
     #[must_use]
     pub fn rebuilt(&self) -> E {
         let mut engine = E::new(self.config.clone());
@@ -144,7 +145,8 @@ impl<E: ReplicatedLog> Node<E> {
         engine
     }
 
-    /// The records that a driver still has at least: what the newest checkpoint keeps, and all since.
+    /// The records that a driver must retain: those that the newest checkpoint keeps, and all later
+    /// ones.
     #[must_use]
     pub fn kept(&self) -> &[E::Record] {
         let durable = self.durable_records();
@@ -160,24 +162,24 @@ impl<E: ReplicatedLog> Node<E> {
         &self.records[..self.durable]
     }
 
-    /// Draws differently from here on.
+    /// Reseeds the node's random number generator.
     pub fn reseed(&mut self, seed: u64) {
         self.random = Random::new(seed << 8 | self.id().0);
     }
 
-    /// Its name.
+    /// The node's id.
     #[must_use]
     pub fn id(&self) -> NodeId {
         self.id
     }
 
-    /// How it looks.
+    /// The engine's view.
     #[must_use]
     pub fn view(&self) -> E::View {
         self.engine.view()
     }
 
-    /// The effects of each step that nobody looked at yet.
+    /// The effects of each step in `happened`.
     pub fn steps(&self) -> impl Iterator<Item = &[Effect<E>]> {
         self.happened.iter().filter_map(|happened| match happened {
             Happened::Step(effects, _) => Some(effects.as_slice()),
@@ -185,7 +187,7 @@ impl<E: ReplicatedLog> Node<E> {
         })
     }
 
-    /// Every effect that took place and nobody looked at yet, persisting included.
+    /// The performed effects in `happened`, including persisted records.
     pub fn performed(&self) -> impl Iterator<Item = &Effect<E>> {
         self.happened.iter().filter_map(|happened| match happened {
             Happened::Step(..) => None,
@@ -193,7 +195,7 @@ impl<E: ReplicatedLog> Node<E> {
         })
     }
 
-    /// One input, without a flush, and what may be performed now.
+    /// Feeds one input without a flush, and performs the effects that are ready.
     pub fn input(&mut self, input: Input<E>) {
         self.step(input);
         let durable = if self.disk == Disk::Instant { self.records.len() } else { self.durable };
@@ -239,7 +241,7 @@ impl<E: ReplicatedLog> Node<E> {
         }
     }
 
-    /// Does what an effect says; returns what the node said to itself.
+    /// Performs an effect. Returns the message if the node sent it to itself.
     fn perform(&mut self, effect: Effect<E>) -> Option<E::Message> {
         self.happened.push(Happened::Performed(effect.clone()));
         match effect {
@@ -270,8 +272,8 @@ impl<E: ReplicatedLog> Node<E> {
         self.sync_to(self.records.len().min(self.durable + 1));
     }
 
-    /// Makes the records up to `durable` durable, and performs what was held for them. With an
-    /// instant disk that goes for the records that come of it, too.
+    /// Makes the records up to `durable` durable, and performs the effects held for them. An
+    /// instant disk also syncs any resulting records.
     fn sync_to(&mut self, durable: usize) {
         let newly = core::mem::replace(&mut self.durable, durable)..durable;
         let newly = self.records[newly].iter().cloned().map(Effect::Persist);
@@ -289,7 +291,7 @@ impl<E: ReplicatedLog> Node<E> {
         }
     }
 
-    /// Reads of old log end, unless they wait.
+    /// Completes pending log reads as `old_log` specifies.
     fn end_reads(&mut self) {
         let is_read = |(_, task): &&(TaskId, Task)| matches!(task, Task::ReadLog { .. });
         let Some((id, task)) = self.tasks.iter().find(is_read).copied() else { return };
@@ -304,10 +306,11 @@ impl<E: ReplicatedLog> Node<E> {
         self.sync_to(self.durable);
     }
 
-    /// What the records of a task hold of the log, as far as a driver still has them.
+    /// Returns the result of a log-reading task. The read fails if its records are no longer
+    /// retained.
     ///
     /// # Panics
-    /// If the task reads nothing.
+    /// If the task is not a log read.
     #[must_use]
     pub fn read_log(&self, task: Task) -> Output {
         let Task::ReadLog { first, last } = task else { panic!("{task:?} reads nothing") };
@@ -321,31 +324,31 @@ impl<E: ReplicatedLog> Node<E> {
         }
     }
 
-    /// A message from a peer, and the flush.
+    /// Receives a message from a peer, then flushes.
     pub fn hear(&mut self, from: u64, message: E::Message) {
         self.flushed(Input::Message { from: NodeId(from), message });
     }
 
-    /// As [`hear`](Self::hear); what left the node for the sender because of it.
+    /// Like [`hear`](Self::hear), and returns the replies to the sender.
     pub fn answer(&mut self, from: u64, message: E::Message) -> Vec<E::Message> {
         self.sent.clear();
         self.hear(from, message);
         self.said_to(from)
     }
 
-    /// Takes out what was sent to `peer`, but for what is said all the time.
+    /// Removes and returns the messages sent to `peer`, omitting background messages.
     pub fn said_to(&mut self, peer: u64) -> Vec<E::Message> {
         let to_peer = |(to, _): &mut (NodeId, E::Message)| *to == NodeId(peer);
         let said = self.sent.extract_if(.., to_peer).map(|(_, message)| message);
         said.filter(|message| !(self.is_background)(message)).collect()
     }
 
-    /// The session of the link to a peer ends or begins, and the flush.
+    /// Opens or closes the session to a peer, then flushes.
     pub fn link(&mut self, peer: u64, state: LinkState) {
         self.flushed(Input::Link { peer: NodeId(peer), state });
     }
 
-    /// A timer, as if it fired, and the flush.
+    /// Fires a timer, advancing the clock to its deadline if it is set, then flushes.
     pub fn fire(&mut self, timer: E::Timer) {
         if let Some(due) = self.timers.get(&timer) {
             self.now = self.now.max(*due);
@@ -372,25 +375,26 @@ impl<E: ReplicatedLog> Node<E> {
         self.request(token, Request::Read);
     }
 
-    /// The user wishes for other members.
+    /// Requests a membership change.
     pub fn change(&mut self, token: u64, wishes: impl Into<Vec<Change>>) {
         self.request(token, Request::Change(wishes.into()));
     }
 
-    /// The user asks for another leader: this one, or the best.
+    /// Requests a leadership transfer to `successor`, or to the best candidate.
     pub fn transfer(&mut self, token: u64, successor: impl Into<Option<u64>>) {
         self.request(token, Request::Transfer(successor.into().map(NodeId)));
     }
 
-    /// Its state machine has reached `index`; and the flush.
+    /// Reports that the state machine has applied `index`, then flushes.
     pub fn applied(&mut self, index: u64) {
         self.flushed(Input::Applied(index));
     }
 
-    /// Its state machine has reached `index` and wrote the snapshot that was due; no flush.
+    /// Reports that the state machine has applied `index` and completes the due snapshot. Does not
+    /// flush.
     ///
     /// # Panics
-    /// If none is due.
+    /// If no snapshot is due.
     pub fn compact(&mut self, index: u64) -> Blob {
         self.input(Input::Applied(index));
         let is_snapshot = |(_, task): &(TaskId, Task)| matches!(task, Task::Snapshot);
@@ -401,7 +405,7 @@ impl<E: ReplicatedLog> Node<E> {
         blob
     }
 
-    /// Takes out the indices that the local user was told to be committed, and whatever else it was told.
+    /// Drains all events and returns the indices reported as committed.
     pub fn committed(&mut self) -> Vec<u64> {
         let indices = |event: Event| match event {
             Event::Committed { batch, .. } => batch.iter().map(|(index, _)| index.0).collect(),

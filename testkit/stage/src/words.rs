@@ -1,4 +1,4 @@
-//! What tests of all logs say, each spelled as short as it can be.
+//! Short constructors for the values that tests of all logs use.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ pub fn entry(index: u64, epoch: u64) -> EntryId {
     EntryId { index: Index(index), epoch: Epoch(epoch) }
 }
 
-/// Entries of these epochs from index `first` on. What an entry says tells its index and epoch.
+/// Builds entries with these epochs from index `first` on. Each command is the text `index@epoch`.
 #[must_use]
 pub fn batches(first: u64, epochs: &[u64]) -> Vec<Batch> {
     let mut batches = Vec::new();
@@ -41,7 +41,7 @@ pub fn founders(nodes: impl IntoIterator<Item = u64>) -> Arc<Membership> {
     Arc::new(Membership::founded_by(&nodes.into_iter().map(NodeId).collect()))
 }
 
-/// The wish to add this node, which does not vote yet.
+/// The change that adds this node as a non-voting member.
 #[must_use]
 pub fn add(node: u64) -> Change {
     let contact = Contact {
