@@ -1,4 +1,4 @@
-//! Batches of random runs, by their seeds: the same for every log.
+//! Helpers for batches of seeded random runs, shared by all logs.
 
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ use synod_sim::{Mix, Plan, Report, Sim, Transport};
 
 use crate::{Cluster, Load, Register};
 
-/// A register on these nodes, under this load.
+/// Creates a simulation of a replicated register on these nodes, under this load.
 pub fn cluster<E: ReplicatedLog, I: Invariants<E> + Default>(
     plan: Plan,
     engines: impl IntoIterator<Item = (NodeId, E::Config)>,
@@ -25,7 +25,7 @@ pub fn voters(seed: u64) -> impl Iterator<Item = NodeId> + Clone + use<> {
     (1..=count).map(NodeId)
 }
 
-/// A node that sees snapshots, and a log that does not reach back far enough, all the time.
+/// Bounds that cause frequent snapshots and retain little of the log.
 #[must_use]
 pub fn short_logs(seed: u64) -> Bounds {
     Bounds {
@@ -36,7 +36,7 @@ pub fn short_logs(seed: u64) -> Bounds {
     }
 }
 
-/// And messages that hold little, of which few are under way.
+/// Like `short_logs`, with small messages and few appends in flight.
 #[must_use]
 pub fn short_logs_and_messages(seed: u64) -> Bounds {
     Bounds {
@@ -46,7 +46,7 @@ pub fn short_logs_and_messages(seed: u64) -> Bounds {
     }
 }
 
-/// Faults for a batch that is to meet some of each kind.
+/// Selects faults by seed, so that a batch covers each kind.
 #[must_use]
 pub fn faults(seed: u64) -> (Mix, Transport) {
     match seed % 3 {
@@ -56,10 +56,10 @@ pub fn faults(seed: u64) -> (Mix, Transport) {
     }
 }
 
-/// Runs all seeds; every one must be sound. What they reached.
+/// Runs all seeds and returns the coverage points reached.
 ///
 /// # Panics
-/// With the report of the first that is not.
+/// With the report of the first run that is not sound.
 pub fn holds(seeds: Range<u64>, run: impl Fn(u64) -> Report) -> Sometimes {
     let mut all = Sometimes::default();
     for seed in seeds {
@@ -70,7 +70,7 @@ pub fn holds(seeds: Range<u64>, run: impl Fn(u64) -> Report) -> Sometimes {
     all
 }
 
-/// Seeds that never came to these points would have tested little.
+/// Asserts that a batch reached all these coverage points.
 ///
 /// # Panics
 /// With the first point that was not reached.

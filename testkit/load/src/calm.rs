@@ -1,4 +1,4 @@
-//! A calm cluster of three, and what becomes of it when its disks stand still: the same for every log.
+//! A fault-free cluster of three, and disk-stall scenarios shared by all logs.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::{Load, Register};
 pub struct Calm<E: ReplicatedLog, I: Invariants<E>> {
     /// The cluster, under load.
     pub sim: Cluster<E, I>,
-    /// Who leads.
+    /// The current leader.
     pub leader: NodeId,
 }
 
@@ -24,10 +24,10 @@ pub type Cluster<E, I> = Sim<E, Replica<Register>, I, Load>;
 pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 impl<E: ReplicatedLog, I: Invariants<E> + Default> Calm<E, I> {
-    /// Such a cluster, by this seed, once it has led for a second.
+    /// Creates a cluster from `seed` and runs it until one second after a leader is elected.
     ///
     /// # Panics
-    /// If nobody comes to lead within five seconds, or does not stay.
+    /// If no leader is elected within five seconds, or there is none a second later.
     pub fn new(seed: u64, config: impl Fn(NodeId) -> E::Config) -> Self {
         let plan = Plan { seed, mix: Mix::CALM, ..Plan::default() };
         let engines = NODES.map(|node| (node, config(node)));
@@ -39,10 +39,10 @@ impl<E: ReplicatedLog, I: Invariants<E> + Default> Calm<E, I> {
         Self { sim, leader }
     }
 
-    /// The leader's disk stalls for 5 s: that costs no election and stops no write.
+    /// Stalls the leader's disk for 5 s.
     ///
     /// # Panics
-    /// If it does.
+    /// If that causes an election or stops writes.
     pub fn survives_a_stall_of_the_leaders_disk(mut self) {
         let (epoch, before) = (self.standing().0, self.written());
         self.sim.stall_disk(self.leader, Duration::from_secs(5));
@@ -54,10 +54,10 @@ impl<E: ReplicatedLog, I: Invariants<E> + Default> Calm<E, I> {
         assert!(self.sim.report().verdict.is_sound(), "{}", self.sim.report());
     }
 
-    /// The disks of all nodes stall for 5 s: that costs no election.
+    /// Stalls the disks of all nodes for 5 s.
     ///
     /// # Panics
-    /// If it does.
+    /// If that causes an election.
     pub fn survives_a_stall_of_all_disks(mut self) {
         let (epoch, _) = self.standing();
         NODES.iter().for_each(|node| self.sim.stall_disk(*node, Duration::from_secs(5)));
@@ -68,11 +68,11 @@ impl<E: ReplicatedLog, I: Invariants<E> + Default> Calm<E, I> {
         }
     }
 
-    /// The followers' disks never sync again: nothing is acknowledged any more, and nobody comes to lead
-    /// once the leader is gone, for nothing that is not durable is told.
+    /// Stops the followers' disks from ever syncing. Acknowledgements and votes must be durable
+    /// before they are sent, so the cluster must make no progress.
     ///
     /// # Panics
-    /// If it is.
+    /// If a write is acknowledged, or a leader is elected after the old one crashes.
     pub fn disks_that_never_sync_promise_nothing(mut self) {
         let others = NODES.into_iter().filter(|node| *node != self.leader);
         others.for_each(|node| self.sim.never_sync(node));
@@ -128,7 +128,7 @@ impl<E: ReplicatedLog, I: Invariants<E> + Default> Calm<E, I> {
     }
 }
 
-/// Who leads, if somebody does.
+/// Returns a node that is in the leader role, if any.
 pub fn leader<E: ReplicatedLog, I: Invariants<E>>(sim: &Cluster<E, I>) -> Option<NodeId> {
     let mut leaders = sim.engines().filter(|(_, engine)| engine.status().role == Role::Leader);
     leaders.next().map(|(node, _)| node)

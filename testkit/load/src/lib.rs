@@ -1,10 +1,11 @@
-//! What the tests of every replicated log put on it in the simulator.
+//! The simulator workload shared by the tests of all replicated logs.
 //!
-//! A [`Register`] is the simplest service by which reads can be judged. [`Load`] is its clients: they write and
-//! read all the time, each at the node that it believes to lead, and what one was told the others must see; with
-//! an operator, who asks for one change of members after the other, sensible or not. [`Calm`] is a cluster to
-//! which nothing happens but what a test does; [`batch`] is what random runs have in common. The key-value store, with clients that judge all that it promises,
-//! runs on every log in `apps/synod`.
+//! A [`Register`] is the simplest service whose reads can be checked. [`Load`] runs its clients.
+//! Each reads and writes continuously at the node that it believes to be the leader, and reads must
+//! reflect all earlier responses. An optional operator requests random membership changes, valid or
+//! not. [`Calm`] is a cluster with no faults except those that a test injects. [`batch`] has
+//! helpers for random runs. The key-value store, with clients that check all its guarantees, runs
+//! on every log in `apps/synod`.
 
 pub mod batch;
 mod calm;

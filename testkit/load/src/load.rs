@@ -1,4 +1,4 @@
-//! Clients of a register, and an operator that means no good.
+//! Clients of a register, and an operator that requests random membership changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,26 +11,26 @@ use synod_sim::{ClientId, Outside, Workload};
 
 use crate::Register;
 
-/// The last of the clients changes members and moves leadership all the time, if it is asked to.
+/// The id of the optional client that keeps changing members and transferring leadership.
 const OPERATOR: ClientId = ClientId(1000);
 
-/// Clients that write and read all the time, each at the node that it believes to lead. What one was told
-/// the others see.
+/// Clients that read and write continuously, each at the node that it believes to be the leader. A
+/// read must reflect every earlier response to any client.
 pub struct Load {
     targets: Vec<usize>,
     written: u64,
-    /// The last entry that a client was told of.
+    /// The highest index returned to any client.
     told: Index,
-    /// For each read under way what had been told when it was asked.
+    /// For each read in flight, the value of `told` at its invocation.
     asked: BTreeMap<(ClientId, u64), Index>,
-    /// Whom the operator asks; `None` if there is no operator.
+    /// Index of the node that the operator calls. `None` if there is no operator.
     operator: Option<usize>,
-    /// The lowest priority that it gives.
+    /// The lowest priority that the operator assigns.
     least_priority: u8,
 }
 
 impl Load {
-    /// So many clients.
+    /// Creates a load of `clients` clients.
     #[must_use]
     pub fn new(clients: usize) -> Self {
         Self {
@@ -43,19 +43,19 @@ impl Load {
         }
     }
 
-    /// So many clients, and an operator who asks for anything.
+    /// Creates a load of `clients` clients and an operator that makes random requests.
     #[must_use]
     pub fn with_operator(clients: usize) -> Self {
         Self { operator: Some(0), ..Self::new(clients) }
     }
 
-    /// The operator also takes from nodes the right to lead.
+    /// Lets the operator also assign priority 0, which forbids a node to lead.
     #[must_use]
     pub fn with_priority_0(self) -> Self {
         Self { least_priority: 0, ..self }
     }
 
-    /// One to three wishes about any nodes, sensible or not; or a transfer to anyone.
+    /// Requests one to three random membership changes, valid or not, or a leadership transfer.
     fn operate<E: ReplicatedLog>(&mut self, world: &mut World<'_, E>) {
         let Some(target) = &mut self.operator else { return };
         if world.dice().chance(50_000) {
@@ -167,7 +167,7 @@ impl<E: ReplicatedLog> Workload<E, Replica<Register>> for Load {
     }
 }
 
-/// A wish about a node; adding and promoting come more often than leaving.
+/// Builds a membership change. Adding and promoting are more likely than removing.
 fn wish(node: NodeId, kind: u64, least_priority: u8) -> Change {
     match kind {
         0..=2 => {

@@ -1,9 +1,9 @@
-//! The simplest state machine by which reads can be judged.
+//! The simplest state machine whose reads can be checked.
 
 use bytes::Bytes;
 use synod_consensus::{Index, RestoreError, StateMachine};
 
-/// A register: each command is its new value. It knows which entry wrote that.
+/// A register that stores the last command and its log index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Register(Index, Bytes);
 
