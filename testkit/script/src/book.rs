@@ -1,4 +1,4 @@
-//! A script as a file: blocks of commands, and what they did.
+//! Script files: blocks of commands, each followed by its expected output.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -13,18 +13,18 @@ use crate::run::Run;
 /// Longest script that is read.
 const MAX_SCRIPT_BYTES: u64 = 16 << 20;
 
-/// Between the commands of a block and what they did.
+/// The line between the commands of a block and their output.
 const RULE: &str = "----";
 
-/// What commands that did nothing did.
+/// The output of a block that produced none.
 const NOTHING: &str = "ok";
 
-/// A script that was run.
+/// The result of running a script.
 #[derive(Debug)]
 pub struct Played {
-    /// The script as it should be written, as far as it went.
+    /// The script with its actual output, up to the first failure.
     pub text: String,
-    /// Whether it went to its end.
+    /// The failure that stopped the script, if any.
     pub ended: Result<(), ScriptError>,
 }
 
@@ -40,7 +40,7 @@ pub fn check<L: Scripted<Rules: Default>>(path: impl AsRef<Path>) -> Result<(), 
     }
 }
 
-/// Runs a script and compares what happens with what it says.
+/// Runs a script and compares its output with the output in the file.
 ///
 /// # Errors
 /// [`ScriptError`], with file and line.
@@ -56,10 +56,10 @@ pub fn compare<L: Scripted>(path: impl AsRef<Path>, rules: L::Rules) -> Result<(
     Err(ScriptError::Differs { path: path.to_owned(), line, diff })
 }
 
-/// Runs a script and writes what happens into it. What it expects must hold even so.
+/// Runs a script and writes its output into the file. Its `expect` commands must still hold.
 ///
 /// # Errors
-/// [`ScriptError`], with file and line; then the file is as it was.
+/// [`ScriptError`], with file and line. The file is then unchanged.
 pub fn rewrite<L: Scripted>(path: impl AsRef<Path>, rules: L::Rules) -> Result<(), ScriptError> {
     let path = path.as_ref();
     let text = read(path)?;
@@ -72,10 +72,10 @@ pub fn rewrite<L: Scripted>(path: impl AsRef<Path>, rules: L::Rules) -> Result<(
         .map_err(|source| ScriptError::File { path: path.to_owned(), source })
 }
 
-/// Runs a script, whatever it says that happens; `narrates` all of it, or where it says so itself.
+/// Runs a script and ignores the output in the file. `narrates` turns narration on from the start.
 ///
 /// # Errors
-/// [`ScriptError::File`]; what else went wrong is in what was played.
+/// [`ScriptError::File`]. Other failures are reported in the returned value.
 pub fn play<L: Scripted>(
     path: impl AsRef<Path>,
     rules: L::Rules,
@@ -85,7 +85,7 @@ pub fn play<L: Scripted>(
     Ok(run::<L>(path, &read(path)?, rules, narrates))
 }
 
-/// The name of the log that a script is for, if it says so.
+/// Returns the name in the script's `engine` command, if it starts with one.
 ///
 /// # Errors
 /// [`ScriptError::File`].
@@ -133,7 +133,8 @@ fn run<L: Scripted>(path: &Path, text: &str, rules: L::Rules, narrates: bool) ->
     Played { text: format!("{}\n", played.join("\n\n")), ended }
 }
 
-/// A block as it should be written, as far as it went; and the line, counted from 1, at which it failed.
+/// Runs a block. Returns its text with the actual output, and any failure with its 1-based line
+/// number.
 fn perform<L: Scripted>(
     run: &mut Run<L>,
     block: &[(usize, &str)],
@@ -171,7 +172,7 @@ fn blocks(text: &str) -> Vec<Vec<(usize, &str)>> {
     blocks.map(head).collect()
 }
 
-/// The first line that differs, and the lines around it that are gone and new.
+/// Returns the first line that differs, and a diff of the rest of its block.
 fn difference(written: &str, played: &str) -> (usize, String) {
     let (old, new): (Vec<_>, Vec<_>) = (written.lines().collect(), played.lines().collect());
     let first = old.iter().zip(&new).take_while(|(old, new)| old == new).count();

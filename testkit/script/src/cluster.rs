@@ -1,8 +1,7 @@
 //! The nodes of a script and the links between them.
 //!
-//! A node that was given something to take in does so at once, with a flush at the end, and again as
-//! long as its own effects give it more; one that is paused does so when it is resumed. What it sends
-//! waits in the link.
+//! A node processes its inputs immediately, then flushes, and repeats while its own effects produce
+//! more inputs. A paused node does so when it is resumed. Sent messages wait in their link.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
@@ -20,46 +19,46 @@ use crate::user::Commands;
 pub(crate) struct Cluster<L: Scripted> {
     pub(crate) nodes: BTreeMap<NodeId, Node<L>>,
     pub(crate) links: BTreeMap<Pair, Link<L>>,
-    /// Who knows that nothing from whom can reach whom: these links are closed.
+    /// Links closed by a partition. The nodes are notified.
     pub(crate) parted: BTreeSet<Pair>,
-    /// Links on which everything is lost, and neither end knows.
+    /// Links that drop all messages without notifying either end.
     pub(crate) cut: BTreeSet<Pair>,
-    /// Messages outlive crashes of both ends, and nobody is told who can be reached.
+    /// Whether messages survive crashes of both ends, with no link notifications.
     pub(crate) has_datagrams: bool,
     pub(crate) now: Instant,
     invariants: L::Invariants,
     sometimes: Sometimes,
     pub(crate) said: Vec<Said>,
-    /// What happened, in sentences, once it is narrated.
+    /// The narration so far, if narration is on.
     pub(crate) tale: Option<Tale>,
 }
 
-/// From whom to whom.
+/// A directed link: sender and recipient.
 pub(crate) type Pair = (NodeId, NodeId);
 
-/// One direction between two nodes.
+/// The state of a directed link.
 pub(crate) struct Link<L: Scripted> {
     pub(crate) is_open: bool,
     pub(crate) flight: VecDeque<InFlight<L>>,
 }
 
-/// A message, with the snapshot that travels along.
+/// A message in flight, with its attached snapshot, if any.
 pub(crate) struct InFlight<L: Scripted> {
     pub(crate) message: Message<L>,
     attachment: Option<(u64, Commands)>,
-    /// It does not arrive by itself before.
+    /// The earliest time of automatic delivery.
     pub(crate) not_before: Instant,
 }
 
 /// A line of output.
 pub(crate) struct Said {
     pub(crate) text: String,
-    /// Whether a local user was told so.
+    /// Whether the line is an event for a local user.
     pub(crate) to_user: bool,
 }
 
 impl<L: Scripted> Cluster<L> {
-    /// Nobody yet.
+    /// Creates a cluster without nodes.
     pub(crate) fn new() -> Self {
         Self {
             nodes: BTreeMap::new(),
@@ -75,7 +74,7 @@ impl<L: Scripted> Cluster<L> {
         }
     }
 
-    /// One more node, that is down.
+    /// Adds a node without starting it.
     pub(crate) fn add(&mut self, node: Node<L>) {
         let id = node.id;
         let pairs = self.nodes.keys().flat_map(|other| [(*other, id), (id, *other)]);
@@ -133,7 +132,7 @@ impl<L: Scripted> Cluster<L> {
             let state = if is_open { LinkState::Opened } else { LinkState::Closed };
             let it = self.nodes.get_mut(&node).expect("a node of this cluster");
             if !is_open {
-                // What waits for the disk dies with the link that it was for.
+                // Cancel held messages for the closed link.
                 let to = To::Node(peer);
                 it.held.cancel(|held| matches!(held, Effect::Send { to: it, .. } if *it == to));
             }
@@ -145,7 +144,7 @@ impl<L: Scripted> Cluster<L> {
         Ok(())
     }
 
-    /// Takes the first message off a link, or the one at this place, and lets it arrive.
+    /// Delivers the message at index `place` of a link.
     pub(crate) fn deliver(&mut self, pair: Pair, place: usize) -> Result<(), Trouble> {
         let link = self.links.get_mut(&pair).expect("a link of this cluster");
         let Some(InFlight { message, attachment, .. }) = link.flight.remove(place) else {
@@ -157,7 +156,7 @@ impl<L: Scripted> Cluster<L> {
         self.pump(pair.1)
     }
 
-    /// Lets these messages arrive once more, each after itself.
+    /// Inserts a copy of the message at index `place` directly after it.
     pub(crate) fn duplicate(&mut self, pair: Pair, place: usize) {
         let link = self.links.get_mut(&pair).expect("a link of this cluster");
         if let Some(original) = link.flight.get(place) {
@@ -168,7 +167,7 @@ impl<L: Scripted> Cluster<L> {
         }
     }
 
-    /// Lets a node take in its inbox, and whatever comes of that by itself.
+    /// Processes a node's inbox, and any inputs that result, until it is empty.
     pub(crate) fn pump(&mut self, id: NodeId) -> Result<(), Trouble> {
         if self.node(id)?.is_paused {
             return Ok(());
@@ -247,7 +246,7 @@ impl<L: Scripted> Cluster<L> {
         Ok(())
     }
 
-    /// A node dies. Of what its disk had not synced, it keeps the first so many records.
+    /// Crashes a node. The first `keeps` unsynced records survive.
     pub(crate) fn crash(&mut self, id: NodeId, keeps: usize) -> Result<(), Trouble> {
         self.sync_some(id, keeps)?;
         let node = self.living(id)?;
@@ -261,12 +260,12 @@ impl<L: Scripted> Cluster<L> {
         self.relink()
     }
 
-    /// Makes durable what was written.
+    /// Makes all written records durable.
     pub(crate) fn sync(&mut self, id: NodeId) -> Result<(), Trouble> {
         self.sync_some(id, usize::MAX)
     }
 
-    /// Makes durable the first so many records that are not.
+    /// Makes up to `most` unsynced records durable.
     fn sync_some(&mut self, id: NodeId, most: usize) -> Result<(), Trouble> {
         let node = self.nodes.get_mut(&id).expect("a node of this cluster");
         let end = node.disk.durable.saturating_add(most).min(node.disk.records.len());
@@ -279,7 +278,7 @@ impl<L: Scripted> Cluster<L> {
         Ok(())
     }
 
-    /// Performs what waits for nothing any more.
+    /// Performs the held effects whose records are durable.
     pub(crate) fn release(&mut self, id: NodeId) -> Result<(), Trouble> {
         loop {
             let node = self.nodes.get_mut(&id).expect("a node of this cluster");
@@ -343,14 +342,14 @@ impl<L: Scripted> Cluster<L> {
         self.said.push(Said { text: text.to_string(), to_user: false });
     }
 
-    /// Checks everything at once.
+    /// Runs the invariants that span all nodes.
     pub(crate) fn checkpoint(&mut self) -> Result<(), Trouble> {
         let mut up = self.nodes.iter().filter_map(|(id, node)| Some((*id, node.engine.as_ref()?)));
         Ok(self.invariants.checkpoint(&mut up)?)
     }
 }
 
-/// What a local user is told, in words.
+/// Formats an event for the script's output.
 fn told(event: &Event) -> String {
     match event {
         Event::Committed { batch, own } => {

@@ -1,4 +1,4 @@
-//! The commands, and how they are written.
+//! The script commands and their parser.
 
 use std::str::FromStr;
 
@@ -9,7 +9,7 @@ use crate::expect::Fact;
 
 /// A line of a script.
 pub(crate) struct Line {
-    /// Only what local users are told is shown.
+    /// Whether to show only events for local users.
     pub(crate) quiet: bool,
     pub(crate) command: Command,
 }
@@ -50,7 +50,7 @@ pub(crate) enum Command {
     Heal,
     Pause(NodeId),
     Resume(NodeId),
-    /// The first so many records that were not synced are kept.
+    /// Crashes a node. The first `keeps` unsynced records survive.
     Crash {
         node: NodeId,
         keeps: usize,
@@ -84,21 +84,21 @@ pub(crate) enum Command {
     },
 }
 
-/// Messages in flight.
+/// A selection of messages in flight.
 #[derive(Default)]
 pub(crate) struct Flight {
     /// From this node, or any.
     pub(crate) from: Option<NodeId>,
     /// To this node, or any.
     pub(crate) to: Option<NodeId>,
-    /// Which on each link, counted from 1; or all.
+    /// The 1-based position on each link. `None` selects all messages.
     pub(crate) number: Option<usize>,
 }
 
-/// Whether a line is a command, wherever it may stand.
+/// Checks the syntax of a command, regardless of context.
 ///
 /// # Errors
-/// What is wrong with it.
+/// A description of the syntax error.
 pub fn understand(line: &str) -> Result<(), String> {
     line.parse::<Line>().map(drop)
 }
@@ -198,7 +198,7 @@ fn command(name: &str, words: &[&str]) -> Result<Command, String> {
     })
 }
 
-/// What becomes of messages.
+/// Parses the commands that act on messages and links.
 fn on_its_way(name: &str, words: &[&str]) -> Result<Command, String> {
     Ok(match (name, words) {
         ("deliver", _) => Command::Deliver(flight(words)?),
@@ -259,7 +259,7 @@ fn given(words: &[&str]) -> Result<Command, String> {
     Ok(Command::Given { node: node(at)?, epoch: Epoch(number(epoch)?), log: epochs(log)? })
 }
 
-/// Epochs with commas between them.
+/// Parses a comma-separated list of epochs.
 pub(crate) fn epochs(list: &str) -> Result<Vec<Epoch>, String> {
     list.split(',').filter(|word| !word.is_empty()).map(|word| number(word).map(Epoch)).collect()
 }

@@ -1,46 +1,46 @@
-//! Why a script failed.
+//! Errors of running a script.
 
 use std::path::PathBuf;
 
 use synod_engine::Violation;
 
-/// A script that failed. Unless told to rewrite, nothing was written.
+/// The failure of a script. The file is only ever written when rewriting.
 #[derive(Debug, thiserror::Error)]
 pub enum ScriptError {
     /// The file cannot be read or written.
     #[error("{path}: {source}")]
     File {
-        /// Which file.
+        /// The script file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// A line that is no command, or one that makes no sense where it stands.
+    /// A line is not a command, or the command is invalid at this point.
     #[error("{path}:{line}: {what}")]
     Command {
-        /// Which file.
+        /// The script file.
         path: PathBuf,
-        /// Which line, counted from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// What is wrong.
+        /// Description of the problem.
         what: String,
     },
     /// An expectation or an invariant does not hold.
     #[error("{path}:{line}: {what}")]
     Broken {
-        /// Which file.
+        /// The script file.
         path: PathBuf,
-        /// Which line, counted from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// What does not hold.
+        /// Description of the violation.
         what: String,
     },
-    /// The commands did something else than the file says.
+    /// The output differs from the output in the file.
     #[error(
         "{path}:{line}: another outcome than written there; SYNOD_REWRITE=1 in a test, or --rewrite, writes this one:\n{diff}"
     )]
     Differs {
-        /// Which file.
+        /// The script file.
         path: PathBuf,
         /// The first line that differs, counted from 1.
         line: usize,
@@ -49,12 +49,12 @@ pub enum ScriptError {
     },
 }
 
-/// What a command came to, before file and line are known.
+/// The failure of a command, without file and line.
 #[derive(Debug)]
 pub(crate) enum Trouble {
-    /// The command makes no sense here.
+    /// The command is invalid at this point.
     Senseless(String),
-    /// Something does not hold that must.
+    /// An expectation or an invariant does not hold.
     Broken(String),
 }
 
@@ -65,7 +65,7 @@ impl From<Violation> for Trouble {
 }
 
 impl Trouble {
-    /// The same trouble, with what the commands before it in its block did.
+    /// Appends the earlier output of the block to a `Broken` failure.
     pub(crate) fn after(self, said: &[String]) -> Self {
         match self {
             Self::Broken(what) if !said.is_empty() => {

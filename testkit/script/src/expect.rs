@@ -8,7 +8,7 @@ use synod_engine::NodeId;
 
 use crate::command::{epochs, node, number};
 
-/// Something that may hold for a node.
+/// An assertion about a node.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Fact {
     Down,
@@ -24,7 +24,7 @@ pub(crate) enum Fact {
     Members(Vec<NodeId>),
 }
 
-/// What there is to know of a node that is up.
+/// The observable state of a running node.
 pub(crate) struct Known {
     pub(crate) status: Status,
     pub(crate) log: Vec<Epoch>,
@@ -32,7 +32,7 @@ pub(crate) struct Known {
 }
 
 impl Fact {
-    /// The same kind of fact as it is: equal to this one if this one holds.
+    /// Returns the node's actual value for this kind of fact. It equals `self` if the fact holds.
     pub(crate) fn found(&self, known: Option<&Known>) -> Self {
         let Some(Known { status, log, applies }) = known else { return Self::Down };
         match self {

@@ -1,9 +1,9 @@
 //! Golden scripts: scenarios of a replicated log, written and read by hand.
 //!
-//! A script is a text file: commands, a line of `----`, and what they did, a blank line between one
-//! block and the next. Nothing happens that no command says: messages wait in their link, timers
-//! fire when told to, disks that are held sync when told to. So a script is a story that can be
-//! followed line by line, and a change of behaviour is a change of its text.
+//! A script is a text file of blocks separated by blank lines. Each block has commands, a line of
+//! `----`, and their output. Nothing happens without a command: messages wait in their link, timers
+//! fire on command, and held disks sync on command. A script can therefore be followed line by
+//! line, and a change of behaviour shows up as a change of its text.
 //!
 //! ```text
 //! # Two of three are enough.
@@ -20,57 +20,59 @@
 //! …
 //! ```
 //!
-//! With `SYNOD_REWRITE=1` in the environment, [`check`] writes what it finds into the file instead of
-//! comparing; what an `expect` says must hold even then. Invariants of the protocol are checked after
-//! every step. Chance is seeded by the node and its life, time moves only by `tick` and `wait`.
+//! With `SYNOD_REWRITE=1` in the environment, [`check`] writes the output into the file instead of
+//! comparing. `expect` commands must hold even then. The protocol's invariants are checked after
+//! every step. Randomness is seeded by node id and restart count. Only `tick` and `wait` advance
+//! time.
 //!
 //! # Vocabulary
 //!
-//! Nodes are `n1`, `n2`, …; a link is `n1->n2`, with `*` for any node. `#k` selects the k-th message
-//! in flight on each link; without it, all that were in flight before the command are meant.
+//! Nodes are `n1`, `n2`, …; a link is `n1->n2`, with `*` for any node. `#k` selects the k-th
+//! message in flight on each link. Without it, a command applies to all messages that were in
+//! flight before it.
 //!
 //! | command | meaning |
 //! |---|---|
-//! | `engine raft` | which log this is for; the first command, where a file says so |
-//! | `narrate` | from here on, what happens is told in sentences |
-//! | `datagrams` | from here on messages travel by themselves: they outlive crashes, and nobody is told who is up |
+//! | `engine raft` | names the log that the script is for; optional, and the first command |
+//! | `narrate` | from here on, output is in sentences |
+//! | `datagrams` | from here on, messages are datagrams: they survive crashes, and there are no link notifications |
 //! | `nodes 3 [option=5 …]` | a new cluster of n1, n2, n3, all started, all links open |
 //! | `join n4` | a new node that waits to be added, started, all its links open |
-//! | `given n1 epoch=7 log=1,1,4,4` | n1 has lived: it starts again, with entries of these epochs |
-//! | `tick n1 [timer]` | the time of this timer has come; without a name, of the only one set |
+//! | `given n1 epoch=7 log=1,1,4,4` | n1 restarts in this epoch, with entries of these epochs |
+//! | `tick n1 [timer]` | fires this timer, or the only one that is set |
 //! | `wait 500ms` | time passes: messages arrive at once, timers fire as they come due |
 //! | `deliver [n1->n2 [#1]]` | messages arrive, in the order they were sent |
 //! | `drop [n1->n2 [#1]]` | messages are lost |
-//! | `delay n1->n2 [#1] 200ms` | messages will arrive only once so much time has passed, unless delivered |
+//! | `delay n1->n2 [#1] 200ms` | messages arrive only after this time, unless delivered explicitly |
 //! | `duplicate [n1->n2 [#1]]` | messages in flight will arrive twice |
 //! | `settle [n1 n2 …]` | messages arrive until none is in flight, between all or these nodes |
-//! | `partition n1 n2 \| n3` | nodes on different sides no longer hear each other |
-//! | `chain n1 n2 n3` | each hears only its neighbours in this row |
-//! | `star n1` | all hear n1, and it hears all; the others do not hear each other |
-//! | `cut n1->n2` | from here on what n1 sends to n2 is lost, and neither knows |
-//! | `heal` | all nodes hear each other again |
-//! | `pause n1` | n1 stands still: what arrives waits |
-//! | `resume n1` | n1 goes on, and takes in at once what waits |
-//! | `crash n1 [keeps 1]` | the node dies, with its held effects and what its disk had not synced; or keeps the first record of that |
-//! | `restart n1` | a dead node starts from what was durable |
-//! | `hold n1` | from here on the disk of n1 syncs only on command |
+//! | `partition n1 n2 \| n3` | closes the links between the sides |
+//! | `chain n1 n2 n3` | each node is connected only to its neighbours in this row |
+//! | `star n1` | only the links to and from n1 stay open |
+//! | `cut n1->n2` | from here on, messages from n1 to n2 are lost silently |
+//! | `heal` | restores all links |
+//! | `pause n1` | n1 stops processing, and its inputs queue up |
+//! | `resume n1` | n1 continues and processes its queued inputs at once |
+//! | `crash n1 [keeps 1]` | n1 crashes and loses its held effects and unsynced records; `keeps 1` retains the first such record |
+//! | `restart n1` | a crashed node starts from its durable records |
+//! | `hold n1` | from here on, the disk of n1 syncs only on command |
 //! | `sync n1` | the disk syncs once |
-//! | `release n1` | the disk syncs, and from here on by itself |
+//! | `release n1` | the disk syncs, and from here on syncs automatically |
 //! | `propose n1 a b` | the local user proposes commands, in one batch; requests are #1, #2, … |
-//! | `read n1` | the local user asks for a linearizable read |
-//! | `change n1 add n4 [remove n3 …]` | the local user asks for a change of members; also `promote`, `demote` |
-//! | `transfer n1 [n2]` | the local user of n1 asks it to hand leadership to n2, or to the best |
-//! | `cancel n1 #1` | the local user no longer waits |
-//! | `snapshot n1` | the snapshot that n1 asked for is written |
-//! | `show [n1 …]` | what the nodes are, and the epochs of their entries |
+//! | `read n1` | the local user requests a linearizable read |
+//! | `change n1 add n4 [remove n3 …]` | the local user requests a membership change; also `promote`, `demote` |
+//! | `transfer n1 [n2]` | the local user of n1 requests a leadership transfer to n2, or to the best candidate |
+//! | `cancel n1 #1` | the local user cancels the request |
+//! | `snapshot n1` | completes the snapshot that n1 requested |
+//! | `show [n1 …]` | prints the state of the nodes and the epochs of their entries |
 //! | `expect n1 … fact …` | each fact holds for each node, or the script fails |
 //!
-//! Facts are `leader`, `follower`, `candidate`, `down`, and `epoch=2`, `leader=n1` (whom it follows, or
-//! `none`), `last=5`, `commit=4`, `applied=4`, `snapshot=3`, `log=1,1,2` (epochs from the first entry kept on),
-//! `applies=a,b` (commands applied, in order), `members=n1,n2`. `quiet` before a command leaves out everything
-//! but what local users are told; in a story, everything.
+//! Facts are `leader`, `follower`, `candidate`, `down`, and `epoch=2`, `leader=n1` (the node's
+//! leader, or `none`), `last=5`, `commit=4`, `applied=4`, `snapshot=3`, `log=1,1,2` (epochs of the
+//! retained entries), `applies=a,b` (commands applied, in order), `members=n1,n2`. `quiet` before a
+//! command hides all its output except events for local users. With narration, it hides everything.
 //!
-//! A file that narrates, here with another end of the same election:
+//! The same election with narration:
 //!
 //! ```text
 //! engine raft
@@ -83,11 +85,11 @@
 //! …
 //! ```
 //!
-//! A log can be the subject of scripts if it is [`Scripted`](synod_consensus::Scripted).
+//! Scripts can run any log that implements [`Scripted`](synod_consensus::Scripted).
 //!
 //! Read on: [`check`], [`play`], `command.rs`, `cluster.rs`, `node.rs`.
 
-/// Each of these scripts, `tests/scripts/NAME.txt`, as a test of this log.
+/// Defines one test of this log for each script `tests/scripts/NAME.txt`.
 #[macro_export]
 macro_rules! scripts {
     ($Log:ty: $($(#[$doc:meta])* $name:ident)+) => {

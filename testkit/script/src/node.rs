@@ -19,14 +19,14 @@ type Timer<L> = <L as Engine>::Timer;
 pub(crate) struct Node<L: Scripted> {
     pub(crate) id: NodeId,
     config: Config<L>,
-    /// While it is up.
+    /// `None` while the node is down.
     pub(crate) engine: Option<L>,
     lives: u64,
     pub(crate) random: Random,
     pub(crate) timers: BTreeMap<Timer<L>, Instant>,
-    /// Whether it takes in nothing, while its inbox fills.
+    /// Whether the node is paused. Inputs then queue up in its inbox.
     pub(crate) is_paused: bool,
-    /// What it takes in before its next flush.
+    /// Inputs to process before the next flush.
     pub(crate) inbox: VecDeque<Input<L>>,
     pub(crate) disk: Disk<RecordOf<L>>,
     pub(crate) held: HeldQueue<Effect<L>>,
@@ -37,11 +37,11 @@ pub(crate) struct Node<L: Scripted> {
     pub(crate) blobs: BTreeMap<u64, Commands>,
 }
 
-/// A disk: records, the first of them durable.
+/// A disk: a list of records, of which a prefix is durable.
 pub(crate) struct Disk<R> {
     pub(crate) records: Vec<R>,
     pub(crate) durable: usize,
-    /// Where the records are that the engine counts, as of its start.
+    /// Index of the first record replayed at the last start. The engine counts from there.
     counted_from: usize,
     /// Whether it syncs only on command.
     pub(crate) is_held: bool,
@@ -52,14 +52,14 @@ impl<R> Disk<R> {
         Self { durable: records.len(), records, counted_from: 0, is_held: false }
     }
 
-    /// Everything written so far.
+    /// The position after the last written record.
     pub(crate) fn written(&self) -> Position {
         Position(self.records.len() as u64)
     }
 }
 
 impl<L: Scripted> Node<L> {
-    /// A node that is down and finds these records.
+    /// Creates a stopped node with these durable records.
     pub(crate) fn new(id: NodeId, config: Config<L>, records: Vec<RecordOf<L>>) -> Self {
         Self {
             id,
@@ -97,7 +97,7 @@ impl<L: Scripted> Node<L> {
         Ok(self.engine.insert(engine))
     }
 
-    /// What these records hold of the log. No record is ever dropped here.
+    /// Returns the log entries in these records. Scripts never discard old records.
     pub(crate) fn read_log(&self, first: u64, last: u64) -> Output {
         let place = |number: u64| self.disk.counted_from + number as usize;
         let Some(records) =
@@ -108,7 +108,7 @@ impl<L: Scripted> Node<L> {
         Output::Log(records.iter().filter_map(LogRecord::entries).cloned().collect())
     }
 
-    /// Dies, and loses what is not durable.
+    /// Crashes the node. State that is not durable is lost.
     pub(crate) fn crash(&mut self) {
         self.engine = None;
         self.is_paused = false;
@@ -135,7 +135,7 @@ impl<L: Scripted> Node<L> {
         }
     }
 
-    /// What there is to know of it, if it is up.
+    /// Returns the node's observable state, if it is up.
     pub(crate) fn known(&self) -> Option<Known> {
         let engine = self.engine.as_ref()?;
         let status: Status = engine.status();

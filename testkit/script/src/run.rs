@@ -1,4 +1,4 @@
-//! What each command does.
+//! Executes script commands.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::error::Trouble;
 use crate::expect::Fact;
 use crate::node::{Node, epochs};
 
-/// More rounds than any story needs to settle.
+/// Limit on delivery rounds, higher than any script needs to settle.
 const ENDLESS: usize = 1000;
 
-/// A script on its way.
+/// The state of a running script.
 pub(crate) struct Run<L: Scripted> {
     cluster: Cluster<L>,
     rules: L::Rules,
@@ -26,13 +26,13 @@ pub(crate) struct Run<L: Scripted> {
 }
 
 impl<L: Scripted> Run<L> {
-    /// Nothing has happened yet to a log that keeps these rules.
+    /// Starts a run for a log with these safety rules.
     pub(crate) fn new(rules: L::Rules) -> Self {
         let (cluster, options) = (Cluster::new(), Options::new());
         Self { cluster, rules, options, requests: 0, blobs: 0 }
     }
 
-    /// Does what a line says; gives the lines of output. What is narrated is told at the end of a block.
+    /// Executes a line and returns its output. Narration is collected until the end of the block.
     pub(crate) fn line(&mut self, line: &str) -> Result<Vec<String>, Trouble> {
         let Line { quiet, command } = line.parse().map_err(Trouble::Senseless)?;
         let shows = matches!(command, Command::Show(_));
@@ -56,17 +56,17 @@ impl<L: Scripted> Run<L> {
         Ok(lines)
     }
 
-    /// What was narrated since it was last asked.
+    /// Takes the narration collected since the last call.
     pub(crate) fn told(&mut self) -> Vec<String> {
         self.cluster.tale.as_mut().map(Tale::take).unwrap_or_default()
     }
 
-    /// From here on, what happens is told in sentences.
+    /// Turns narration on.
     pub(crate) fn narrate(&mut self) {
         self.cluster.tale.get_or_insert_default();
     }
 
-    /// The script is over.
+    /// Runs the final invariant checks.
     pub(crate) fn finish(&mut self) -> Result<(), Trouble> {
         self.cluster.checkpoint()
     }
@@ -218,7 +218,7 @@ impl<L: Scripted> Run<L> {
         Input::Request { token: Token(self.requests), request }
     }
 
-    /// The links that are meant, each with how many messages it carries.
+    /// Returns the selected links, each with its number of messages in flight.
     fn links(&self, flight: &Flight) -> Result<Vec<(Pair, usize)>, Trouble> {
         let meant = |(from, to): Pair| {
             flight.from.is_none_or(|it| it == from) && flight.to.is_none_or(|it| it == to)
@@ -273,7 +273,7 @@ impl<L: Scripted> Run<L> {
         Ok(())
     }
 
-    /// Nodes of different sides part; nodes on none of them hear everybody.
+    /// Closes the links between different sides. Unlisted nodes stay fully connected.
     fn partition(&mut self, sides: &[Vec<NodeId>]) -> Result<(), Trouble> {
         for node in sides.iter().flatten() {
             self.cluster.node(*node)?;
@@ -283,7 +283,7 @@ impl<L: Scripted> Run<L> {
             .part(|(from, to)| matches!((side(from), side(to)), (Some(a), Some(b)) if a != b))
     }
 
-    /// Each hears its neighbours in this row; nodes that are not in it hear everybody.
+    /// Connects each node in `row` only to its neighbours. Unlisted nodes stay fully connected.
     fn chain(&mut self, row: &[NodeId]) -> Result<(), Trouble> {
         for node in row {
             self.cluster.node(*node)?;
@@ -294,7 +294,7 @@ impl<L: Scripted> Run<L> {
         })
     }
 
-    /// All hear this one, and it hears all.
+    /// Closes all links except those of `hub`.
     fn star(&mut self, hub: NodeId) -> Result<(), Trouble> {
         self.cluster.node(hub)?;
         self.cluster.part(|(from, to)| from != hub && to != hub)
@@ -310,7 +310,7 @@ impl<L: Scripted> Run<L> {
         Ok(())
     }
 
-    /// The disk syncs, whether or not the node stands still.
+    /// Syncs the disk, even if the node is paused.
     fn sync(&mut self, node: NodeId) -> Result<(), Trouble> {
         let is_paused = self.cluster.living(node)?.is_paused;
         self.cluster.sync(node)?;
@@ -346,7 +346,7 @@ impl<L: Scripted> Run<L> {
         Err(Trouble::Broken("timers cause timers, and no time passes".to_owned()))
     }
 
-    /// When the next message arrives that is delayed.
+    /// The arrival time of the next delayed message.
     fn next_arrival(&self) -> Option<Instant> {
         let flying = self.cluster.links.values().flat_map(|link| &link.flight);
         flying.map(|flying| flying.not_before).min()
@@ -426,7 +426,7 @@ impl<L: Scripted> Run<L> {
     }
 }
 
-/// Entries of these epochs from index 1 on. What an entry says tells its index and epoch.
+/// Builds entries with these epochs from index 1 on. Each command is the text `index@epoch`.
 fn batches(log: &[Epoch]) -> Vec<Batch> {
     let mut first = Index(1);
     let mut batches = Vec::new();

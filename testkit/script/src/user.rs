@@ -11,7 +11,7 @@ use synod_replica::Replica;
 #[derive(Clone, Default)]
 pub(crate) struct Commands(Vec<Bytes>);
 
-/// Whoever hears what the log tells.
+/// The consumer of a log's events.
 pub(crate) struct User(Replica<Commands>);
 
 impl Default for User {
@@ -30,7 +30,7 @@ impl User {
         self.0.state()
     }
 
-    /// Takes in an event; the index applied, if it changed.
+    /// Handles an event. Returns the applied index if it changed.
     pub(crate) fn take(
         &mut self,
         event: &Event,
@@ -54,7 +54,7 @@ impl User {
 }
 
 impl Commands {
-    /// Each as text.
+    /// The commands as text.
     pub(crate) fn spelled(&self) -> Vec<String> {
         self.0.iter().map(|command| String::from_utf8_lossy(command).into_owned()).collect()
     }
