@@ -1,4 +1,4 @@
-//! How soon SWIM notices a crash, and how often it accuses a healthy member, with the default configuration.
+//! Measures SWIM's crash detection time and false-positive rate with the default configuration.
 
 use std::collections::BTreeSet;
 use std::f64::consts::E;
@@ -23,11 +23,12 @@ type Group = Sim<Swim, (), Accusations, ()>;
 /// Means over many crashes, in periods after the crash.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Detection {
-    /// The number of the period in which the first failing probe is sent, from 1: what SWIM's analysis counts.
+    /// The 1-based period in which the first failing probe is sent. SWIM's analysis counts this.
     pub first_detection: f64,
-    /// Until that probe has timed out. Longer, because the members' periods do not begin at the crash.
+    /// Time until that probe times out. Longer, because the members' periods do not begin at the
+    /// crash.
     pub first_suspicion: f64,
-    /// Until every member has declared it dead.
+    /// Time until every member has declared the crashed member dead.
     pub dead_everywhere: f64,
 }
 
@@ -63,7 +64,8 @@ impl Detection {
     }
 }
 
-/// Accusations in a group where nobody fails. One that spreads to many members counts once.
+/// False accusations in a group without failures. An accusation that spreads to many members counts
+/// once.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct FalseAlarms {
     /// The share of all datagrams that is lost.
@@ -72,14 +74,14 @@ pub struct FalseAlarms {
     pub relays: usize,
     /// Members times periods.
     pub member_periods: u64,
-    /// How often a member was suspected.
+    /// Number of times that a member was suspected.
     pub suspicions: usize,
-    /// How often one was declared dead, by anybody.
+    /// Number of times that a member was declared dead.
     pub deaths: usize,
 }
 
 impl FalseAlarms {
-    /// Runs the group for so many periods.
+    /// Runs the group for `periods` periods.
     #[must_use]
     pub fn measure(loss_percent: u32, relays: usize, periods: u32) -> Self {
         let (mut group, ppm) = (group(relays), loss_percent * 10_000);
@@ -100,7 +102,7 @@ impl FalseAlarms {
     }
 }
 
-/// By member and incarnation.
+/// The accusations seen, keyed by member and incarnation.
 #[derive(Default)]
 struct Accusations {
     suspicions: BTreeSet<(NodeId, u64)>,

@@ -1,10 +1,11 @@
-//! The figures of the gossip papers, measured on our engines in the simulator. Tests and `synod sim` make the same runs.
+//! The figures of the gossip papers, measured on our engines in the simulator. Tests and `synod
+//! sim` make the same runs.
 //!
-//! | part | what it measures |
+//! | part | measures |
 //! |---|---|
-//! | [`rumor`] | how far one rumor spreads among 1000 sites, and at what cost |
-//! | [`tables`] | the same beside tables 1 to 3 of Demers et al. |
-//! | [`detection`] | how soon SWIM notices a crash, and how often it accuses a healthy member |
+//! | [`rumor`] | the spread and cost of one rumor among 1000 sites |
+//! | [`tables`] | those results compared with tables 1 to 3 of Demers et al. |
+//! | [`detection`] | SWIM's crash detection time and false-positive rate |
 
 pub mod detection;
 pub mod rumor;

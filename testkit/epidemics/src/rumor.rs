@@ -1,6 +1,7 @@
-//! One rumor among the paper's 1000 sites.
+//! Spreads one rumor among 1000 sites, as in the paper.
 //!
-//! Rounds are aligned and messages take a twentieth of a round, so that a round is a cycle of the paper.
+//! Rounds are aligned and messages take a twentieth of a round, so that a round is a cycle of the
+//! paper.
 
 use std::time::Duration;
 
@@ -17,20 +18,20 @@ const CYCLE: Duration = Duration::from_millis(1000);
 const CYCLES: Mix =
     Mix { name: "cycles", delay: Span::millis(50, 60), jitter: Span::NONE, ..Mix::CALM };
 
-/// What became of one rumor.
+/// The measured spread of one rumor.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Epidemic {
-    /// s: the share of the sites that never heard it.
+    /// s: the share of sites that never received the rumor.
     pub residue: f64,
-    /// m: how often it was told, per site.
+    /// m: the number of times that the rumor was sent, per site.
     pub traffic: f64,
-    /// The mean cycle in which it was heard.
+    /// The mean cycle of arrival.
     pub average: f64,
-    /// The cycle in which it was heard last.
+    /// The cycle of the last arrival.
     pub last: f64,
 }
 
-/// Counts the rumors told, and checks the invariants.
+/// Counts the rumors sent and received, and checks the invariants.
 struct Traffic {
     sanity: Sanity,
     told: usize,
@@ -71,11 +72,11 @@ impl Invariants<Gossip> for Traffic {
     }
 }
 
-/// A site that never loses interest.
+/// A stop rule under which a site never stops spreading a rumor.
 pub const NEVER: Stop = Stop::Counter(u32::MAX);
 
-/// One rumor, started at one site, until nobody tells it any more; where nobody ever stops, until
-/// everybody has heard it.
+/// Spreads one rumor from one site until all sites stop sending it. With `NEVER`, runs until all
+/// have received it.
 fn epidemic(seed: u64, direction: Direction, judgement: Judgement, stop: Stop) -> Epidemic {
     let mut config = Config::new(NodeId(1), (1..=SITES).map(NodeId));
     (config.direction, config.judgement, config.stop) = (direction, judgement, stop);
@@ -110,7 +111,7 @@ fn epidemic(seed: u64, direction: Direction, judgement: Judgement, stop: Stop) -
     }
 }
 
-/// The means over so many seeds.
+/// Returns the means over `seeds` runs.
 #[must_use]
 pub fn mean(seeds: u64, direction: Direction, judgement: Judgement, stop: Stop) -> Epidemic {
     let mut sum = Epidemic::default();

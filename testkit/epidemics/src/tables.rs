@@ -7,13 +7,13 @@ use synod_gossip::{Direction, Judgement, Stop};
 
 use crate::rumor::{Epidemic, mean};
 
-/// One variant of rumor mongering, for several k.
+/// A variant of rumor mongering, for several values of k.
 #[derive(Debug)]
 pub struct Table {
     /// The variant in words.
     pub title: &'static str,
     variant: (Direction, Judgement, fn(u32) -> Stop),
-    /// By rising k.
+    /// The rows, in increasing order of k.
     pub rows: &'static [Row],
 }
 
@@ -28,7 +28,7 @@ pub struct Row {
     pub traffic: f64,
     /// See [`Epidemic::last`].
     pub last: f64,
-    /// How many runs are averaged.
+    /// Number of runs averaged.
     pub runs: u64,
     /// Relative. `None` where it would take thousands of runs to judge the row.
     pub residue_tolerance: Option<f64>,
@@ -43,7 +43,7 @@ const fn row(
     Row { k, residue, traffic, last, runs, residue_tolerance }
 }
 
-/// In the paper's order.
+/// The tables, in the paper's order.
 pub const TABLES: [Table; 3] = [
     Table {
         title: "push, feedback, counter",
