@@ -1,5 +1,5 @@
-//! Entries for people: the time on the left, then a column for each node; what befalls nodes, and what is
-//! about none, goes across.
+//! Formats entries for the terminal: the time on the left, then one column per node. Faults and
+//! entries without a node span all columns.
 
 use std::fmt::Write;
 
@@ -10,44 +10,44 @@ use crate::entry::Entry;
 use crate::moment::Moment;
 use crate::topic::Topic;
 
-/// Between columns.
+/// Number of spaces between columns.
 const GAP: usize = 2;
-/// Columns are as wide at least, be the terminal narrower.
+/// Minimum column width, even on a narrow terminal.
 const MIN_COLUMN: usize = 16;
-/// What is longer in a column is cut.
+/// Maximum rows per entry in a column. Longer text is truncated.
 const MAX_ROWS: usize = 4;
 
-/// How the time is told.
+/// The format of timestamps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Clock {
-    /// In seconds since then.
+    /// Seconds since this moment.
     Since(Moment),
-    /// As the time of day.
+    /// The time of day.
     Absolute,
 }
 
-/// A page with a column for each node that told something.
+/// A formatter with one column per node.
 pub struct Columns {
     clock: Clock,
     width: usize,
-    /// After so many rows the names of the nodes are written again.
+    /// Number of rows after which the header is repeated.
     height: usize,
     nodes: Vec<String>,
-    /// Since the names were written; `None` if they are to be.
+    /// Rows written since the header. `None` if a header is due.
     rows: Option<usize>,
-    /// The time that was written last: it is not written again.
+    /// The last timestamp written, which is not repeated.
     shown: String,
 }
 
 impl Columns {
-    /// A page so many letters wide, and so many rows high if it ends anywhere.
+    /// Creates a formatter for `width` characters per row and, optionally, `height` rows per page.
     #[must_use]
     pub fn new(clock: Clock, width: usize, height: Option<usize>) -> Self {
         let height = height.unwrap_or(usize::MAX);
         Self { clock, width, height, nodes: Vec::new(), rows: None, shown: String::new() }
     }
 
-    /// Makes room for this node.
+    /// Adds a column for this node, if it has none.
     pub fn seat(&mut self, node: &str) {
         let order = |name: &str| (name.len(), name.to_owned());
         if let Err(place) = self.nodes.binary_search_by_key(&order(node), |node| order(node)) {
@@ -56,7 +56,7 @@ impl Columns {
         }
     }
 
-    /// Appends the rows of an entry to `page`, and before them the names of the nodes if it is time.
+    /// Appends the rows of an entry to `page`, preceded by the header if it is due.
     pub fn write(&mut self, entry: &Entry, page: &mut String) {
         if let Some(node) = &entry.node {
             self.seat(node);
@@ -102,7 +102,7 @@ impl Columns {
         self.shown.clear();
     }
 
-    /// What is about no node, or more than its own business.
+    /// Formats an entry that spans all columns: a fault, or one without a node.
     fn across(&self, entry: &Entry) -> Vec<String> {
         let name = entry.node.as_ref().map_or(String::new(), |node| format!("{node}: "));
         let width = self.width.saturating_sub(self.margin() + GAP).max(MIN_COLUMN);
@@ -142,8 +142,8 @@ impl Columns {
     }
 }
 
-/// Cuts a text into rows, between words if it can, as many as this at most. What an engine answered stands
-/// a little to the right, and so does what does not fit into a first row.
+/// Wraps text into at most `max_rows` rows, between words if possible. Engine effects and
+/// continuation rows are indented.
 fn wrap(text: &str, width: usize, max_rows: usize) -> Vec<String> {
     let indent = (text.len() - text.trim_start().len()) / 2;
     let (mut rows, mut rest) = (Vec::new(), text.trim());

@@ -1,5 +1,4 @@
-//! One thing that was told, and how it is read: from a line of a simulation's trace, or of a node's log,
-//! as text or as JSON.
+//! Log entries, parsed from a simulation's trace or from a node's text or JSON log.
 
 use serde_json::{Map, Value, json};
 use tracing::Level;
@@ -7,23 +6,23 @@ use tracing::Level;
 use crate::moment::Moment;
 use crate::topic::Topic;
 
-/// One thing that was told.
+/// An entry of a log or trace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// `None` if nothing before it in its file says when.
+    /// The timestamp. `None` if neither this line nor an earlier one in its file has one.
     pub at: Option<Moment>,
-    /// Who told it, or whom it befell; `None` if it is about no node.
+    /// The node that logged the entry or is its subject, if any.
     pub node: Option<String>,
-    /// How grave it is.
+    /// The severity.
     pub level: Level,
-    /// What it is about.
+    /// The entry's topic.
     pub topic: Topic,
-    /// In words. What an engine answered is indented.
+    /// The message. Engine effects are indented.
     pub text: String,
 }
 
 impl Entry {
-    /// For programs; `begin` is when the first of all was told.
+    /// Converts the entry to JSON. `begin` is the start of the trace.
     #[must_use]
     pub fn as_json(&self, begin: Moment) -> Value {
         let node =
@@ -43,19 +42,19 @@ impl Entry {
     }
 }
 
-/// Who writes a file, which says how to read it.
+/// The producer of a file, which determines its format.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Writer {
-    /// A simulation, which tells of all nodes.
+    /// A simulation, which traces all nodes.
     Simulation,
-    /// `synod torture`, which tells what it does to nodes.
+    /// `synod torture`, which logs the faults that it injects.
     Torture,
     /// The node of this name.
     Node(String),
 }
 
 impl Writer {
-    /// Guesses who wrote the file called `stem`, which begins so.
+    /// Guesses the producer of a file from its name `stem` and its `beginning`.
     #[must_use]
     pub fn of(stem: &str, beginning: &str) -> Self {
         if beginning.lines().any(|line| traced(line).is_some()) {
@@ -69,7 +68,7 @@ impl Writer {
             Some(format!("n{}", &text[..end])).filter(|_| end > 0)
         };
         let named = stem.strip_prefix("node").and_then(id);
-        // A node says who it is when it begins to serve.
+        // A node logs its id when it starts serving.
         let said = || {
             let ways = [" node=", "\"node\":"];
             ways.iter().find_map(|way| beginning.split(way).nth(1).and_then(id))
@@ -77,7 +76,7 @@ impl Writer {
         Self::Node(named.or_else(said).unwrap_or_else(|| stem.to_owned()))
     }
 
-    /// Reads a line. One that does not say when it was written belongs to what was told `last`.
+    /// Parses a line. A line without a timestamp gets the timestamp `last`.
     #[must_use]
     pub fn read(&self, line: &str, last: Option<Moment>) -> Entry {
         let (told, node) = match self {
@@ -88,7 +87,7 @@ impl Writer {
         if let Some(entry) = told {
             return Entry { node: entry.node.or(node), ..entry };
         }
-        // What a node says last may come from the program itself.
+        // A final error or panic message bypasses the logger.
         let is_end = line.starts_with("error: ") || line.starts_with("thread '");
         let (level, topic) =
             if is_end { (Level::ERROR, Topic::Faults) } else { (Level::INFO, Topic::Other) };
@@ -102,7 +101,7 @@ fn traced(line: &str) -> Option<Entry> {
     let at = Moment::read_seconds(seconds).filter(|_| seconds.contains('.'))?;
     let (node, text) = match rest.split_once(' ')? {
         ("", _) => (None, rest.trim_start()),
-        // Names of up to four letters take as much room.
+        // Node names are padded to four characters.
         (node, text) => {
             let padding = 4_usize.saturating_sub(node.len());
             (Some(node.to_owned()), text.get(padding..)?)
@@ -124,7 +123,7 @@ fn logged(line: &str) -> Option<Entry> {
     Some(told_by_node(at, level.parse().ok()?, module, text))
 }
 
-/// The same as an object: `timestamp`, `level`, `target`, `message`, and fields of its own.
+/// Parses a JSON log line: `timestamp`, `level`, `target`, `message` and further fields.
 fn logged_as_json(line: &str) -> Option<Entry> {
     if !line.starts_with('{') {
         return None;
@@ -150,7 +149,7 @@ fn told_by_node(at: Moment, level: Level, module: Option<&str>, text: &str) -> E
     Entry { at: Some(at), node: None, level, topic, text }
 }
 
-/// `leadership role=follower leader=Some(n2) epoch=1` in the words of traces.
+/// Rewrites `leadership role=follower leader=Some(n2) epoch=1` in the wording of simulation traces.
 fn leadership(text: &str) -> Option<String> {
     let fields = text.strip_prefix("leadership ")?;
     let field = |name| fields.split(' ').find_map(|field| field.strip_prefix(name));

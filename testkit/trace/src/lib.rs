@@ -1,8 +1,8 @@
-//! What the nodes of a cluster told, or a simulation traced, as one story in the order of time.
+//! Merges the logs of a cluster's nodes, or reads a simulation's trace, in time order.
 //!
-//! Logs of nodes are read as text and as JSON, traces of `synod sim run --trace` as they are. Each [`Entry`] says
-//! when, who, and what it is about ([`Topic`]); files are read entry by entry, however long they are, and perhaps
-//! while they are written.
+//! Node logs may be text or JSON. Traces of `synod sim run --trace` are read as they are. Each
+//! [`Entry`] has a time, a node and a [`Topic`]. Files are streamed, so they may be of any length
+//! and may still be growing.
 //!
 //! ```no_run
 //! use synod_trace::{Columns, Clock, Topic, Trace, Wish, logs_in};
@@ -21,8 +21,8 @@
 //! # }
 //! ```
 //!
-//! Read on: `trace`, `entry`, `topic`; `source` reads a file, `merge` many, `columns` writes for people, `moment` knows
-//! the clock, [`span`] how people write lengths of time.
+//! Read on: `trace`, `entry`, `topic`. `source` reads one file, `merge` merges many, `columns`
+//! formats entries, `moment` handles timestamps, and [`span`] handles durations.
 
 mod columns;
 mod entry;

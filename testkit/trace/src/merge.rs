@@ -1,4 +1,4 @@
-//! Many files as one, in the order of time. Holds few of them at a time.
+//! Merges files in time order, holding only a few entries in memory.
 
 use std::collections::VecDeque;
 use std::io;
@@ -10,7 +10,7 @@ use crate::source::Source;
 /// Entries of all sources, the earliest first.
 pub(crate) struct Merged {
     lanes: Vec<Lane>,
-    /// What was looked at already.
+    /// Entries buffered by `look_ahead`.
     ahead: VecDeque<Entry>,
     /// Whether the files may still be written.
     follows: bool,
@@ -19,7 +19,7 @@ pub(crate) struct Merged {
 struct Lane {
     source: Source,
     head: Option<Entry>,
-    /// The order in a file holds, be it that the clock of its node was set back.
+    /// The latest timestamp so far. Preserves file order even if the node's clock was set back.
     reached: Option<Moment>,
 }
 
@@ -30,7 +30,7 @@ impl Merged {
         Self { lanes, ahead: VecDeque::new(), follows }
     }
 
-    /// Looks at the next `count` entries; the nodes that they are of.
+    /// Buffers the next `count` entries and returns their nodes.
     pub(crate) fn look_ahead(&mut self, count: usize) -> io::Result<impl Iterator<Item = &String>> {
         while self.ahead.len() < count
             && let Some(entry) = self.take()?
@@ -49,14 +49,14 @@ impl Merged {
     }
 
     fn take(&mut self) -> io::Result<Option<Entry>> {
-        // While files are written, one that had nothing to tell may have by now, of an earlier moment than
-        // what was just read of another.
+        // Poll until no lane changes. A growing file that was exhausted may now have an entry
+        // earlier than the one just read from another file.
         while self.look()? {}
         let heads = self.lanes.iter_mut().filter(|lane| lane.head.is_some());
         Ok(heads.min_by_key(|lane| lane.reached).and_then(|lane| lane.head.take()))
     }
 
-    /// Looks for a next entry wherever there is none; whether one was found.
+    /// Reads the next entry of each lane that has none. Returns whether any was found.
     fn look(&mut self) -> io::Result<bool> {
         let mut is_news = false;
         for lane in self.lanes.iter_mut().filter(|lane| lane.head.is_none()) {

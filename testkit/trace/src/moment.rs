@@ -1,4 +1,4 @@
-//! When something was told: since 1970 by the clock of a node, or since a simulation began.
+//! Timestamps: since 1970 on a node's clock, or since the start of a simulation.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,7 +9,7 @@ use crate::span;
 const SECOND: u64 = 1_000_000_000;
 const DAY: u64 = 86_400 * SECOND;
 
-/// The moment so many nanoseconds after the beginning of its time.
+/// A timestamp in nanoseconds since 1970, or since the start of a simulation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub struct Moment(pub u64);
 
@@ -24,13 +24,13 @@ impl Moment {
         {
             return None;
         }
-        // Years begin in March here, so that the day that some of them lack is their last.
+        // Years begin in March here, so that the leap day comes last.
         let (year, month) = if month < 3 { (year - 1, month + 9) } else { (year, month - 3) };
         let days = year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day;
         Some(Self((days - 719_469) * DAY + time_of_day(clock)?))
     }
 
-    /// By the clock of this machine.
+    /// The current time on this machine's clock.
     #[must_use]
     pub fn now() -> Self {
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
@@ -42,7 +42,7 @@ impl Moment {
         seconds(text).map(Self)
     }
 
-    /// How long after another one; nothing if it came before.
+    /// The time since `earlier`, or zero if that is later.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
@@ -57,7 +57,7 @@ impl Moment {
     }
 }
 
-/// As [`Moment::read`] reads it.
+/// Formats the timestamp in the form that [`Moment::read`] parses.
 impl fmt::Display for Moment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let days = self.0 / DAY + 719_468;
@@ -92,19 +92,19 @@ fn seconds(text: &str) -> Option<u64> {
     whole.parse::<u64>().ok()?.checked_mul(SECOND)?.checked_add(nanos)
 }
 
-/// A moment as people name it.
+/// A point in time as a user specifies it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mark {
-    /// So many nanoseconds after the beginning.
+    /// Nanoseconds after the start of the trace.
     After(u64),
-    /// When the clock shows this, in nanoseconds since midnight (UTC), for the first time in the logs.
+    /// The first occurrence in the logs of this time of day, in nanoseconds since midnight (UTC).
     Clock(u64),
-    /// Then.
+    /// An absolute timestamp.
     At(Moment),
 }
 
 impl Mark {
-    /// The moment that is meant in logs that begin and end then.
+    /// Resolves the mark for logs that span `begin` to `end`.
     #[must_use]
     pub fn within(self, begin: Moment, end: Moment) -> Moment {
         match self {
@@ -112,9 +112,10 @@ impl Mark {
             Self::After(nanos) => Moment(begin.0.saturating_add(nanos)),
             Self::Clock(time) => {
                 let today = begin.0 - begin.0 % DAY + time;
-                // The beginning is told to the microsecond.
+                // Timestamps have microsecond precision.
                 let next = if today + 1_000 > begin.0 { today } else { today + DAY };
-                // Where the clock never shows this, the time that is nearer is meant: before all of it, or after.
+                // If the logs do not contain this time of day, use the nearer occurrence before or
+                // after them.
                 let before = next
                     .checked_sub(DAY)
                     .filter(|before| next > end.0 && begin.0 - before < next - end.0);

@@ -1,4 +1,4 @@
-//! A file that is read entry by entry, however long it is, and perhaps while it is written.
+//! Streams the entries of a file, which may be of any length and may still be growing.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
@@ -7,7 +7,7 @@ use std::path::Path;
 use crate::entry::{Entry, Writer};
 use crate::moment::Moment;
 
-/// Looked at to see who writes a file, and when; longer lines are read in pieces.
+/// Bytes examined to detect a file's producer and start time. Longer lines are read in pieces.
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// A file that is being read, or standard input.
@@ -15,10 +15,10 @@ pub(crate) struct Source {
     from: BufReader<Box<dyn Read>>,
     /// Whether it is a file, which may grow.
     is_file: bool,
-    /// What there is of the next line.
+    /// The part of the next line read so far.
     line: Vec<u8>,
     pub(crate) writer: Writer,
-    /// When the first of all was told, if any says so.
+    /// The first timestamp in the file, if any.
     pub(crate) begin: Option<Moment>,
     last: Option<Moment>,
 }
@@ -43,8 +43,7 @@ impl Source {
         Ok(Self { from, is_file, line: Vec::new(), writer, begin, last: None })
     }
 
-    /// Goes on with the first entry that is not told before `moment`, or a little earlier. Halves the file
-    /// again and again, so that the end of a long one is near.
+    /// Seeks to the first entry at or after `moment`, or slightly earlier, by binary search.
     pub(crate) fn skip_to(&mut self, path: &Path, moment: Moment) -> io::Result<()> {
         if !self.is_file {
             return Ok(());
@@ -68,7 +67,7 @@ impl Source {
         Ok(())
     }
 
-    /// When the last of all was told, as far as the end of the file says so.
+    /// Returns the last timestamp in the final chunk of the file, if any.
     pub(crate) fn end(&self, path: &Path) -> io::Result<Option<Moment>> {
         if !self.is_file {
             return Ok(None);
@@ -105,7 +104,7 @@ impl Source {
     }
 }
 
-/// When the first of these lines was told that says so.
+/// Returns the first timestamp in these lines.
 fn first(writer: &Writer, lines: &str) -> Option<Moment> {
     lines.lines().find_map(|line| writer.read(line, None).at)
 }

@@ -1,11 +1,11 @@
-//! Lengths of time as people write them: `90s`, `2h`, `1h30m`.
+//! Parses and formats durations such as `90s`, `2h` and `1h30m`.
 
 use std::time::Duration;
 
-/// Reads one.
+/// Parses a nonzero duration.
 ///
 /// # Errors
-/// In words that say how it is written.
+/// A message that shows the expected format.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let wrong = || format!("{text:?} is no length of time; write 90s, 10m, 2h or 1h30m");
     let mut total = Duration::ZERO;
@@ -27,7 +27,7 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     if total.is_zero() { Err(wrong()) } else { Ok(total) }
 }
 
-/// Writes one, in whole seconds.
+/// Formats a duration in whole seconds.
 #[must_use]
 pub fn show(time: Duration) -> String {
     let seconds = time.as_secs();

@@ -1,10 +1,10 @@
-//! What lines are about, told by their words: those of the simulator's trace, which nodes use too, and by
-//! the module for whatever else nodes say.
+//! Classifies lines by topic. Engine steps, which the simulator and nodes log alike, are classified
+//! by their words, and other log lines by their module.
 
 use anstyle::{AnsiColor, Style};
 use clap::ValueEnum;
 
-/// What a line is about.
+/// The topic of a log entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Topic {
     /// Who stands for election, and who gets whose vote or promise
@@ -35,23 +35,23 @@ pub enum Topic {
     Other,
 }
 
-/// Where nodes tell what their engines take in and answer.
+/// The log target of engine inputs and effects.
 const STEPS: &str = "synod_runtime::steps";
 
 impl Topic {
-    /// Whether there is so much of it that it is shown on demand only.
+    /// Whether the topic is so frequent that it is shown only on request.
     #[must_use]
     pub fn is_noise(self) -> bool {
         matches!(self, Self::Heartbeats | Self::Timers)
     }
 
-    /// As it is typed.
+    /// The topic's name on the command line.
     #[must_use]
     pub fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    /// How it looks on a terminal.
+    /// The topic's terminal style.
     pub(crate) fn style(self) -> Style {
         match self {
             Self::Votes => AnsiColor::Magenta.on_default(),
@@ -68,7 +68,7 @@ impl Topic {
         }
     }
 
-    /// What a line of a trace is about, or one of this `module` of a node.
+    /// Classifies a line of a simulation's trace, or a line logged by `module` of a node.
     #[must_use]
     pub fn of(module: Option<&str>, text: &str) -> Self {
         match module {
@@ -89,8 +89,8 @@ impl Topic {
         }
     }
 
-    /// The first word says what happened; where that is that something was said, written or told, it is
-    /// about that.
+    /// Classifies a step by its first word. Messages, records and events are classified by their
+    /// own name.
     fn of_step(text: &str) -> Self {
         let mut words =
             text.split([' ', ':', ',', '(']).filter(|word| !matches!(*word, "" | "now"));
@@ -123,7 +123,8 @@ impl Topic {
         }
     }
 
-    /// Messages begin with a capital, but those of fast leader election; records and events do not.
+    /// Classifies a name. Message names are capitalized, except in fast leader election. Records
+    /// and events are not.
     fn of_word(word: &str) -> Self {
         match word {
             "PreVote" | "PreVoteReply" | "Vote" | "VoteReply" | "term" => Self::Votes,

@@ -1,4 +1,4 @@
-//! Many files as one trace, of which some is wanted.
+//! Merges many files into one trace and filters it.
 
 use std::fmt;
 use std::io;
@@ -11,25 +11,25 @@ use crate::moment::{Mark, Moment};
 use crate::source::Source;
 use crate::topic::Topic;
 
-/// So many entries are looked at before the first is told, to know whose they are.
+/// Number of entries read ahead to discover the nodes.
 const LOOK_AHEAD: usize = 200;
 
-/// What is wanted of a trace; all of it but [noise](Topic::is_noise) unless something is said.
+/// Filter options for a trace. The default selects everything except [noise](Topic::is_noise).
 #[derive(Clone, Debug, Default)]
 pub struct Wish {
-    /// Only what is about this.
+    /// Topics to include. Empty means all except noise.
     pub topics: Vec<Topic>,
-    /// Not what is about this.
+    /// Topics to exclude.
     pub not: Vec<Topic>,
-    /// Only what these nodes told, `n1` for one.
+    /// Nodes to include, such as `n1`. Empty means all.
     pub nodes: Vec<String>,
-    /// From here on.
+    /// Start of the time range.
     pub since: Option<Mark>,
-    /// Up to here.
+    /// End of the time range.
     pub until: Option<Mark>,
-    /// Only the last so long; `since` does not count then.
+    /// Selects only this much time at the end of the trace. Overrides `since`.
     pub last: Option<Duration>,
-    /// Also what is written from now on.
+    /// Whether to keep reading as the files grow.
     pub follow: bool,
 }
 
@@ -87,16 +87,16 @@ impl Trace {
         Ok(Self { wish, merged, writers, begin, since, until, is_over: false })
     }
 
-    /// When the first of all was told; simulations count from 0.
+    /// The time of the first entry. 0 for simulations.
     #[must_use]
     pub fn begin(&self) -> Moment {
         self.begin
     }
 
-    /// The nodes that tell something, as far as that can be seen: a column for each.
+    /// Returns the nodes known so far to appear in the trace.
     ///
     /// # Errors
-    /// If a file cannot be read any more.
+    /// If a file can no longer be read.
     pub fn nodes(&mut self) -> Result<Vec<String>, Unreadable> {
         let mut nodes = self.writers.clone();
         if !self.wish.follow {
@@ -147,16 +147,16 @@ impl Trace {
     }
 }
 
-/// `nodeN.log` in this directory and what came before it, as `synod up` and `synod torture` name them, and what the
-/// torture itself tells.
+/// Finds the `nodeN.log` files of `synod up` or `synod torture` in `dir`, their rotated
+/// predecessors, and the torture's own log.
 ///
 /// # Errors
-/// If the directory cannot be read, or has no such logs.
+/// If the directory cannot be read, or has no node logs.
 pub fn logs_in(dir: &Path) -> Result<Vec<PathBuf>, Unreadable> {
     let entries = std::fs::read_dir(dir).map_err(|error| Unreadable::file(dir, &error))?;
     let is_log = |path: &PathBuf| {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        // What was put aside, since it was long, ends so.
+        // Rotated logs end in `.1`.
         let name = name.strip_suffix(".1").unwrap_or(name);
         let id = name.strip_prefix("node").and_then(|name| name.strip_suffix(".log"));
         id.is_some_and(|id| id.parse::<u64>().is_ok())
@@ -171,13 +171,13 @@ pub fn logs_in(dir: &Path) -> Result<Vec<PathBuf>, Unreadable> {
     Ok(files)
 }
 
-/// Where a torture writes down what it does to nodes, beside their logs.
+/// The path of the log in which a torture run records its faults.
 #[must_use]
 pub fn diary(dir: &Path) -> PathBuf {
     dir.join("torture.log")
 }
 
-/// When it all begins: simulations count from there.
+/// Returns the start of the trace, which is 0 for simulations.
 fn begin(sources: &[Source]) -> Result<Moment, Unreadable> {
     let simulations = sources.iter().filter(|source| source.writer == Writer::Simulation).count();
     if simulations == 0 {
@@ -191,7 +191,7 @@ fn begin(sources: &[Source]) -> Result<Moment, Unreadable> {
     Ok(Moment::default())
 }
 
-/// When the last of all was told, if files say so.
+/// Returns the last timestamp of all files, if known.
 fn end(sources: &[Source], files: &[PathBuf]) -> Result<Option<Moment>, Unreadable> {
     let mut end = None;
     for (source, path) in sources.iter().zip(files) {
@@ -222,7 +222,7 @@ impl std::error::Error for Unreadable {}
 mod tests {
     use super::*;
 
-    /// What is told of two nodes and a torture.
+    /// Returns the filtered trace of two nodes and a torture log.
     fn told(wish: Wish) -> String {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, lines: &[&str]| {
