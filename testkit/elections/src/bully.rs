@@ -9,15 +9,15 @@ use synod_sim::{Mix, Plan, Sim, Transport};
 
 use crate::ledger::Ledger;
 
-/// The messages by which `n` nodes elect a new leader once the highest has died and `first` misses it, in the
-/// order ELECTION, OK, COORDINATOR.
+/// Counts the ELECTION, OK and COORDINATOR messages among `n` nodes after the highest crashes and
+/// node `first` detects it.
 ///
 /// # Panics
-/// If the next highest does not come to lead.
+/// If the next highest node does not become leader.
 #[must_use]
 pub fn messages(n: u64, first: u64) -> [u64; 3] {
     let plan = Plan { mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };
-    // Nobody but the first misses the leader by itself.
+    // Only `first` detects the crash, because the timeout is long.
     let config = Config { silence_ms: 60_000, ..Config::new(NodeId(1), (1..=n).map(NodeId)) };
     let engines = (1..=n).map(|id| (NodeId(id), Config { node: NodeId(id), ..config.clone() }));
     let ledger = Ledger::new(|message| match message {

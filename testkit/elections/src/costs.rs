@@ -1,4 +1,4 @@
-//! All that elections cost, measured and put into tables.
+//! Runs all election measurements and formats them as tables.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::downtime::{Downtimes, RANGES, Voting};
 use crate::messages::{CASES, Case};
 use crate::times::{SUCCESSIONS, Succession, Times};
 
-/// What elections cost.
+/// The measured costs of all elections.
 pub struct Costs {
     nodes: Vec<u64>,
     counts: Vec<Counts>,
@@ -16,30 +16,31 @@ pub struct Costs {
     downtimes: Vec<Downtime>,
 }
 
-/// Figures for people.
+/// A table of results for display.
 #[derive(Clone, Debug)]
 pub struct Figures {
-    /// What they are.
+    /// The table's title.
     pub title: &'static str,
     /// The names of the columns.
     pub headings: Vec<String>,
-    /// What stands below.
+    /// The cells of each row.
     pub rows: Vec<Vec<String>>,
 }
 
-/// The ways to elect, as they are called here.
+/// The voting variants and their labels.
 const VOTINGS: [(Voting, &str); 2] = [(Voting::Paper, "the paper's"), (Voting::Synod, "synod's")];
 
-/// Shares of the crashes, in percent, as they are called here.
+/// The reported percentiles and their labels.
 const SHARES: [(&str, usize); 5] =
     [("p10", 10), ("p50", 50), ("p90", 90), ("p99", 99), ("worst", 100)];
 
 impl Costs {
-    /// How many rows there will be.
+    /// Total number of rows.
     pub const ROWS: usize = CASES.len() + SUCCESSIONS.len() + VOTINGS.len() * RANGES.len();
 
-    /// Counts messages among so many nodes, and lets so many leaders of Raft crash for each range of its timeout; the
-    /// other times are means of a tenth as many. Says when a row is `done`.
+    /// Counts messages for each cluster size in `nodes`, and crashes `crashes` Raft leaders for
+    /// each timeout range. The other times are means over a tenth as many crashes. Calls `done`
+    /// after each row.
     pub fn measure(nodes: &[u64], crashes: u64, mut done: impl FnMut()) -> Self {
         let few = crashes.div_ceil(10);
         let counts = CASES.iter().map(|case| Counts::of(case, nodes)).inspect(|_| done()).collect();
@@ -47,7 +48,7 @@ impl Costs {
         let times = times.inspect(|_| done()).collect();
         let ranges = VOTINGS.iter().flat_map(|voting| RANGES.map(|range| (*voting, range)));
         let downtimes = ranges.map(|((voting, name), range)| {
-            // Where all wait equally long, each crash takes long to tell.
+            // With identical timeouts, each crash takes long to simulate.
             let crashes = if range.0 == range.1 { few } else { crashes };
             Downtime { name, range, crashes, times: Downtimes::measure(voting, range, crashes) }
         });
@@ -55,7 +56,7 @@ impl Costs {
         Self { nodes: nodes.to_vec(), counts, times, downtimes }
     }
 
-    /// For programs.
+    /// The results as JSON.
     #[must_use]
     pub fn as_json(&self) -> Value {
         let times = self.times.iter().map(|(succession, times)| {
@@ -70,7 +71,7 @@ impl Costs {
         })
     }
 
-    /// For people.
+    /// The results as tables.
     #[must_use]
     pub fn figures(&self) -> [Figures; 3] {
         let owned =
@@ -102,7 +103,7 @@ impl Costs {
     }
 }
 
-/// How many messages a case takes, for each number of nodes.
+/// The message counts of a case, for each cluster size.
 struct Counts {
     case: &'static Case,
     /// Nodes, counted, expected.
@@ -132,7 +133,7 @@ impl Counts {
     }
 }
 
-/// How long nobody led where timeouts are drawn from one range.
+/// The leaderless times for one range of election timeouts.
 struct Downtime {
     name: &'static str,
     range: (u64, u64),
@@ -141,7 +142,7 @@ struct Downtime {
 }
 
 impl Downtime {
-    /// In the order of [`SHARES`], then the mean.
+    /// The percentiles of [`SHARES`], then the mean, in milliseconds.
     fn ms(&self) -> impl Iterator<Item = Option<u64>> {
         let shares = SHARES.iter().map(|(_, percent)| self.times.percentile(*percent));
         let times = shares.chain([self.times.mean()]);

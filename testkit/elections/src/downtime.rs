@@ -1,10 +1,10 @@
-//! How long a group of Raft is without a leader after its leader crashed, by the range from which election timeouts
-//! are drawn: figure 16 of the paper (§9.3).
+//! Measures how long a Raft group is leaderless after its leader crashes, for each range of
+//! election timeouts: figure 16 of the paper (§9.3).
 //!
-//! As there, five nodes have logs of different lengths, so that two of the four that are left cannot win; the leader
-//! is heard every half of the shortest timeout, by all at once, and crashes at any moment between two heartbeats;
-//! and it takes about 15 ms to ask for votes and to hear the answers. How these are shared between network and disk,
-//! the paper does not say.
+//! As in the paper, five nodes have logs of different lengths, so two of the four survivors cannot
+//! win. The leader sends heartbeats to all at once, every half of the shortest timeout, and crashes
+//! at a random time between two. A round of votes takes about 15 ms. The paper does not say how
+//! that time is split between network and disk.
 
 use std::time::Duration;
 
@@ -31,25 +31,26 @@ pub const RANGES: [(u64, u64); 10] = [
     (12, 24),
 ];
 
-/// How nodes elect.
+/// The variant of Raft's election.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Voting {
-    /// As the paper says: who misses its leader asks for votes at once.
+    /// As in the paper: a node that times out requests votes immediately.
     Paper,
-    /// As it is here: pre-votes come first, and a candidate's own vote is durable before it asks for others.
+    /// As in synod: pre-votes come first, and a candidate's own vote is durable before it requests
+    /// others.
     Synod,
 }
 
-/// How long nobody led, in runs that differ by their seeds.
+/// The leaderless times of runs with different seeds.
 #[derive(Clone, Debug)]
 pub struct Downtimes {
-    /// From the shortest to the longest; `None` where nobody came to lead within a minute, or there was no leader to
-    /// begin with.
+    /// In increasing order. `None` if no leader was elected within a minute, or there was no
+    /// initial leader.
     sorted: Vec<Option<Duration>>,
 }
 
 impl Downtimes {
-    /// Of so many crashes.
+    /// Measures `crashes` leader crashes.
     #[must_use]
     pub fn measure(voting: Voting, range_ms: (u64, u64), crashes: u64) -> Self {
         let downtime = match voting {
@@ -61,13 +62,13 @@ impl Downtimes {
         Self { sorted }
     }
 
-    /// The time that so many percent of them did not exceed, if somebody led by then.
+    /// The given percentile, or `None` if that run elected no leader.
     #[must_use]
     pub fn percentile(&self, percent: usize) -> Option<Duration> {
         self.sorted[(self.sorted.len() - 1) * percent / 100]
     }
 
-    /// The mean, if somebody came to lead each time.
+    /// The mean, if every run elected a leader.
     #[must_use]
     pub fn mean(&self) -> Option<Duration> {
         let total: Option<Duration> = self.sorted.iter().copied().sum();
@@ -75,11 +76,11 @@ impl Downtimes {
     }
 }
 
-/// Nobody waits longer than this for a leader.
+/// Time limit for electing a leader.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// All takes a thousand times as long as it says. Raft refuses timeouts that are all the same, and demands a
-/// millisecond between the shortest and the longest: so that is a microsecond.
+/// Factor by which all times are stretched. Raft requires at least a millisecond between the
+/// shortest and longest timeout, which this scales to a microsecond.
 const SLOWED: u32 = 1000;
 
 const NODES: [NodeId; 5] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)];
@@ -88,7 +89,7 @@ type Cluster<E> = Sim<E, (), Unchecked, ()>;
 
 /// Raft, whichever way it votes.
 trait Votes: Engine<Config = Config, Request = Request> {
-    /// Who leads this node.
+    /// The leader known to this node.
     fn leader(&self) -> Option<NodeId>;
 }
 
@@ -121,7 +122,7 @@ fn downtime<E: Votes>((min_ms, max_ms): (u64, u64), seed: u64) -> Option<Duratio
     let calm = Random::new(seed).duration(min, min + min / 2);
     part_logs(&mut sim, leader, min / 2, calm);
     sim.run_for(calm);
-    // Where timeouts are shorter than an answer takes, leaders come and go.
+    // Leadership is unstable if timeouts are shorter than a round trip.
     sim.run_until(1000 * min, |sim| leads(sim).is_some());
     sim.crash(leads(&sim)?);
     let crashed = sim.now();
@@ -144,12 +145,13 @@ fn plan(seed: u64) -> Plan {
     Plan { seed, mix, transport: Transport::Datagrams, ..Plan::default() }
 }
 
-/// Who takes itself for the leader.
+/// Returns a node that considers itself leader.
 fn leads<E: Votes>(sim: &Cluster<E>) -> Option<NodeId> {
     sim.engines().find(|(node, raft)| raft.leader() == Some(*node)).map(|(node, _)| node)
 }
 
-/// Gives the first leader once all follow it. One node begins before the others, or they might split votes for long.
+/// Returns the first leader once all nodes follow it. One node starts early to avoid repeated split
+/// votes.
 fn found<E: Votes>(sim: &mut Cluster<E>, min: Duration) -> Option<NodeId> {
     sim.run_for(min / 2);
     NODES[1..].iter().for_each(|node| sim.crash(*node));
@@ -161,8 +163,8 @@ fn found<E: Votes>(sim: &mut Cluster<E>, min: Duration) -> Option<NodeId> {
     sim.run_until(1000 * min, all_follow).then(|| leads(sim)).flatten()
 }
 
-/// Each follower misses one entry more than the next, though it hears the leader: its disk is full until `calm` is
-/// over.
+/// Makes each follower lack one entry more than the next, by filling its disk until `calm` is over.
+/// The followers still receive heartbeats.
 fn part_logs<E: Votes>(sim: &mut Cluster<E>, leader: NodeId, heartbeat: Duration, calm: Duration) {
     let followers = NODES.into_iter().filter(|node| *node != leader);
     for (follower, left) in followers.take(3).zip([3, 2, 1]) {

@@ -9,10 +9,11 @@ use synod_sim::{Mix, Plan, Sim, Transport};
 
 use crate::ledger::Ledger;
 
-/// The requests and votes by which `shards` of two nodes each replace a primary that has died.
+/// Counts the vote requests and votes that replace a crashed primary, with `shards` shards of two
+/// nodes.
 ///
 /// # Panics
-/// If its replica does not come to lead, or somebody asked for votes before.
+/// If the replica does not become primary, or votes were requested before the crash.
 #[must_use]
 pub fn messages(shards: u64) -> [u64; 2] {
     let plan = Plan { mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };

@@ -1,10 +1,10 @@
-//! Counts what nodes say to each other, by kind.
+//! Counts the messages between nodes, by kind.
 
 use std::collections::BTreeMap;
 
 use synod_engine::{Effect, Engine, Invariants, NodeId, To, Violation};
 
-/// How many messages of which kind have left a node for another one.
+/// The number of messages sent to other nodes, by kind.
 pub(crate) struct Ledger<E: Engine> {
     kind: fn(&E::Message) -> &'static str,
     sent: BTreeMap<&'static str, u64>,

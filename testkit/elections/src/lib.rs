@@ -1,11 +1,12 @@
-//! What elections cost, measured in the simulator on links that lose nothing.
+//! The cost of elections, measured in the simulator on lossless links.
 //!
-//! - [`CASES`]: how many messages each takes, beside what theory says. How they are counted is in a module for each
-//!   election; [`logs`] has those of the replicated logs.
-//! - [`SUCCESSIONS`]: how long it takes to replace a leader that has died.
-//! - [`downtime`]: the same for Raft by its election timeouts, as in figure 16 of its paper.
+//! - [`CASES`]: the number of messages of each election, compared with theory. Each election has a
+//!   module
+//!   that counts them; [`logs`] covers the replicated logs.
+//! - [`SUCCESSIONS`]: the time to replace a crashed leader.
+//! - [`downtime`]: that time for Raft by election timeout, as in figure 16 of its paper.
 //!
-//! `synod sim elections` prints all of it; the tests of the protocols say what it must come to.
+//! `synod sim elections` prints all results. The protocols' tests assert the expected values.
 
 pub mod bully;
 mod costs;

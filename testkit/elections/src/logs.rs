@@ -13,15 +13,15 @@ use synod_zab::Zab;
 
 use crate::ledger::Ledger;
 
-/// Who leads this node, and in which epoch.
+/// The leader known to this node, with its epoch.
 pub(crate) fn reign<L: ReplicatedLog>(log: &L) -> Option<Reign> {
     let status = log.status();
     let leads = (status.role == Role::Leader).then_some(status.node);
     leads.or(status.leader).map(|leader| Reign { epoch: status.epoch, leader })
 }
 
-/// How many messages ask for pre-votes and votes, or answer, when one of `n` nodes of Raft asks by itself, and
-/// when another is told to take over.
+/// Counts Raft's pre-vote and vote messages among `n` nodes: for an election by timeout, and for a
+/// leadership transfer.
 #[must_use]
 pub fn raft(n: u64) -> [u64; 2] {
     let config = |node| {
@@ -38,7 +38,8 @@ pub fn raft(n: u64) -> [u64; 2] {
     })
 }
 
-/// The same for Multi-Paxos, where promises are asked for.
+/// Counts Multi-Paxos's prepare-phase messages among `n` nodes: for an election by timeout, and for
+/// a leadership transfer.
 #[must_use]
 pub fn multi_paxos(n: u64) -> [u64; 2] {
     let config = |node| {
@@ -54,8 +55,8 @@ pub fn multi_paxos(n: u64) -> [u64; 2] {
     })
 }
 
-/// How many messages it takes from the end of fast leader election until all nodes of a new cluster of ZAB follow:
-/// discovery and synchronisation.
+/// Counts ZAB's discovery and synchronisation messages in a new cluster, from the end of fast
+/// leader election until all nodes follow.
 #[must_use]
 pub fn zab(n: u64) -> u64 {
     let config = |node| synod_zab::Config::new(node, (1..=n).map(NodeId));
@@ -93,7 +94,7 @@ fn cluster<L: ReplicatedLog>(
     Sim::new(Plan { mix: Mix::CALM, ..Plan::default() }, engines, (), ledger, ())
 }
 
-/// What is asked and answered until node 1 leads, and from then on until node 2 does, to whom it hands over.
+/// Counts the election messages until node 1 leads, and those of its transfer to node 2.
 fn successions<L: ReplicatedLog>(
     n: u64,
     config: impl Fn(NodeId) -> L::Config,
@@ -107,7 +108,7 @@ fn successions<L: ReplicatedLog>(
     [first, sim.invariants().sent(ASKED) - first]
 }
 
-/// Runs until all follow this node, and whatever else was said has arrived.
+/// Runs until all nodes follow `leader` and the remaining messages have arrived.
 fn follow<L: ReplicatedLog>(sim: &mut Cluster<L>, leader: u64) {
     let follows = |log: &L| {
         reign(log).is_some_and(|it| it.leader == NodeId(leader) && it.epoch > Epoch::default())

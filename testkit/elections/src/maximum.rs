@@ -1,4 +1,4 @@
-//! How long the highest id takes to get round by gossip, and how many messages.
+//! Measures the time and messages needed to spread the highest id by gossip.
 
 use std::time::Duration;
 
@@ -8,15 +8,15 @@ use synod_sim::{Mix, Plan, Sim, Transport};
 
 use crate::ledger::Ledger;
 
-/// How long a round is, in the time of the simulator.
+/// Length of a round, in simulated milliseconds.
 const ROUND_MS: u64 = 1000;
 
-/// What it took until all had heard of the highest.
+/// The cost of spreading the highest id to all nodes.
 #[derive(Clone, Copy, Debug)]
 pub struct Spread {
     /// The time, in tenths of a round.
     pub tenths: u64,
-    /// What was said until then.
+    /// Number of messages sent.
     pub messages: u64,
 }
 
@@ -27,15 +27,15 @@ pub fn configs(direction: Direction, nodes: u64) -> impl Iterator<Item = (NodeId
     (1..=nodes).map(move |id| (NodeId(id), Config { node: NodeId(id), ..config.clone() }))
 }
 
-/// How many of these have heard of the highest of `nodes`.
+/// Counts the engines that know the highest of `nodes` ids.
 pub fn know<'a>(engines: impl Iterator<Item = &'a Maximum>, nodes: u64) -> u64 {
     engines.filter(|engine| engine.view().best.node == NodeId(nodes)).count() as u64
 }
 
-/// What it takes in rounds that each node begins when it likes.
+/// Measures the spread with unsynchronized rounds.
 ///
 /// # Panics
-/// If some never hear of it.
+/// If some node never learns the highest id.
 #[must_use]
 pub fn spread(direction: Direction, nodes: u64, seed: u64) -> Spread {
     let plan = Plan { seed, mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };

@@ -1,32 +1,32 @@
-//! How many messages each election takes, beside what theory says.
+//! The number of messages of each election, compared with theory.
 
 use synod_election::maximum::Direction;
 use synod_election::ring::Variant;
 
 use crate::{bully, failover, fle, logs, maximum, ring};
 
-/// One case of an election among n nodes, on links that lose nothing. Heartbeats are not counted.
+/// An election scenario among n nodes, on lossless links. Heartbeats are not counted.
 pub struct Case {
-    /// Who elects.
+    /// The algorithm's name.
     pub election: &'static str,
-    /// What happens.
+    /// Description of the scenario.
     pub when: &'static str,
-    /// How many messages it should take.
+    /// The theoretical message count, as a formula.
     pub formula: &'static str,
-    /// That, for so many nodes.
+    /// Evaluates the formula for a number of nodes.
     pub expected: fn(u64) -> f64,
-    /// How many it takes.
+    /// Measures the message count for a number of nodes.
     pub counted: fn(u64) -> f64,
 }
 
-/// From how many nodes on a ring's mean is that of some orders, not of all.
+/// Ring size from which the mean is sampled instead of taken over all orders.
 const MANY: u64 = 8;
-/// Of how many.
+/// Number of sampled ring orders.
 const SOME: usize = 500;
-/// How often an id gets round by gossip.
+/// Number of gossip runs averaged.
 const SPREADS: u64 = 1000;
 
-/// All of them.
+/// All scenarios.
 pub const CASES: [Case; 14] = [
     Case {
         election: "bully",

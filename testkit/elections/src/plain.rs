@@ -1,9 +1,10 @@
-//! Raft that elects as the paper says (§5.2), without what the thesis adds: nobody asks for pre-votes (§9.6), and who
-//! hears a leader votes all the same (§4.2.3).
+//! Raft with the election of the paper (§5.2), without the additions of the thesis: there are no
+//! pre-votes (§9.6), and a node votes even while it has a leader (§4.2.3).
 //!
-//! The engine is the same. To each pre-vote that it asks for it hears yes at once, and each request for votes comes to
-//! it as if the leader wished it. It asks for votes while its own is still being written, and goes on until its
-//! timeout ends though others refuse. So a figure of the paper can be held against the paper; safe it is not.
+//! This wraps the normal engine. Each pre-vote is granted immediately, and each vote request is
+//! marked as a leadership transfer. A candidate requests votes before its own is durable, and
+//! continues until its timeout despite refusals. This allows comparison with the paper's figures,
+//! but it is not safe.
 
 use std::hash::Hasher;
 
@@ -11,7 +12,7 @@ use synod_consensus::ReplicatedLog;
 use synod_engine::{Context, Corrupt, Effect, Engine, Input, Instant, To, When};
 use synod_raft::{Message, Raft};
 
-/// A node that asks for votes as soon as it misses its leader.
+/// A node that requests votes as soon as its election timer fires.
 #[derive(Clone)]
 pub(crate) struct Plain(Raft);
 
@@ -20,7 +21,8 @@ impl Plain {
         &self.0
     }
 
-    /// Passes on an input and its effects, but for those that nobody is there for: events and tasks.
+    /// Forwards an input and its effects. Events and tasks are dropped, because nothing consumes
+    /// them.
     fn pass(&mut self, context: &mut Context<'_, Self>, input: Input<Raft>) {
         let (now, mut effects) = (context.now(), Vec::new());
         self.0.step(&mut Context::new(now, context.random(), &mut effects), input);

@@ -1,4 +1,4 @@
-//! How often a ring's tokens are passed, on links that lose nothing and keep the order.
+//! Counts the token passes of ring elections, on lossless FIFO links.
 
 use std::time::Duration;
 
@@ -9,17 +9,17 @@ use synod_sim::{Mix, Plan, Sim, Span, Transport};
 
 use crate::ledger::Ledger;
 
-/// How often candidates' tokens are passed in a ring of this order when `starters` begin together, and how often
-/// the leader's.
+/// Counts the passes of candidate tokens and of the leader token in a ring of this order, when
+/// `starters` begin together.
 ///
 /// # Panics
-/// If the highest does not come to lead.
+/// If the highest node does not become leader.
 #[must_use]
 pub fn passes(variant: Variant, order: &[u64], starters: &[u64]) -> [u64; 2] {
     let mix = Mix { jitter: Span::NONE, ..Mix::CALM };
     let plan = Plan { mix, transport: Transport::Datagrams, ..Plan::default() };
     let mut config = Config::new(NodeId(1), order.iter().copied().map(NodeId));
-    // Nobody begins by itself.
+    // No node starts an election by timeout.
     (config.variant, config.silence_ms) = (variant, 60_000);
     let engines =
         order.iter().map(|id| (NodeId(*id), Config { node: NodeId(*id), ..config.clone() }));
@@ -51,8 +51,8 @@ pub fn falling(n: u64) -> Vec<u64> {
     (1..=n).rev().collect()
 }
 
-/// Each order of `n` ids in which those behind the first `many` stay where they are. Since a ring has no
-/// beginning, `n - 1` show all that there are.
+/// Returns all orders of `n` ids that permute only the first `many`. A ring has no beginning, so `n
+/// - 1` yields every distinct ring.
 #[must_use]
 pub fn orders(n: u64, many: u64) -> Vec<Vec<u64>> {
     let mut all = Vec::new();
@@ -71,7 +71,7 @@ fn permute(order: &mut [u64], many: usize, show: &mut impl FnMut(&[u64])) {
     }
 }
 
-/// So many orders of `n` ids, by chance.
+/// Returns `count` random orders of `n` ids.
 #[must_use]
 pub fn some_orders(n: u64, count: usize) -> Vec<Vec<u64>> {
     let mut random = Random::new(1);
@@ -85,7 +85,7 @@ pub fn some_orders(n: u64, count: usize) -> Vec<Vec<u64>> {
     (0..count).map(|_| shuffled()).collect()
 }
 
-/// The same by Chang and Roberts when all begin, summed up over rings of these orders.
+/// Sums `passes` over rings of these orders, for Chang and Roberts with all nodes starting.
 #[must_use]
 pub fn passes_of_all(orders: &[Vec<u64>]) -> [u64; 2] {
     let passes = orders.iter().map(|order| passes(Variant::ChangRoberts, order, order));

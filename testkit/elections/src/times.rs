@@ -1,5 +1,5 @@
-//! How long it takes to replace a leader that has died, on links that lose nothing: until somebody misses it, until
-//! the next one leads, and until the last node knows.
+//! Measures the time to replace a crashed leader on lossless links: until the crash is detected,
+//! until a new leader exists, and until all nodes know it.
 
 use std::time::Duration;
 
@@ -13,31 +13,31 @@ use synod_zab::Zab;
 
 use crate::logs;
 
-/// How often somebody looks.
+/// Interval between checks of the nodes' state.
 const GLANCE: Duration = Duration::from_millis(1);
-/// Of so many nodes one leads.
+/// The nodes that elect a leader.
 const NODES: [NodeId; 5] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)];
 
-/// How long a leader's death takes to be overcome, on average, in milliseconds since then.
+/// Mean failover times, in milliseconds since the leader's crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Times {
-    /// Until somebody no longer takes it for the leader.
+    /// Time until a node stops regarding the crashed node as leader.
     pub missed_ms: u64,
-    /// Until the next one leads.
+    /// Time until the new leader takes over.
     pub led_ms: u64,
-    /// Until the last node knows.
+    /// Time until all nodes know the new leader.
     pub known_ms: u64,
 }
 
-/// An election whose leader dies.
+/// A failover measurement for one election algorithm.
 pub struct Succession {
-    /// Its name.
+    /// The algorithm's name.
     pub election: &'static str,
-    /// The mean of so many deaths.
+    /// Measures the mean over the given number of crashes.
     pub times: fn(u64) -> Times,
 }
 
-/// All elections but fast leader election, which misses nobody by itself: ZAB does.
+/// All elections except fast leader election, which relies on ZAB to detect failures.
 pub const SUCCESSIONS: [Succession; 7] = [
     Succession { election: "bully", times: bully },
     Succession { election: "Chang-Roberts", times: ring },
@@ -92,14 +92,14 @@ fn log<L: ReplicatedLog>(config: impl Fn(NodeId) -> L::Config, seeds: u64) -> Ti
 type Cluster<E> = Sim<E, (), Unchecked, ()>;
 type Told<E> = fn(&E) -> Option<Reign>;
 
-/// [`NODES`] elect one of themselves; whoever else there is may help.
+/// Measures the mean failover times among [`NODES`]. Any other engines only assist.
 fn mean<E: Engine>(engines: &[(NodeId, E::Config)], told: Told<E>, seeds: u64) -> Times {
     let mut total = [0; 3];
     for seed in 0..seeds {
         let plan =
             Plan { seed, mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };
         let mut sim = Cluster::<E>::new(plan, engines.to_vec(), (), Unchecked, ());
-        // Not always at the same moment between two heartbeats.
+        // Vary the crash time relative to the heartbeats.
         sim.run_for(Duration::from_secs(5) + seed as u32 * Duration::from_millis(17));
         let reign = |node| sim.engine(node).and_then(told);
         let old = reign(NODES[0]).expect("a leader");
@@ -126,7 +126,7 @@ fn watch<E: Engine>(sim: &mut Cluster<E>, told: Told<E>, old: Reign) -> [u64; 3]
         if reigns.iter().any(|reign| *reign != Some(old)) {
             missed.get_or_insert(time);
         }
-        // Of several who lead on the way, the last one counts.
+        // If several nodes lead in turn, the last one counts.
         let leader = rest
             .iter()
             .zip(&reigns)
