@@ -1,23 +1,23 @@
-//! Why something could not be measured.
+//! Errors of benchmarks.
 
 use synod_clerk::WriteError;
 
-/// What was in the way.
+/// The reason why a measurement failed.
 #[derive(Debug)]
 pub enum Error {
     /// No server answers.
     Unreachable(String),
-    /// A write that everything rests on was not done.
+    /// A write that the benchmark depends on failed.
     Write(WriteError),
-    /// That cannot be measured here.
+    /// The measurement is not possible in this setup.
     Usage(String),
     /// The processes that are measured cannot be started or killed.
     Processes(String),
-    /// What was awaited did not happen in time.
+    /// An awaited event did not happen in time.
     NotDone(String),
 }
 
-/// What a measurement came to.
+/// The result type of this crate.
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl std::fmt::Display for Error {

@@ -1,7 +1,7 @@
-//! Kills the leader of a running cluster of this machine, again and again, and says how long it takes until a write
-//! is acknowledged that was asked for after the kill.
+//! Repeatedly kills the leader of a running local cluster, and measures the time until a write
+//! issued after the kill is acknowledged.
 //!
-//! Whatever runs the cluster must start its nodes again; nothing that was acknowledged is lost.
+//! The cluster's supervisor must restart the killed nodes. No acknowledged write is lost.
 
 use std::time::Duration;
 
@@ -14,29 +14,29 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{Error, Result, Servers, Stop, stopped};
 
-/// How long a round waits for all nodes to be ready, and for a write after the kill.
+/// Timeout for all nodes to become ready, and for a write after the kill.
 const PATIENCE: Duration = Duration::from_secs(60);
 const ASK_EVERY: Duration = Duration::from_millis(20);
 
-/// What to do.
+/// The settings of a failover benchmark.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// How the keys begin that are written.
+    /// The prefix of the written keys.
     pub prefix: String,
-    /// How often to kill the leader.
+    /// Number of times to kill the leader.
     pub rounds: u32,
-    /// Clients that write all the time, one after the other.
+    /// Number of clients, each writing continuously.
     pub clients: u32,
-    /// How long all is well before a kill.
+    /// Pause between all nodes being ready and the kill.
     pub calm: Duration,
 }
 
 /// A leader that was killed.
 #[derive(Clone, Copy, Debug)]
 pub struct Killed {
-    /// Which node it was.
+    /// The id of the killed node.
     pub node: u64,
-    /// How long it took until a write was acknowledged.
+    /// Time from the kill until a write was acknowledged.
     pub time: Duration,
 }
 
@@ -46,10 +46,11 @@ pub fn are_local(servers: &Servers) -> bool {
     servers.nodes.iter().all(|node| is_local(&node.client))
 }
 
-/// Kills the leader again and again until somebody has seen enough, and tells `killed` of each time.
+/// Kills the leader repeatedly, until all rounds are done or `stop` is set. Reports each round to
+/// `killed`.
 ///
 /// # Errors
-/// If not all nodes are ready in time, or no write is done. What was told before stands.
+/// If the nodes are not ready in time, or no write succeeds. Earlier reports remain valid.
 pub async fn measure(
     plan: &Plan,
     servers: &Servers,
@@ -69,7 +70,7 @@ pub async fn measure(
         () = stopped(stop) => Ok(()),
     };
     writers.shutdown().await;
-    // After that, no write that was abandoned takes effect any more.
+    // After closing, no abandoned write can take effect.
     for clerk in clerks {
         clerk.close().await;
     }
@@ -91,23 +92,23 @@ async fn rounds(
         tell(Killed { node, time });
         killed = Some(node);
     }
-    // So that the next command finds the cluster whole.
+    // Leave the cluster healthy for the next command.
     ready(target, killed).await.map(drop)
 }
 
-/// Writes all the time; tells when the last write was asked for that was acknowledged.
+/// Writes continuously, and publishes the invocation time of the last acknowledged write.
 async fn write(clerk: Clerk, key: String, acknowledged: watch::Sender<Option<Instant>>) {
     loop {
         let asked = Instant::now();
         match clerk.put(key.clone(), "x").await {
             Ok(_) => drop(acknowledged.send_replace(Some(asked))),
-            // Its time was up; whoever measures has less patience or says so.
+            // The write timed out. The measuring task has its own timeout.
             Err(_) => sleep(ASK_EVERY).await,
         }
     }
 }
 
-/// Kills `leader`; how long until a write is acknowledged that was asked for afterwards.
+/// Kills `leader` and returns the time until a later write is acknowledged.
 async fn kill(
     leader: &NodeReport,
     mut acknowledged: watch::Receiver<Option<Instant>>,
@@ -124,7 +125,7 @@ async fn kill(
     }
 }
 
-/// Waits until all nodes are ready, also the one that was killed last; tells who leads.
+/// Waits until all nodes are ready, including the last one killed, and returns the leader.
 async fn ready(target: &Servers, killed: Option<u64>) -> Result<NodeReport> {
     let options = Options { open_timeout_ms: 500, ..target.options.clone() };
     let all = async {

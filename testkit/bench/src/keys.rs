@@ -1,4 +1,4 @@
-//! Which key each request is about.
+//! Chooses the key of each request.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -7,30 +7,30 @@ use bytes::Bytes;
 use synod_engine::Random;
 use synod_sim::Dice;
 
-/// How often the key of rank n is drawn: in proportion to n^-0.99, as in the YCSB benchmarks.
+/// The key of rank n is drawn in proportion to n^-0.99, as in the YCSB benchmarks.
 const EXPONENT: f64 = 0.99;
 
-/// How keys are drawn.
+/// The distribution from which keys are drawn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Distribution {
-    /// Each as often as any other.
+    /// All keys are equally likely.
     Uniform,
     /// Few very often, most rarely: Zipf's law, exponent 0.99.
     Zipf,
 }
 
-/// All keys, and how often each is drawn.
+/// A set of keys and their distribution.
 #[derive(Clone, Debug)]
 pub struct Keys {
-    /// How all of them begin.
+    /// The prefix of all keys.
     pub prefix: Arc<str>,
     count: u64,
-    /// The share of draws that fall on a key up to each; empty if all are drawn alike.
+    /// The cumulative probability of each key. Empty for the uniform distribution.
     shares: Arc<[f64]>,
 }
 
 impl Keys {
-    /// So many keys, with names of their own.
+    /// Creates `count` keys with a fresh prefix.
     #[must_use]
     pub fn new(count: u64, distribution: Distribution) -> Self {
         let shares = match distribution {
@@ -48,7 +48,7 @@ impl Keys {
         Self { prefix: prefix().into(), count, shares: shares.into() }
     }
 
-    /// How many there are.
+    /// Number of keys.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.count
@@ -71,7 +71,8 @@ impl Keys {
     }
 }
 
-/// How the keys of one benchmark begin, and no others: they are in nobody's way, and can be removed.
+/// Returns a fresh key prefix, so that a benchmark's keys collide with no others and can be
+/// removed.
 #[must_use]
 pub fn prefix() -> String {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);

@@ -15,10 +15,10 @@ use crate::keys::{Keys, share};
 use crate::load::{Measured, Plan, Tally, drive};
 use crate::{Error, Result, Servers, Stop, stopped};
 
-/// So many keys are written at a time before measuring.
+/// Number of concurrent writes while filling the store.
 const AT_ONCE: u64 = 1_000;
 
-/// What is asked of the store.
+/// A workload of gets and puts.
 #[derive(Clone, Debug)]
 pub struct Kv {
     keys: Keys,
@@ -28,7 +28,8 @@ pub struct Kv {
 }
 
 impl Kv {
-    /// Puts of values of so many bytes, and this share of gets, from 0 to 1.
+    /// Creates a workload with values of `value_bytes` bytes. `read_share` is the share of gets,
+    /// from 0 to 1.
     #[must_use]
     pub fn new(keys: Keys, value_bytes: u64, read_share: f64, seed: u64) -> Self {
         let mut random = Random::new(seed);
@@ -36,7 +37,8 @@ impl Kv {
         Self { keys, value, read_share, options: Options::default() }
     }
 
-    /// Drives the store until the time is over, or somebody has seen enough: what came of it, and in how long.
+    /// Runs the load until the time is over or `stop` is set. Returns the results and the measured
+    /// time.
     ///
     /// # Errors
     /// If a connection cannot be made.
@@ -45,10 +47,10 @@ impl Kv {
         drive(plan, &Arc::new(workload), &servers.nodes, stop)
     }
 
-    /// Puts every key once, so that reads find something; tells `written` of each.
+    /// Puts every key once, so that reads find a value. Calls `written` after each put.
     ///
     /// # Errors
-    /// If one cannot be put.
+    /// If a put fails.
     pub async fn fill(
         &self,
         servers: &Servers,

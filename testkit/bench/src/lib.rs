@@ -1,19 +1,19 @@
-//! What `synod bench` measures: how many calls a running cluster answers and how soon, how long it stands still when
-//! its leader is killed, how soon an election replaces one, and what the machine could do at best.
+//! The measurements of `synod bench`: throughput and latency of a running cluster, downtime after
+//! its leader is killed, election time, and the limits of the machine.
 //!
-//! | part | what it does |
+//! | part | purpose |
 //! |---|---|
-//! | [`load`], `schedule` | drives a service, closed or open |
-//! | [`kv`], [`keys`] | what is asked of the key-value store |
-//! | [`service`] | any service that nodes serve as JSON |
-//! | [`report`] | what it comes to |
-//! | [`failover`] | kills the leader of a cluster, again and again |
-//! | [`succession`] | the same with `synod elect` |
+//! | [`load`], `schedule` | generates a closed or open load |
+//! | [`kv`], [`keys`] | the workload for the key-value store |
+//! | [`service`] | the benchmark for any service that nodes serve as JSON |
+//! | [`report`] | formats the results |
+//! | [`failover`] | repeatedly kills the leader of a cluster |
+//! | [`succession`] | repeatedly kills the leader of a `synod elect` group |
 //! | [`machine`] | syncs, loopback, memory |
 //!
-//! The load is closed by default: a fixed number of requests is under way, and each that ends is followed by the
-//! next; the latency of a request is measured from the moment its caller makes it. With a rate it is open: requests
-//! are due at that rate, and latencies count from when they are due.
+//! The load is closed by default: a fixed number of requests is in flight, and each completion
+//! starts the next request. Latency is measured from the start of the request. With a rate, the
+//! load is open: requests are due at that rate, and latency is measured from the due time.
 
 mod error;
 pub mod failover;
@@ -36,14 +36,14 @@ pub use error::{Error, Result};
 /// A running cluster.
 #[derive(Clone, Debug)]
 pub struct Servers {
-    /// Where its servers are.
+    /// The servers' addresses.
     pub nodes: Vec<Server>,
-    /// How they are called.
+    /// Client options for the servers.
     pub options: Options,
 }
 
 impl Servers {
-    /// A clerk of its own.
+    /// Connects a new clerk.
     ///
     /// # Errors
     /// If no server answers.
@@ -52,19 +52,19 @@ impl Servers {
         clerk.map_err(|error| Error::Unreachable(error.to_string()))
     }
 
-    /// Where they serve the store.
+    /// The client addresses of the key-value store.
     fn addresses(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.client.clone()).collect()
     }
 }
 
-/// True once whoever waits for the result has seen enough.
+/// A flag that is set to stop a benchmark early.
 pub type Stop = watch::Receiver<bool>;
 
-/// Waits until whoever waits has seen enough.
+/// Waits until `stop` is set.
 async fn stopped(stop: &Stop) {
     if stop.clone().wait_for(|is_stopped| *is_stopped).await.is_err() {
-        // Nobody is left who could say so.
+        // The sender was dropped, so no stop can come.
         std::future::pending::<()>().await;
     }
 }

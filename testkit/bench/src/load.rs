@@ -1,4 +1,4 @@
-//! What drives a cluster: one task for each request that may be under way.
+//! The load generator: one task for each request that may be in flight.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,40 +15,40 @@ use tokio::task::JoinSet;
 use crate::schedule::Schedule;
 use crate::{Error, Result, Stop, stopped};
 
-/// Longest latency that is told apart, in nanoseconds: a minute.
+/// Largest latency that the histograms resolve, in nanoseconds: a minute.
 const LONGEST_NS: u64 = 60_000_000_000;
 
-/// How long a task of the closed load waits after a request that failed, at first and at most: what is
-/// refused at once would otherwise be asked again at once, and the load would be one of refusals.
+/// Initial and maximum backoff after a failed request in a closed load. Without it, immediate
+/// refusals would dominate the load.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
-/// Nothing yet.
+/// Creates an empty latency histogram.
 pub(crate) fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, LONGEST_NS, 3).expect("the bounds are sound")
 }
 
-/// How a cluster is driven, and for how long.
+/// The settings of a load.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Requests under way at a time, over all connections; with a rate, at most so many.
+    /// Requests in flight, over all connections. With a rate, this is an upper limit.
     pub in_flight: u32,
     /// Connections, each with a session of its own.
     pub connections: u32,
     /// Threads that share the connections.
     pub threads: u32,
-    /// How many requests are due in a second; `None` for a closed load.
+    /// Requests due per second. `None` for a closed load.
     pub rate: Option<f64>,
-    /// How long to run before measuring.
+    /// Running time before the measurement starts.
     pub warm_up: Duration,
-    /// How long to measure.
+    /// Duration of the measurement.
     pub time: Duration,
     /// Seed of the draws.
     pub seed: u64,
 }
 
-/// Has the clients of a service drive the cluster until the time is over, or somebody has seen enough: what came of
-/// it, and in how long.
+/// Runs a service's workload until the time is over or `stop` is set. Returns the results and the
+/// measured time.
 ///
 /// # Errors
 /// If a connection cannot be made.
@@ -89,7 +89,7 @@ pub fn drive<W: Measured>(
     Ok((tally, time))
 }
 
-/// A service that can be measured: any that is live, once it is known how its elections show.
+/// A live service that also reports its epoch, so that elections can be counted.
 pub trait Measured: Live {
     /// The newest epoch that one of these servers knows: it rises with each election. 0 if none answers.
     fn epoch(&self, servers: &[Server]) -> impl Future<Output = u64> + Send;
@@ -110,23 +110,23 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("the system gives events to whoever has a connection");
     let result = runtime.block_on(future);
-    // A name that is being looked up takes its time, though nobody waits for it any more.
+    // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
 
-/// When everything happens, for all threads alike.
+/// The timing of a run, shared by all threads.
 #[derive(Clone, Debug)]
 struct Times {
-    /// When measuring begins.
+    /// Start of the measurement.
     begin: Instant,
-    /// When it ends.
+    /// End of the measurement.
     end: Instant,
-    /// Whose requests are due when; `None` for a closed load.
+    /// The due times of the requests. `None` for a closed load.
     schedule: Option<Arc<Schedule>>,
 }
 
-/// Where threads wait for each other, so that nothing begins before all are connected.
+/// A barrier that holds all threads until all are connected.
 struct Start {
     ready: Barrier,
     failed: AtomicBool,
@@ -134,7 +134,7 @@ struct Start {
 }
 
 impl Start {
-    /// For so many threads that [`wait`](Self::wait).
+    /// Creates a barrier for `threads` callers of [`wait`](Self::wait).
     fn new(threads: usize) -> Self {
         Self {
             ready: Barrier::new(threads),
@@ -143,7 +143,7 @@ impl Start {
         }
     }
 
-    /// For how long was measured by now.
+    /// The time measured so far.
     fn measured(&self) -> Duration {
         let Some(times) = self.times.get() else { return Duration::ZERO };
         times.end.min(Instant::now()).saturating_duration_since(times.begin)
@@ -167,7 +167,7 @@ impl Start {
     }
 }
 
-/// One thread's part of the load.
+/// The share of the load that one thread generates.
 struct Load<'a, W> {
     plan: &'a Plan,
     workload: &'a Arc<W>,
@@ -178,31 +178,31 @@ struct Load<'a, W> {
     stop: &'a Stop,
 }
 
-/// What became of the requests that ended while measuring.
+/// The results of the measured requests.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// How long requests of each kind took, in nanoseconds.
+    /// Latencies by kind of request, in nanoseconds.
     pub kinds: BTreeMap<&'static str, Histogram<u64>>,
     /// Requests that surely were not done.
     pub not_done: u64,
     /// Writes that may or may not have been done.
     pub unknown: u64,
-    /// Requests of an open load for which no place was free before the end.
+    /// Requests of an open load that found no free slot before the end.
     pub dropped: u64,
-    /// By how many the epoch rose meanwhile: each is an election that nobody asked for.
+    /// The increase of the epoch during the run. Each step is an unrequested election.
     pub elections: u64,
-    /// How the last of these ended.
+    /// The error of the last failed request.
     pub last_error: Option<String>,
 }
 
 impl Tally {
-    /// Nothing yet.
+    /// Creates an empty tally.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// What took how long of this kind.
+    /// The latency histogram of this kind of request.
     pub(crate) fn of(&mut self, kind: &'static str) -> &mut Histogram<u64> {
         self.kinds.entry(kind).or_insert_with(histogram)
     }
@@ -229,7 +229,7 @@ impl<W: Live> Load<'_, W> {
         let connected = self.connect().await;
         let times = self.start.wait(self.plan, connected.is_ok());
         let (connections, tally) = (connected?, Arc::new(Mutex::new(Tally::new())));
-        // If another thread failed, it says why.
+        // Another thread failed and reports the error.
         let Some(times) = times else { return Ok(Tally::new()) };
         let Plan { connections: count, in_flight, seed, .. } = *self.plan;
         let mut requests = JoinSet::new();
@@ -274,7 +274,7 @@ impl<W: Live> Load<'_, W> {
     }
 }
 
-/// One request after the other.
+/// A task that makes requests sequentially.
 struct Lane<W: Live> {
     workload: Arc<W>,
     connection: Arc<W::Connection>,
@@ -292,7 +292,8 @@ impl<W: Live> Lane<W> {
         }
     }
 
-    /// Asks again as soon as it was answered. What ends while measuring counts.
+    /// Sends each request when the previous one ends. Records those that end during the
+    /// measurement.
     async fn run_closed(mut self) {
         let mut pause = FIRST_PAUSE;
         loop {
@@ -315,7 +316,8 @@ impl<W: Live> Lane<W> {
         }
     }
 
-    /// Asks what is due. What was due while measuring counts, whenever it ends.
+    /// Sends requests as they become due. Records those due during the measurement, whenever they
+    /// end.
     async fn run_open(mut self, schedule: &Schedule) {
         while let Some(due) = schedule.next().await {
             let (kind, outcome) = self.ask().await;

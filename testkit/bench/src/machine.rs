@@ -1,7 +1,7 @@
-//! What this machine can do at best, to be read beside what the cluster does.
+//! Measures the limits of this machine, for comparison with the cluster's results.
 //!
-//! A put waits for one sync and two hops between processes; a loaded cluster is bound by what the
-//! loopback and the memory carry.
+//! A put waits for one sync and two hops between processes. A loaded cluster is limited by loopback
+//! and memory bandwidth.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -14,16 +14,16 @@ use std::{hint, io, thread};
 /// Sizes of the writes that are synced, in bytes.
 const WRITES: [usize; 3] = [4 << 10, 64 << 10, 256 << 10];
 const FILE_BYTES: usize = 64 << 20;
-/// How long each measurement takes.
+/// Duration of each measurement.
 const TIME: Duration = Duration::from_millis(700);
 const STREAM_BYTES: usize = 64 << 10;
 
-/// What a machine can do.
+/// The measured limits of a machine.
 #[derive(Debug)]
 pub struct Machine {
-    /// How long a write of so many bytes and its sync take.
+    /// Latency of a write plus sync, for each write size in bytes.
     pub syncs: Vec<(usize, Times)>,
-    /// How long a byte takes there and back over the loopback.
+    /// Round-trip time of one byte over the loopback.
     pub round_trips: Times,
     /// Bytes a second over one connection of the loopback.
     pub stream: f64,
@@ -40,12 +40,12 @@ pub fn measure(dir: &Path) -> io::Result<Machine> {
     Ok(Machine { syncs, round_trips, stream: stream()?, copy: copy() })
 }
 
-/// How long something took, in nanoseconds, sorted.
+/// Measured durations in nanoseconds, sorted.
 #[derive(Debug)]
 pub struct Times(Vec<u64>);
 
 impl Times {
-    /// Does it again and again.
+    /// Times `what` repeatedly for `TIME`.
     fn of(mut what: impl FnMut(u64) -> io::Result<()>) -> io::Result<Self> {
         let (begin, mut times) = (Instant::now(), Vec::new());
         while begin.elapsed() < TIME {
@@ -57,14 +57,14 @@ impl Times {
         Ok(Self(times))
     }
 
-    /// So many microseconds, or less, were enough for this share of them.
+    /// The quantile `share` of the durations, in microseconds.
     #[must_use]
     pub fn at(&self, share: f64) -> f64 {
         let place = (self.0.len() as f64 * share) as usize;
         self.0.get(place.min(self.0.len() - 1)).map_or(0.0, |nanos| *nanos as f64 / 1_000.0)
     }
 
-    /// How often it was done.
+    /// Number of samples.
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.len()
@@ -91,7 +91,7 @@ fn time_syncs(dir: &Path) -> io::Result<Vec<(usize, Times)>> {
     measured
 }
 
-/// One byte there and back between two threads.
+/// Times round trips of one byte between two threads.
 fn round_trips() -> io::Result<Times> {
     let (mut here, mut there) = pair()?;
     let echo = thread::spawn(move || {

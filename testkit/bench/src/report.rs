@@ -1,4 +1,4 @@
-//! What a measurement says.
+//! Formats benchmark results.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use crate::load::{Plan, Tally, histogram};
 
 const WIDTH: u64 = 40;
 
-/// How many requests of a kind there were in a second.
+/// The throughput of one kind of request, per second.
 #[must_use]
 pub fn per_second(histogram: &Histogram<u64>, time: Duration) -> f64 {
     histogram.len() as f64 / time.as_secs_f64()
 }
 
-/// One line for each doubling of the latency, from the first that has requests to the last.
+/// Draws a histogram with one line per doubling of the latency.
 #[must_use]
 pub fn bars(histogram: &Histogram<u64>) -> Vec<String> {
     let doublings = doublings(histogram);
@@ -28,7 +28,7 @@ pub fn bars(histogram: &Histogram<u64>) -> Vec<String> {
     doublings.iter().map(line).collect()
 }
 
-/// How many requests took up to 1 us, 2 us, 4 us, … but more than the bound before.
+/// Counts requests in buckets with the upper bounds 1 us, 2 us, 4 us, and so on.
 fn doublings(histogram: &Histogram<u64>) -> Vec<(u64, u64)> {
     let mut bounds: Vec<(u64, u64)> = Vec::new();
     let mut up_to_ns = 1_000;
@@ -46,7 +46,7 @@ fn doublings(histogram: &Histogram<u64>) -> Vec<(u64, u64)> {
     bounds
 }
 
-/// All that was measured during `time`, each of these kinds of requests by its name.
+/// Converts the results measured during `time` to JSON, with one field for each of `kinds`.
 #[must_use]
 pub fn as_json(kinds: &[&'static str], plan: &Plan, tally: &Tally, time: Duration) -> Value {
     let kind = |histogram: &Histogram<u64>| {

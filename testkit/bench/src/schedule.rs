@@ -1,8 +1,8 @@
-//! The open load: requests that are due at a fixed rate, whatever becomes of the ones before.
+//! The open load: requests are due at a fixed rate, regardless of earlier responses.
 //!
-//! A closed load waits for an answer before it asks again, so a server that stalls is asked less, and
-//! the stall shows in one request only (coordinated omission). Here each request has a time at which it
-//! is due, and its latency counts from then, even if no place was free for it yet.
+//! A closed load waits for each response, so a stalled server gets fewer requests and the stall
+//! shows in only one (coordinated omission). Here each request has a due time. Its latency counts
+//! from then, even if it had to wait for a free slot.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -12,20 +12,20 @@ use tokio::sync::Semaphore;
 
 use crate::Stop;
 
-/// The shortest time between two looks at the clock: requests that become due in between start
-/// together, and their latency includes what that costs them.
+/// Minimum interval between clock checks. Requests that become due in between start together, and
+/// their latency includes the delay.
 const TICK: Duration = Duration::from_micros(50);
 
-/// The longest: somebody may have had enough.
+/// Maximum interval between clock checks, so that a stop request is noticed.
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// Requests that become due one after the other.
 #[derive(Debug)]
 pub(crate) struct Schedule {
     begin: Instant,
-    /// Between two requests, in nanoseconds.
+    /// Interval between two requests, in nanoseconds.
     every_ns: f64,
-    /// One permit for each request that is due and was not taken.
+    /// Holds one permit for each request that is due and not yet taken.
     due: Semaphore,
     made: AtomicU64,
     taken: AtomicU64,
@@ -62,13 +62,13 @@ impl Schedule {
         self.due.close();
     }
 
-    /// How many requests that were due at `from` or later nobody took, once all has ended.
+    /// Counts the requests due at or after `from` that were never taken. Call after the run.
     pub(crate) fn dropped(&self, from: Instant) -> u64 {
         let (taken, made) = (self.taken.load(Ordering::Relaxed), self.made.load(Ordering::Relaxed));
         (taken..made).filter(|request| self.at(*request) >= from).count() as u64
     }
 
-    /// When the request of this number is due.
+    /// The due time of the request with this number.
     fn at(&self, request: u64) -> Instant {
         self.begin + Duration::from_nanos((request as f64 * self.every_ns) as u64)
     }

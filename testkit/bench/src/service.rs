@@ -1,6 +1,7 @@
-//! Any service that nodes serve as JSON, as fast as it can.
+//! Benchmarks any service that nodes serve as JSON.
 //!
-//! Whoever uses such a service uses what others left there, so it is only driven while it is free, and left so.
+//! The clients would consume data left by other users, so the service must be empty before the run
+//! and is emptied afterwards.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,13 +12,14 @@ use synod_workload::{Judged, Live, Outcome, Server};
 use crate::load::{Plan, Tally, block_on, drive};
 use crate::{Error, Result, Stop};
 
-/// How long it may take to remove what is left.
+/// Time limit for the cleanup.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Drives a service until the time is over, or somebody has seen enough: what came of it, and in how long.
+/// Runs the load until the time is over or `stop` is set. Returns the results and the measured
+/// time.
 ///
 /// # Errors
-/// If nobody answers, or the service is in use.
+/// If no server answers, or the service is in use.
 pub fn measure<W: Posted + Judged>(
     plan: &Plan,
     workload: &Arc<W>,
@@ -31,7 +33,7 @@ pub fn measure<W: Posted + Judged>(
     drive(plan, workload, servers, stop)
 }
 
-/// Whether one look shows that nothing is left.
+/// Whether a single call shows that the service is empty.
 async fn is_free<W: Posted + Judged>(workload: &W, servers: &[Server]) -> Result<bool> {
     let (connection, mut client) = last(workload, servers).await?;
     let Some(call) = workload.last(&mut client) else { return Ok(true) };
@@ -43,7 +45,7 @@ async fn is_free<W: Posted + Judged>(workload: &W, servers: &[Server]) -> Result
     }
 }
 
-/// Has one more client do what is left.
+/// Runs a final client that drains the service.
 ///
 /// # Errors
 /// If that takes too long.
@@ -61,7 +63,7 @@ pub async fn empty<W: Posted + Judged>(workload: &W, servers: &[Server]) -> Resu
     Ok(())
 }
 
-/// The client that sees all that is left.
+/// Connects the final client, which observes the remaining data.
 async fn last<W: Posted>(workload: &W, servers: &[Server]) -> Result<(Client, W::Client)> {
     let connection = workload.connect(servers, u64::MAX).await.map_err(Error::Unreachable)?;
     Ok((connection, workload.client(u64::MAX)))

@@ -7,21 +7,21 @@ use synod_workload::{Live, Outcome, Server, Workload};
 
 use crate::load::Measured;
 
-/// What all keys of this load begin with.
+/// The prefix of all keys of this load.
 pub const PREFIX: &str = "synod-bench/";
 
 /// The load. Its keys stay, so that a later run meets a store of that size.
 #[derive(Clone, Debug)]
 pub struct Rows {
-    /// Where they are.
+    /// The keyspace to use.
     pub keyspace: String,
-    /// Whom each call waits for.
+    /// The replicas that each call waits for.
     pub tuning: Tuning,
-    /// How many keys are drawn from.
+    /// Number of distinct keys.
     pub keys: u64,
-    /// How long each value is. Its bytes are random, so nothing compresses them.
+    /// Size of each value. The bytes are random, so they do not compress.
     pub value_bytes: usize,
-    /// How many calls of a hundred are gets.
+    /// Percentage of calls that are gets.
     pub read_percent: u64,
 }
 
@@ -81,7 +81,7 @@ impl Live for Rows {
 }
 
 impl Measured for Rows {
-    /// It has no elections to wait for.
+    /// Always 0, because the store has no elections.
     async fn epoch(&self, _: &[Server]) -> u64 {
         0
     }

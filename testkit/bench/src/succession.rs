@@ -1,7 +1,7 @@
-//! Kills the leader of a group of `synod elect`, again and again, and says how long it takes until somebody misses
-//! it, until the next one leads, and until the last node knows.
+//! Repeatedly kills the leader of a `synod elect` group. Measures the time until the failure is
+//! detected, until a new leader exists, and until all nodes know it.
 //!
-//! It is measured from outside, by what the nodes tell; they run on this machine, in a directory of their own.
+//! Times are taken from the nodes' output. The nodes run on this machine, in their own directory.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -19,28 +19,28 @@ use tokio::time::{sleep, timeout};
 
 use crate::{Error, Result, Stop, stopped};
 
-/// How long a group may take to agree.
+/// Timeout for the next report from a node.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What to measure.
+/// The settings of an election benchmark.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// What runs a node.
+    /// The executable that runs a node.
     pub program: PathBuf,
-    /// Which election, as that program calls it.
+    /// The election algorithm, as named on that program's command line.
     pub algorithm: String,
     /// A free port for each node.
     pub ports: Vec<u16>,
-    /// How often to kill the leader.
+    /// Number of times to kill the leader.
     pub rounds: u32,
-    /// A leader that is silent for so long is replaced, in milliseconds.
+    /// Silence after which a leader is replaced, in milliseconds.
     pub timeout_ms: u64,
 }
 
-/// How many milliseconds after a leader was killed it was missed, the next one led, and all knew.
+/// Milliseconds from a kill until detection, until a new leader, and until all nodes know it.
 pub type Times = [Histogram<u64>; 3];
 
-/// Measures one election, until all rounds are over or somebody has seen enough.
+/// Measures one algorithm, until all rounds are done or `stop` is set.
 ///
 /// # Errors
 /// If the nodes cannot be started or killed, or do not agree in time.
@@ -58,7 +58,7 @@ pub async fn measure(plan: &Plan, stop: &Stop) -> Result<Times> {
 async fn rounds(plan: &Plan, group: &mut Group, times: &mut Times) -> Result<()> {
     for round in 0..plan.rounds {
         let old = group.agreed().await?;
-        // Not always at the same moment between two heartbeats.
+        // Vary the kill time relative to the heartbeats.
         sleep(Duration::from_millis(plan.timeout_ms + u64::from(round) * 37 % plan.timeout_ms))
             .await;
         for (times, time) in times.iter_mut().zip(group.replace(old).await?) {
@@ -68,20 +68,20 @@ async fn rounds(plan: &Plan, group: &mut Group, times: &mut Times) -> Result<()>
     Ok(())
 }
 
-/// What a node has told.
+/// A node's report of its current leader.
 struct News {
     node: u64,
     at_us: u64,
     reign: Option<Reign>,
 }
 
-/// Nodes that elect one of themselves. They die with this value.
+/// The node processes of an election. They are killed on drop.
 struct Group {
     program: PathBuf,
     arguments: Vec<String>,
     dir: PathBuf,
     running: BTreeMap<u64, Child>,
-    /// What each that runs told last.
+    /// The last leader reported by each running node.
     told: BTreeMap<u64, Option<Reign>>,
     tell: mpsc::Sender<News>,
     news: mpsc::Receiver<News>,
@@ -125,7 +125,7 @@ impl Group {
         tokio::spawn(async move {
             while let Ok(Some(line)) = lines.next_line().await {
                 let told: Value = serde_json::from_str(&line).unwrap_or_default();
-                // None is named where nobody leads.
+                // The line names no leader if there is none.
                 let reign = Reign::deserialize(&told).ok();
                 if let Some(at_us) = told["at_us"].as_u64()
                     && tell.send(News { node, at_us, reign }).await.is_err()
@@ -139,7 +139,7 @@ impl Group {
         Ok(())
     }
 
-    /// What is told next by a node that runs.
+    /// Receives the next report from a running node.
     async fn hear(&mut self) -> Result<News> {
         loop {
             let news = timeout(PATIENCE, self.news.recv()).await.ok().flatten();
@@ -153,7 +153,7 @@ impl Group {
         }
     }
 
-    /// The reign that all who run know of, if it is of one of them.
+    /// The leader and epoch that all running nodes agree on, if that leader is running.
     fn common(&self) -> Option<Reign> {
         let first = (*self.told.values().next()?)?;
         let is_common = self.told.values().all(|told| *told == Some(first));
@@ -170,8 +170,8 @@ impl Group {
         }
     }
 
-    /// Kills the leader: after how many milliseconds it was missed, the next one led, and all knew. The dead one is
-    /// started again.
+    /// Kills the leader, then restarts it. Returns the milliseconds until detection, until a new
+    /// leader, and until all nodes knew it.
     async fn replace(&mut self, old: Reign) -> Result<[u64; 3]> {
         let mut leader = self.running.remove(&old.leader.0).expect("who leads runs");
         self.told.remove(&old.leader.0);
@@ -183,7 +183,7 @@ impl Group {
             if reign != Some(old) {
                 missed.get_or_insert(at_us);
             }
-            // Of several who lead on the way, the last one counts.
+            // If several nodes lead in turn, the last one counts.
             if reign.is_some_and(|reign| reign.leader.0 == node) {
                 led = Some(at_us);
             }
@@ -200,12 +200,12 @@ impl Group {
 impl Drop for Group {
     fn drop(&mut self) {
         self.running.clear();
-        // What is left of it is in the way of nobody.
+        // Leftover files are harmless.
         std::fs::remove_dir_all(&self.dir).ok();
     }
 }
 
-/// Microseconds since 1970, as the nodes tell them.
+/// Microseconds since 1970, the unit of the nodes' reports.
 fn now_us() -> u64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     since.map_or(0, |since| since.as_micros() as u64)
