@@ -29,7 +29,7 @@ fn scope(size: Size, rules: Without) -> Exploration {
         node: Some(NodeId(1 + number % u64::from(size.nodes))),
         is_for: |_| true,
     });
-    // One node learns; of the others, those hear of it whose users wait.
+    // One node is the learner. Others learn the value only if their user is waiting.
     let learners = [NodeId(size.nodes.into())];
     let config = |id| {
         let config = Config::with_rules(id, nodes.clone(), rules);

@@ -1,4 +1,4 @@
-//! The elections that run by themselves: once nothing goes wrong, all must follow one leader.
+//! Models of the standalone elections. Once faults stop, all nodes must follow one leader.
 
 use synod_election::{Elects, bully, failover, maximum, ring};
 use synod_engine::{NodeId, Without};
@@ -68,8 +68,8 @@ fn maximum(size: Size, rules: Without) -> Exploration {
     scope::<maximum::Maximum<Without>, _>(size, nodes, maximum::Safety::default()).into()
 }
 
-/// The last two are replicas of the one before; each of the others is a shard of its own. Operators want the replicas to
-/// lead, whatever their primary says.
+/// The last three nodes are one shard, a primary and two replicas. Each other node is its own
+/// shard. Operators request forced failovers to the replicas.
 fn failover(size: Size, rules: Without) -> Exploration {
     type Failover = failover::Failover<Without>;
     let ids: Vec<_> = nodes(size).collect();
@@ -117,7 +117,7 @@ fn scope<E: Explored + Elects, I: Folds<E>>(
     }
 }
 
-/// All follow one of them.
+/// Whether all nodes follow the same leader, which is one of them.
 fn is_led<E: Elects>(nodes: &[(NodeId, &E)]) -> bool {
     let reigns = || nodes.iter().map(|(_, node)| node.reign());
     let leads = |(id, node): &(NodeId, &E)| node.reign().is_some_and(|reign| reign.leader == *id);

@@ -1,4 +1,4 @@
-//! ZooKeeper's election, without what stands above it: all look at some time.
+//! The model of ZooKeeper's election alone, without the layer above it.
 
 use synod_election::fle::{Config, Fle, RULES, Request, Safety, Zxid};
 use synod_engine::{NodeId, Without};
@@ -35,7 +35,7 @@ fn scope(size: Size, rules: Without) -> Exploration {
         is_settled: size.is_settled,
         is_timed: false,
         applied: |_| None,
-        // Who follows whom is for what stands above to see.
+        // Agreement on a leader is the job of the layer above.
         goal: None,
     })
 }

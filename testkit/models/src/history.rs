@@ -1,5 +1,5 @@
-//! A history of a small cluster as text: the scenario in which an exploration tells what breaks, and from which it
-//! can happen again.
+//! Histories of a small cluster as text. An exploration reports a failure in this form, and the
+//! failure can be replayed from it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,31 +8,31 @@ use synod_explore::{Budget, Network, Trail};
 
 use crate::{Model, Size};
 
-/// What happens in a cluster, step by step.
+/// A sequence of steps in a cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct History {
-    /// The cluster; however much goes wrong in it is allowed.
+    /// The cluster's size, with the largest possible fault budget.
     pub size: Size,
-    /// What happens.
+    /// The steps, as commands.
     pub commands: Vec<String>,
-    /// In which line of the text each stands.
+    /// The line number of each command.
     pub lines: Vec<usize>,
 }
 
-/// A line that makes no sense.
+/// An error in the text of a history.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Mistake {
-    /// Which, from 1 on; `None` if it is about the whole.
+    /// The line number, starting at 1. `None` if the error concerns the whole text.
     pub line: Option<usize>,
-    /// Why.
+    /// Description of the error.
     pub what: String,
 }
 
 impl History {
-    /// Reads one for this model, in a cluster of this size unless it says otherwise.
+    /// Parses a history for this model. `size` applies unless the text overrides it.
     ///
     /// # Errors
-    /// [`Mistake`]; also if it is for another model, or nothing happens in it.
+    /// [`Mistake`] if a line is invalid, the history is for another model, or it has no commands.
     pub fn read(model: &Model, mut size: Size, text: &str) -> Result<Self, Mistake> {
         (size.network, size.is_settled) = (Network::Lanes, false);
         size.budget =
@@ -65,7 +65,7 @@ impl History {
 }
 
 impl Model {
-    /// The history of a trail as a scenario, which a log's player takes, too.
+    /// Formats a trail as a scenario, which the script player for logs also accepts.
     #[must_use]
     pub fn scenario(&self, size: Size, trail: &Trail) -> String {
         let datagrams = if size.network == Network::Datagrams { "datagrams\n" } else { "" };
@@ -75,8 +75,8 @@ impl Model {
     }
 }
 
-/// The nodes that take themselves for the leader in the end, each in its epoch, where an election runs by itself: from
-/// what came of each command.
+/// Returns the nodes that consider themselves leader at the end of a standalone election, with
+/// their epochs. `told` holds the output of each command.
 #[must_use]
 pub fn leaders(told: &[(String, Vec<String>)]) -> Vec<String> {
     let mut leaders = BTreeMap::new();
@@ -98,7 +98,7 @@ pub fn leaders(told: &[(String, Vec<String>)]) -> Vec<String> {
     leaders.into_values().collect()
 }
 
-/// What may happen, in words.
+/// Describes the allowed requests and faults.
 impl fmt::Display for Size {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Budget { timeouts, crashes, losses, duplicates, stalls } = self.budget;

@@ -1,7 +1,8 @@
-//! Protocols in small clusters, to be [explored](synod_explore): each with what its users ask, how much may go wrong
-//! by default, and what it must come to once nothing does.
+//! Small clusters of each protocol, to be [explored](synod_explore). A model defines the user
+//! requests, the default fault budgets, and the state that must be reached once faults stop.
 //!
-//! Read on: [`Model`], [`MODELS`], `logs.rs`, `elections.rs`; [`History`] is what happens in one, as text.
+//! Read on: [`Model`], [`MODELS`], `logs.rs`, `elections.rs`. [`History`] is a run of a model as
+//! text.
 
 mod basic_paxos;
 mod elections;

@@ -1,5 +1,5 @@
-//! The replicated logs: whoever leads is asked to write; once nothing goes wrong, one must lead, and all must have
-//! committed the same.
+//! Models of the replicated logs. Writes go to the leader. Once faults stop, there must be a
+//! leader, and all nodes must have committed the same entries.
 
 use bytes::Bytes;
 use synod_consensus::{Options, Request, Role, Scripted};
@@ -26,7 +26,8 @@ pub(crate) const RAFT: Model = Model {
     scope: scope::<Raft<Without>>,
 };
 
-/// Two leaders outbid each other without another timeout: where two may rise, there are more than three million states.
+/// Two leaders outbid each other without further timeouts, so sizes that allow two have over three
+/// million states.
 pub(crate) const PAXOS: Model = Model {
     name: "paxos",
     rules: synod_paxos::multi::RULES,
@@ -40,7 +41,7 @@ pub(crate) const PAXOS: Model = Model {
     scope: scope::<MultiPaxos<Without>>,
 };
 
-/// It needs links.
+/// ZAB requires links, so it has no datagram sizes.
 pub(crate) const ZAB: Model = Model {
     name: "zab",
     rules: synod_zab::RULES,

@@ -1,4 +1,4 @@
-//! What all models show.
+//! The description shared by all models.
 
 use synod_engine::Without;
 use synod_explore::{Budget, Exploration, Network};
@@ -8,7 +8,7 @@ use crate::{basic_paxos, elections, fle, logs};
 /// A protocol to be explored.
 #[derive(Clone, Copy, Debug)]
 pub struct Model {
-    /// What it is called on the command line.
+    /// The model's name on the command line.
     pub name: &'static str,
     /// The names of its safety rules.
     pub rules: &'static [&'static str],
@@ -17,44 +17,44 @@ pub struct Model {
     pub(crate) scope: fn(Size, Without) -> Exploration,
 }
 
-/// How large a cluster, and how much happens to it.
+/// The size of a cluster, and its limits on requests and faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Size {
-    /// Nodes.
+    /// Number of nodes.
     pub nodes: u8,
-    /// What local users ask.
+    /// Number of user requests.
     pub requests: u8,
-    /// How messages travel.
+    /// The network model.
     pub network: Network,
-    /// How much may go wrong.
+    /// The fault budget.
     pub budget: Budget,
-    /// Whether all is well at first: a leader is there, and everybody follows it.
+    /// Whether the cluster starts with a leader that all nodes follow.
     pub is_settled: bool,
 }
 
 impl Size {
-    /// Three nodes, the least that can outvote one; their messages travel by links.
+    /// Three nodes, the fewest that can outvote one, connected by links.
     pub(crate) const fn links(requests: u8, budget: Budget) -> Self {
         Self { nodes: 3, requests, network: Network::Links, budget, is_settled: false }
     }
 
-    /// The same with datagrams.
+    /// Three nodes that communicate by datagrams.
     pub(crate) const fn datagrams(requests: u8, budget: Budget) -> Self {
         Self { nodes: 3, requests, network: Network::Datagrams, budget, is_settled: false }
     }
 
-    /// The same, in which lanes overtake each other.
+    /// Lets messages in different lanes overtake each other.
     pub(crate) const fn in_lanes(self) -> Self {
         Self { network: Network::Lanes, ..self }
     }
 
-    /// The same, beginning with a leader.
+    /// Starts with an established leader.
     pub(crate) const fn settled(self) -> Self {
         Self { is_settled: true, ..self }
     }
 }
 
-/// All of them.
+/// All models.
 pub const MODELS: [Model; 9] = [
     logs::RAFT,
     logs::PAXOS,

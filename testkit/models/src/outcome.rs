@@ -1,4 +1,4 @@
-//! What an exploration came to, for people and for programs.
+//! Formats the result of an exploration as text or JSON.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,21 +8,21 @@ use synod_explore::{Budget, End, Findings, Trail};
 
 use crate::{Model, Size};
 
-/// What came of a cluster of this size.
+/// The result of exploring one model at one size.
 #[derive(Clone, Copy, Debug)]
 pub struct Outcome<'a> {
     /// The protocol.
     pub model: &'a Model,
-    /// How large the cluster was, and how much happened to it.
+    /// The explored size.
     pub size: Size,
-    /// What was found.
+    /// The explorer's findings.
     pub found: &'a Findings,
-    /// How long it took.
+    /// Running time, in seconds.
     pub seconds: f64,
 }
 
 impl Outcome<'_> {
-    /// What stands above the lines. They are told one by one, and not as a table in the end: a size may take minutes.
+    /// The table header. Rows are printed one by one, because a size may take minutes.
     #[must_use]
     pub fn heading() -> String {
         let names =
@@ -30,7 +30,7 @@ impl Outcome<'_> {
         line(names.map(str::to_owned))
     }
 
-    /// For programs.
+    /// The result as JSON.
     #[must_use]
     pub fn as_json(&self) -> Value {
         let Self { model, size, found, seconds } = self;
@@ -58,7 +58,7 @@ impl Outcome<'_> {
     }
 }
 
-/// A line.
+/// Formats the result as one table row.
 impl fmt::Display for Outcome<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { model, size, found, seconds } = self;
