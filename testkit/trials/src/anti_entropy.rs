@@ -13,7 +13,7 @@ use synod_sim::{Mix, Plan, Run, Sim, Transport};
 
 use crate::Trial;
 
-/// Anti-entropy on trial.
+/// The anti-entropy trial.
 pub const TRIAL: Trial = Trial {
     name: "anti-entropy",
     about: "A table kept equal by direct mail, anti-entropy and death certificates",
@@ -53,7 +53,7 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
     config
 }
 
-/// The run of the plan's seed.
+/// Simulates the run that the plan's seed determines.
 pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     let mut random = Random::new(plan.seed);
     let config = config(&mut random, rules);

@@ -1,6 +1,6 @@
-//! Basic Paxos under every fault: clients ask for different values at different nodes and times; when the faults
-//! end, in half of the runs one more client asks, and everybody who should learn must. Where nobody asks any more,
-//! that is everybody if anything was accepted.
+//! Basic Paxos under every fault. Clients propose different values at different nodes and times.
+//! After the faults end, one more client proposes in half of the runs. All learners must then learn
+//! a value, unless there was no such proposal and nothing was accepted.
 
 use std::time::Duration;
 
@@ -77,7 +77,7 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
     config
 }
 
-/// The run of the plan's seed.
+/// Simulates the run that the plan's seed determines.
 pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     let mut random = Random::new(plan.seed);
     let config = config(&mut random, rules);

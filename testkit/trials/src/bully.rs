@@ -27,7 +27,7 @@ pub(crate) const TRIAL: Trial = Trial {
     without: run,
 };
 
-/// The run of the plan's seed.
+/// Simulates the run that the plan's seed determines.
 pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     let mut random = Random::new(plan.seed);
     let nodes = random.between(1, 7);

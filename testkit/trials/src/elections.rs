@@ -1,6 +1,6 @@
-//! What the trials of elections that run by themselves have in common: users who want a new leader at any time,
-//! under every fault, and all of one mind when the faults end. In half of the runs a random core of the nodes must
-//! be of one mind first, while the others are away.
+//! The shared trial of the standalone elections. Users request elections at random times, under
+//! every fault, and all nodes must agree once the faults end. In half of the runs, a random core of
+//! nodes must agree first, while the others are unreachable.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use synod_election::{Elects, Event, Reign, Request};
 use synod_engine::{Invariants, NodeId, Random, Token};
 use synod_sim::{Run, Sim};
 
-/// How often the trial looks who leads.
+/// Interval between checks of the leaders.
 const GLANCE: Duration = Duration::from_millis(50);
 
-/// Runs this cluster until its faults end, and then until all follow one leader: the highest id that lives, if
-/// `the_highest` must lead.
+/// Runs the cluster with faults, then without until all nodes follow one leader. If `the_highest`
+/// is set, that must be the highest running node.
 pub(crate) fn run<E, I>(mut sim: Sim<E, (), I, ()>, random: &mut Random, the_highest: bool) -> Run
 where
     E: Elects<Request = Request, Event = Event>,
@@ -44,7 +44,7 @@ where
     sim.made()
 }
 
-/// Runs until these nodes, who hear nobody else, follow one of them.
+/// Runs until these nodes, which are isolated from the rest, follow one of them.
 fn settle<E: Elects, I: Invariants<E>>(
     sim: &mut Sim<E, (), I, ()>,
     nodes: &[NodeId],
@@ -64,7 +64,7 @@ fn settle<E: Elects, I: Invariants<E>>(
     missing.into_iter().for_each(|missing| sim.stuck(missing));
 }
 
-/// The reigns of those nodes that take themselves for leaders.
+/// The leader and epoch of each node that considers itself leader.
 fn leaders<E: Elects, I: Invariants<E>>(
     sim: &Sim<E, (), I, ()>,
     nodes: &[NodeId],

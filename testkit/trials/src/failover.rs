@@ -1,5 +1,6 @@
-//! Redis Cluster's election of replicas under every fault: primaries take writes that replicas copy late or never,
-//! operators move the lead about; when the faults end, each shard must have one primary that all its nodes follow.
+//! Redis Cluster's election of replicas under every fault. Primaries take writes that replicas copy
+//! late or never, and operators request failovers. Once the faults end, each shard must have one
+//! primary that all its nodes follow.
 
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ pub(crate) const TRIAL: Trial = Trial {
     without: run,
 };
 
-/// How often the local users do something.
+/// Interval between actions of the local users.
 const GLANCE: Duration = Duration::from_millis(50);
 
 type Cluster<R> = Sim<Failover<R>, (), Safety, ()>;
@@ -54,7 +55,7 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
         .collect();
     let mut config = Config::with_rules(NodeId(1), shards, rules);
     config.heartbeat_ms = random.between(50, 300);
-    // A vote is down on the slowest disk by then.
+    // The timeout is long enough to sync a vote on the slowest disk.
     config.timeout_ms = 450 + random.between(1, 5) * config.heartbeat_ms;
     config.stand_ms = random.between(2, 4) * config.heartbeat_ms + 1;
     config.data_age_ms = [None, Some(random.between(500, 20_000))][random.below(2) as usize];
@@ -63,7 +64,7 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
     config
 }
 
-/// The run of the plan's seed.
+/// Simulates the run that the plan's seed determines.
 pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     let mut random = Random::new(plan.seed);
     let config = config(&mut random, rules);
@@ -103,7 +104,7 @@ fn has_primary<R: Rules>(sim: &Cluster<R>, shard: usize, nodes: &[NodeId]) -> bo
     known.max().is_some_and(|reign| nodes.contains(&reign.leader))
 }
 
-/// Whether these nodes, who hear nobody else, have a majority of the primaries among them.
+/// Whether the isolated `core` contains a majority of the primaries.
 fn can_elect<R: Rules>(sim: &Cluster<R>, config: &Config<R>, core: &[NodeId]) -> bool {
     let voting = (0..config.shards.len()).filter(|shard| config.shards[*shard].has_slots);
     let (here, away): (Vec<_>, Vec<_>) =
@@ -139,7 +140,8 @@ fn live<R: Rules>(sim: &mut Cluster<R>, config: &Config<R>, random: &mut Random,
     }
 }
 
-/// Primaries take writes, and replicas copy what they get to hear of; a primary that is to stop does.
+/// Simulates the data path: primaries take writes, replicas sometimes copy them, and stopping
+/// primaries stop.
 fn use_it<R: Rules>(sim: &mut Cluster<R>, config: &Config<R>, random: &mut Random) {
     for shard in &*config.shards {
         let views = shard.nodes.iter().filter_map(|node| Some((*node, sim.engine(*node)?.view())));
@@ -170,7 +172,7 @@ fn use_it<R: Rules>(sim: &mut Cluster<R>, config: &Config<R>, random: &mut Rando
     }
 }
 
-/// Who of these does not follow the primary of its shard, if anybody.
+/// Describes a node that does not follow its shard's primary, or a shard without one, if any.
 fn unsettled<R: Rules>(sim: &Cluster<R>, config: &Config<R>, nodes: &[NodeId]) -> Option<String> {
     let reign = |node: NodeId| sim.engine(node).and_then(Failover::reign);
     config.shards.iter().enumerate().find_map(|(place, shard)| {

@@ -1,5 +1,5 @@
-//! ZooKeeper's election under every fault: nodes look when they start and when somebody above is out of patience;
-//! when the faults end, all must agree.
+//! ZooKeeper's election under every fault. Nodes start an election at startup and when the layer
+//! above times out. Once the faults end, all must agree.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -52,18 +52,18 @@ pub const CRASHES: Mix = Mix {
     ..CROSSED
 };
 
-/// How often the trial looks whether somebody follows nobody that leads.
+/// Interval between checks for nodes whose leader does not lead.
 const GLANCE: Duration = Duration::from_millis(50);
 
-/// What stands above the election: it knows the node's standing, and now and then it takes its leader for
-/// dead without a reason.
+/// The layer above the election. It supplies the node's epoch and zxid, and sometimes falsely
+/// suspects the leader.
 struct Above;
 
 #[derive(Clone)]
 struct World {
     voters: Quorum,
     standings: BTreeMap<NodeId, (u32, Zxid)>,
-    /// Of a million glances, how many are a false alarm.
+    /// Probability of a false suspicion per check, in parts per million.
     nervous_ppm: u32,
 }
 
@@ -100,15 +100,16 @@ impl<R: Rules> App<Fle<R>> for Above {
 
 type Cluster<R> = Sim<Fle<R>, Above, Safety, ()>;
 
-/// Who has followed nobody that leads, or led nobody, for how long.
+/// The time that each node has spent following a non-leader, or leading without a quorum.
 #[derive(Default)]
 struct Patience(BTreeMap<NodeId, Duration>);
 
 impl Patience {
-    /// The time that a leader has to be followed, and a follower to be led.
+    /// Timeout for a leader to gain a quorum, and for a follower's leader to lead.
     const ENDS: Duration = Duration::from_secs(3);
 
-    /// After a glance: who is out of patience looks again.
+    /// Advances the timeouts by one check interval, and restarts the election at nodes that timed
+    /// out.
     fn tell<R: Rules>(&mut self, sim: &mut Cluster<R>, world: &World) {
         let (seated, vain): (Vec<_>, Vec<_>) =
             sim.engines().map(|(node, _)| node).partition(|node| is_seated(sim, world, *node));
@@ -124,7 +125,7 @@ impl Patience {
     }
 }
 
-/// Whether a node looks, or follows somebody who leads, or leads a quorum.
+/// Whether a node is electing, follows an actual leader, or leads a quorum.
 fn is_seated<R: Rules>(sim: &Cluster<R>, world: &World, node: NodeId) -> bool {
     let leader_of = |node| sim.engine(node).and_then(Fle::leader);
     match leader_of(node) {
@@ -136,7 +137,7 @@ fn is_seated<R: Rules>(sim: &Cluster<R>, world: &World, node: NodeId) -> bool {
     }
 }
 
-/// Whether all are settled on one leader, each as what it is.
+/// Whether all nodes agree on one leader and are in the matching state.
 fn all_agree<R: Rules>(sim: &Cluster<R>, world: &World) -> bool {
     let Some(leader) = sim.engines().find_map(|(_, node)| node.leader()) else { return false };
     sim.engines().count() == world.standings.len()
@@ -169,7 +170,7 @@ fn world(random: &mut Random) -> World {
     World { voters: quorum, standings, nervous_ppm: random.between(0, 20_000) as u32 }
 }
 
-/// The run of the plan's seed.
+/// Simulates the run that the plan's seed determines.
 pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     let mut random = Random::new(plan.seed);
     let world = world(&mut random);

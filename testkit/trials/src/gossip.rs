@@ -43,7 +43,7 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
     config
 }
 
-/// The run of the plan's seed.
+/// Simulates the run that the plan's seed determines.
 pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     let mut random = Random::new(plan.seed);
     let config = config(&mut random, rules);

@@ -1,12 +1,12 @@
-//! Protocols by themselves in the simulator, with no service on them: what each seed stands for.
+//! Seeded simulations of each protocol alone, without a service on top.
 //!
-//! A [`Trial`] draws a cluster from a seed (its size, its variant, its knobs), uses it while everything goes
-//! wrong, and demands in the end what the protocol promises once nothing does. The tests of the protocols
-//! and the example `trial` make the same runs. The replicated logs are tried with a store on them, in
-//! `apps/synod`.
+//! A [`Trial`] derives a cluster's size, variant and settings from a seed, and uses the cluster
+//! under faults. After the faults end, it checks the protocol's guarantees. The protocols' tests
+//! and the example `trial` make the same runs. The replicated logs are tested with a store on top,
+//! in `apps/synod`.
 //!
-//! Each protocol is a module with its mixes of faults and a generic `run`; to add one, write that, and name it in
-//! [`Trial::all`].
+//! Each protocol is a module with its fault mixes and a generic `run`. To add one, write such a
+//! module and list it in [`Trial::all`].
 
 pub mod anti_entropy;
 pub mod basic_paxos;

@@ -1,4 +1,5 @@
-//! The gossiped maximum under every fault, told in any direction; when the faults end, the highest node must lead.
+//! The gossiped maximum under every fault, with any gossip direction. Once the faults end, the
+//! highest node must lead.
 
 use synod_election::maximum::{Config, Direction, MEANINGS, Maximum, RULES, Rules, Safety};
 use synod_engine::{NodeId, Random};
@@ -27,7 +28,7 @@ pub(crate) const TRIAL: Trial = Trial {
     without: run,
 };
 
-/// The run of the plan's seed.
+/// Simulates the run that the plan's seed determines.
 pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     let mut random = Random::new(plan.seed);
     let nodes = random.between(1, 20);

@@ -1,8 +1,9 @@
-//! Ordered multicast under every fault: members of some group say things at any time, alone or many at once, with windows and
-//! packets that are small in some runs; what they deliver is judged view by view, and in the end all are one group again.
+//! Ordered multicast under every fault. Members send messages at random times, singly or in bursts,
+//! with small windows and packets in some runs. Deliveries are checked view by view, and all
+//! members must form one group at the end.
 //!
-//! Seeds take turns: one of the orders, or all of them at once. One run in seven is a steady conversation in which
-//! members often pause for about as long as the timeout, so that view changes overlap.
+//! Seeds alternate between each single order and all orders together. One run in seven has steady
+//! traffic in which members often pause for about the timeout, so that view changes overlap.
 
 mod catch_up;
 mod judge;
@@ -43,13 +44,13 @@ pub(crate) const TRIAL: Trial = Trial {
     without: run,
 };
 
-/// How many kinds of runs there are: one for each order, and one with all.
+/// Number of kinds of runs: one for each order, and one with all.
 pub const KINDS: u64 = Order::ALL.len() as u64 + 1;
 
-/// How long all may take to be one group again once nothing goes wrong.
+/// Time limit for forming one group again after the faults end.
 const RECOVERS_WITHIN: Duration = Duration::from_secs(60);
 
-/// One seed in so many is a conversation with pauses. Coprime to the numbers of kinds and of mixes.
+/// Interval, in seeds, between runs with pauses. Coprime to the numbers of kinds and of mixes.
 const PAUSING_EVERY: u64 = 7;
 
 type Cluster<R> = Sim<Multicast<R>, (), Judge, ()>;
@@ -72,7 +73,7 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
     config
 }
 
-/// What the members of a run say.
+/// The message generator of a run.
 struct Talk {
     orders: Vec<Order>,
     uniform_ppm: u32,
@@ -90,7 +91,7 @@ impl Talk {
         Self { orders, uniform_ppm, most_at_once, long_ppm: 50_000, said: 0 }
     }
 
-    /// Some member says something, or much.
+    /// Sends one or more messages from a random member.
     fn go_on<R: Rules>(&mut self, sim: &mut Cluster<R>, random: &mut Random) {
         let nodes = sim.nodes();
         let node = nodes[random.below(nodes.len() as u64) as usize];
@@ -111,14 +112,14 @@ impl Talk {
     }
 }
 
-/// The run of the plan's seed.
+/// Simulates the run that the plan's seed determines.
 pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     let mut random = Random::new(plan.seed);
     let mut config = config(&mut random, rules);
     let mut talk = Talk::draw(plan.seed, &mut random);
     let leaver = random.chance(200_000).then(|| random.between(2, 6));
     if leaver.is_none() && random.chance(300_000) {
-        // One side of a partition goes on at most.
+        // At most one side of a partition continues.
         config.min_members = config.members.len() / 2 + 1;
     }
     let is_pausing = plan.seed % PAUSING_EVERY == PAUSING_EVERY - 1;
@@ -165,7 +166,7 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     sim.made()
 }
 
-/// Why this is not one group in which everything that was said is delivered, if it is not.
+/// Describes why the members are not yet one group with all messages delivered, if they are not.
 fn apart<R: Rules>(sim: &Cluster<R>, members: usize) -> Option<String> {
     let up: Vec<_> = sim.engines().filter(|(_, engine)| !engine.has_left()).collect();
     let left = sim.engines().count() - up.len();

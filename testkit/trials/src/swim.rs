@@ -9,7 +9,7 @@ use synod_sim::{Mix, Plan, Run, Sim, Transport};
 
 use crate::Trial;
 
-/// SWIM on trial.
+/// The SWIM trial.
 pub const TRIAL: Trial = Trial {
     name: "swim",
     about: "Membership and failure detection: SWIM with Lifeguard",
@@ -45,7 +45,7 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
     config
 }
 
-/// The run of the plan's seed.
+/// Simulates the run that the plan's seed determines.
 pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     let mut random = Random::new(plan.seed);
     let (config, size) = (config(&mut random, rules), random.between(2, 12));

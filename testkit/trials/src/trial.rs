@@ -1,4 +1,4 @@
-//! What all trials show.
+//! The description shared by all trials.
 
 use synod_engine::{Sound, Without};
 use synod_sim::{Mix, Plan, Run, Transport};
@@ -7,26 +7,26 @@ use crate::{
     anti_entropy, basic_paxos, bully, failover, fle, gossip, maximum, multicast, ring, swim,
 };
 
-/// A protocol on trial.
+/// A seeded simulation of one protocol.
 #[derive(Clone, Copy, Debug)]
 pub struct Trial {
-    /// What it is called on the command line.
+    /// The trial's name on the command line.
     pub name: &'static str,
-    /// What it is, in a few words.
+    /// A short description of the protocol.
     pub about: &'static str,
     /// The names of its safety rules.
     pub rules: &'static [&'static str],
-    /// What each of them says.
+    /// A description of each rule.
     pub meanings: &'static [&'static str],
-    /// The mixes of faults that it survives, in turn.
+    /// The fault mixes that the protocol survives. Seeds use them in turn.
     pub mixes: &'static [Mix],
-    /// How messages may travel, in turn.
+    /// The supported transports. Seeds use them in turn.
     pub transports: &'static [Transport],
-    /// What a thousand runs must have reached to have tested anything.
+    /// Coverage points that a thousand runs must reach.
     pub points: &'static [&'static str],
     /// Makes a run with all rules.
     pub sound: fn(Plan, Sound) -> Run,
-    /// Makes one without some.
+    /// Makes a run with some rules disabled.
     pub without: fn(Plan, Without) -> Run,
 }
 
@@ -43,7 +43,7 @@ pub const TRIALS: [Trial; 8] = [
 ];
 
 impl Trial {
-    /// All of them.
+    /// All trials.
     pub fn all() -> impl Iterator<Item = Self> {
         TRIALS.into_iter().chain([anti_entropy::TRIAL, swim::TRIAL])
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use synod_engine::NodeId;
 
-/// What catch-up must achieve in a run.
+/// The guarantee that catch-up must meet in a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Promise {
     /// Catch-up is switched off.
@@ -26,7 +26,7 @@ pub(super) struct Survivor<'a> {
     pub(super) missed: &'a BTreeMap<NodeId, u64>,
 }
 
-/// How a process received a message.
+/// The way in which a process received a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Arrival {
     Delivered,

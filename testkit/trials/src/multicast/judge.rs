@@ -1,10 +1,13 @@
-//! What each member did, and whether that is what the multicast promises: by the model of `synod-check`, view by view.
+//! Records each member's events and checks them, view by view, with the multicast checker of
+//! `synod-check`.
 //!
-//! Those who go from one view to the next together must agree on all that was said in it. Who crashed, or went another
-//! way, is one that crashed for them: what it delivered before the view ended counts where messages are uniform.
+//! Members that move from one view to the next together must agree on all messages of that view.
+//! For them, a member that crashed or moved to another view counts as crashed. Its deliveries
+//! before the view ended still count for uniform messages.
 //!
-//! The checker knows who went which way, but a member knows only its own events. A second check therefore compares the
-//! two: a member that is listed in two consecutive views must really have made the same step.
+//! The checker knows every member's path, but a member knows only its own events. A second check
+//! therefore compares the two: a member that is listed in two consecutive views must really have
+//! made the same step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +19,7 @@ use synod_multicast::{Bounded, Event, Member, Multicast, Order, Rules, ViewId};
 
 use super::catch_up::{Arrival, Ledger, Promise, Survivor};
 
-/// Bytes of a payload that say what it is.
+/// Size of the header that identifies a payload.
 pub(super) const HEAD_BYTES: usize = 8;
 
 /// A message of a run.
@@ -28,7 +31,7 @@ pub(super) struct Message {
 }
 
 impl Message {
-    /// All of it in the token of its request.
+    /// Packs the message's fields into a request token.
     pub(super) fn token(self) -> Token {
         Token(self.number << 3 | (self.order as u64) << 1 | u64::from(self.uniform))
     }
@@ -38,14 +41,14 @@ impl Message {
         Self { number: token >> 3, order, uniform: token & 1 == 1 }
     }
 
-    /// Its payload: its token, and something to fill it.
+    /// Builds the payload: the token, followed by filler bytes.
     pub(super) fn payload(self, length: usize) -> Bytes {
         let mut payload = self.token().0.to_le_bytes().to_vec();
         payload.extend((HEAD_BYTES..length).map(|place| (self.number as usize + place) as u8));
         payload.into()
     }
 
-    /// What a payload says, if it came as it was sent.
+    /// Parses a payload. Returns `None` if it is corrupted.
     fn read(bytes: &Bytes) -> Option<Self> {
         let message = Self::of(Token(u64::from_le_bytes(*bytes.first_chunk()?)));
         (message.payload(bytes.len()) == *bytes).then_some(message)
@@ -56,22 +59,22 @@ impl Message {
     }
 }
 
-/// What all members did.
+/// The recorded events of all members.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Judge {
     bounded: Bounded,
     promise: Promise,
     ledger: Ledger,
-    /// The present life of each node: its place in `stays`' processes.
+    /// The process id of each node's current incarnation.
     lives: BTreeMap<NodeId, u64>,
     count: u64,
-    /// What each life did in each view, in its order.
+    /// The events of each process in each view, in order.
     stays: Vec<Stay>,
-    /// The present stay of each life.
+    /// The index in `stays` of each process's current view.
     open: BTreeMap<u64, usize>,
 }
 
-/// What one life of a node did in one view.
+/// The events of one incarnation of a node in one view.
 #[derive(Clone, Debug)]
 struct Stay {
     process: u64,
@@ -87,7 +90,7 @@ struct Stay {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum End {
     Crashed,
-    /// It was there when the run ended.
+    /// The process was still in this view when the run ended.
     Stays,
     /// Another view began.
     Next(ViewId),
@@ -163,14 +166,14 @@ impl Judge {
         })
     }
 
-    /// It does nothing any more, and is one that crashed for all others.
+    /// Marks a process as crashed.
     fn gone(&mut self, process: u64) {
         if let Some(stay) = self.open.remove(&process) {
             self.stays[stay].end = End::Crashed;
         }
     }
 
-    /// Nobody delivers a message twice, or one that was not sent, in whatever views.
+    /// Checks across all views that no message is delivered twice or without being sent.
     fn integrity(&self) -> Result<(), Broken> {
         let all = self.stays.iter().flat_map(|stay| {
             stay.did.iter().map(|did| match did {
@@ -209,7 +212,7 @@ impl Judge {
         Ok(())
     }
 
-    /// What was promised to those who were in a view, by how they left it.
+    /// Checks each view's guarantees, for each group of members that left it the same way.
     fn views(&self) -> Result<(), (ViewId, Broken)> {
         let mut views = BTreeMap::<ViewId, Vec<&Stay>>::new();
         self.stays.iter().for_each(|stay| views.entry(stay.view).or_default().push(stay));
@@ -240,12 +243,12 @@ fn judge(stays: &[&Stay], end: End, order: Order) -> Result<(), Broken> {
     if !stays.iter().flat_map(|stay| &stay.did).any(is_used) {
         return Ok(());
     }
-    // What counts of those who left it in another way is for the rule to say.
+    // Each rule decides which deliveries count of members that left the view another way.
     let history = |counts: &dyn Fn(&Stay, bool) -> bool, only_uniform: bool| {
         let mut events = Vec::new();
         for stay in stays {
             let process = stay.process;
-            // So that the model knows of one who did nothing.
+            // A dummy send makes the checker aware of members without events.
             let name = format!("member {process}").into();
             events.push(Judged { process, does: Step::Send { message: name, to: Some(vec![]) } });
             let is_asked =
