@@ -1,9 +1,9 @@
-//! The replicated logs side by side, from one run of the simulator: what writes and reads cost, how soon
-//! another leads, and what becomes of writing where only some hear each other.
+//! Compares the replicated logs in the simulator: the cost of writes and reads, failover time, and
+//! write availability under partial partitions.
 //!
-//! Equal options give equal tables, to the byte: `synod sim compare` prints them, and a test compares them with
-//! `docs/comparison.md`. `stand` is the cluster that is measured, `probe` its users, `tally` counts
-//! what is said; then a module for each table.
+//! Equal options give byte-identical tables. `synod sim compare` prints them, and a test compares
+//! them with `docs/comparison.md`. `stand` is the measured cluster, `probe` its local users, and
+//! `tally` counts messages. Each table has its own module.
 
 mod alone;
 mod failover;
@@ -21,12 +21,12 @@ use synod_sim::Transport;
 /// The sizes of clusters that are compared.
 const MEMBERS: [u64; 2] = [3, 5];
 
-/// How many crashes of leaders a comparison takes where nobody says how many.
+/// Default number of leader crashes per row.
 pub const SEEDS: u64 = 100;
-/// Partitions are watched for a minute each, so fewer seeds have to do.
+/// Divisor of the seed count for partitions, which run for a minute each.
 const SEEDS_OF_A_PARTITION: u64 = 10;
 
-/// All tables, with so many crashes of leaders for each row, and a tenth of that of each partition.
+/// Builds all tables, with `seeds` leader crashes per row and a tenth as many runs per partition.
 #[must_use]
 pub fn tables(seeds: u64) -> Vec<Table> {
     let partitions = seeds.div_ceil(SEEDS_OF_A_PARTITION);

@@ -1,13 +1,14 @@
-//! The lab tests of MIT's course on distributed systems (6.824, now 6.5840), in virtual time and on every
-//! replicated log.
+//! The lab tests of MIT's course on distributed systems (6.824, now 6.5840), in virtual time and on
+//! every replicated log.
 //!
-//! The course judges a student's Raft, and the service on it, by stories: cut off the leader, crash all, lose
-//! a tenth of the messages, and see whether they agree again. Here are the same stories with the same
-//! assertions. A run takes milliseconds, its seed repeats it to the byte, and the log's own invariants are
-//! checked after every step besides.
+//! The course tests a student's Raft, and the service on it, with scenarios: cut off the leader,
+//! crash all nodes, lose a tenth of the messages, and check that they agree again. These are the
+//! same scenarios with the same assertions. A run takes milliseconds and is reproducible from its
+//! seed. The log's own invariants are also checked after every step.
 //!
-//! [`SCENARIOS`] lists them all. `peers` is what those of lab 2 are told with, `service` what those of lab 3
-//! are, and the modules named after what they try hold the stories; `docs/guide/lab-tests.md` says what differs from the originals.
+//! [`SCENARIOS`] lists them all. `peers` is the harness for lab 2 and `service` for lab 3. The
+//! scenarios are in modules named after their subject. `docs/guide/lab-tests.md` lists the
+//! differences from the originals.
 
 mod agreement;
 mod clerks;
@@ -34,30 +35,30 @@ use nodes::Nodes;
 use peers::Peers;
 use service::Service;
 
-/// How a story ends: well, or by what was found.
+/// The result of a scenario.
 type Told = Result<(), Verdict>;
 
-/// A story and what it is told of.
+/// A lab test and the cluster that it runs on.
 pub struct Scenario {
-    /// What the course calls it.
+    /// The test's name in the course.
     pub name: &'static str,
     /// The part of the lab that it belongs to, as of 2021.
     pub part: &'static str,
-    /// How many nodes.
+    /// Number of nodes.
     pub nodes: u64,
     network: Network,
     story: Story,
 }
 
-/// Whom a story is about.
+/// The body of a scenario, by the system that it tests.
 enum Story {
     /// The replicated log.
     Log(fn(&mut Peers) -> Told),
     /// The replicated log, with a snapshot after every ten entries.
     ShortLog(fn(&mut Peers) -> Told),
-    /// The key-value store on it, and so many clerks.
+    /// The key-value store, with this number of clerks.
     Store(usize, fn(&mut Service) -> Told),
-    /// The same, with a snapshot after every ten entries.
+    /// Like `Store`, with a snapshot after every ten entries.
     SmallStore(usize, fn(&mut Service) -> Told),
 }
 
@@ -158,7 +159,7 @@ const fn scenario(
 pub struct Setting {
     /// The replicated log.
     pub engine: EngineName,
-    /// A fault to be found.
+    /// The injected bug, if any.
     pub planted: Planted,
     /// Determines the run.
     pub seed: u64,
@@ -173,7 +174,7 @@ impl Scenario {
         SCENARIOS.iter().find(|scenario| scenario.name.eq_ignore_ascii_case(name))
     }
 
-    /// Tells the story once. What it came to, and the trace if there is one.
+    /// Runs the scenario once. Returns the report, and the trace if requested.
     #[must_use]
     pub fn run(&self, setting: Setting) -> (Report, Option<String>) {
         let plan = Plan {
@@ -207,7 +208,8 @@ fn short_log() -> LogKnobs {
     }
 }
 
-/// Tells a story of these. What breaks in a log counts before what the story misses.
+/// Runs a scenario. A violation of the log's invariants takes precedence over the scenario's own
+/// failure.
 fn tell<P: AsMut<dyn Nodes>>(mut of: P, story: fn(&mut P) -> Told) -> (Report, Option<String>) {
     let told = Verdict::guard(|| story(&mut of)).and_then(|told| told);
     let nodes = of.as_mut();

@@ -1,13 +1,13 @@
 //! The key-value store on every replicated log, in virtual time.
 //!
-//! | part | what it does |
+//! | part | purpose |
 //! |---|---|
-//! | [`sim`] | draws clients, operators and faults from a seed, and judges what clients saw |
-//! | [`compare`] | the logs side by side: what each costs, and how it fares |
+//! | [`sim`] | derives clients, operators and faults from a seed, and checks the client history |
+//! | [`compare`] | compares the cost and availability of the logs |
 //! | [`lab_tests`] | the tests of MIT's course on distributed systems |
-//! | [`told`] | what runs came to, for people and programs |
+//! | [`told`] | formats results as text and JSON |
 //!
-//! It is a crate of its own so that who changes a command or a server need not compile it again.
+//! This is a separate crate so that changes to commands or servers do not recompile it.
 
 pub mod compare;
 pub mod lab_tests;

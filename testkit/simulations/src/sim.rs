@@ -1,9 +1,9 @@
-//! The store on a replicated log, in the simulator: what `synod sim` runs and the tests judge.
+//! Simulates the store on a replicated log, for `synod sim` and the tests.
 //!
-//! One seed determines a run: the size of the cluster, its knobs, the faults, what the clients do, and
-//! how its members change. A run is sound if the log's invariants held after every step, the store answered every
-//! duplicate as it had answered the original, the cluster recovered once nothing went wrong
-//! any more, and what all clients saw is linearizable, and what watchers were told is what happened.
+//! One seed determines a run: the cluster's size and settings, the faults, the client calls and the
+//! membership changes. A run is sound if the log's invariants held after every step, every
+//! duplicate got the original's response, the cluster recovered after the faults, the client
+//! history is linearizable, and watchers received the correct events.
 
 mod callers;
 mod canaries;
@@ -100,7 +100,7 @@ pub fn newborn<L: Wired>(config: &L::Config, wipe: Wipe, incarnation: Incarnatio
     L::with_part(config, part)
 }
 
-/// Runs the faults to their end, and judges whether all is well then.
+/// Runs the fault phase, then checks recovery and the history.
 fn finish<L: Wired, A: Served<L>, W: Workload<L, A> + Crew>(
     cluster: &mut Sim<L, A, L::Invariants, W>,
 ) -> Run {

@@ -1,4 +1,4 @@
-//! What runs came to: tables for people, JSON for programs, and a file for a failure that was made small.
+//! Formats simulation results as tables and JSON, and saves shrunk failures.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -16,14 +16,14 @@ use crate::sim::{Budget, Canary, Found, Runs, Shrunk, shrink_while};
 pub struct Rows {
     /// The names of its columns.
     pub headings: &'static [&'static str],
-    /// What stands below.
+    /// The cells of each row.
     pub rows: Vec<Vec<String>>,
 }
 
-/// Who tells it: printed commands run as they are printed.
+/// The program that prints a report, so that printed commands can be run as shown.
 #[derive(Clone, Copy, Debug)]
 pub struct Teller {
-    /// What `synod` is called where commands are typed.
+    /// The name under which `synod` is invoked.
     pub program: &'static str,
     /// Its version.
     pub version: &'static str,
@@ -35,14 +35,14 @@ impl Teller {
     }
 }
 
-/// How often a run came to each point that is of interest.
+/// Tabulates how often a run reached each coverage point.
 #[must_use]
 pub fn points(report: &Report) -> Rows {
     let rows = report.sometimes.iter().map(|(point, count)| vec![point.into(), count.to_string()]);
     Rows { headings: &["point", "times"], rows: rows.collect() }
 }
 
-/// A run.
+/// A run's report as JSON.
 #[must_use]
 pub fn as_json(report: &Report) -> Value {
     json!({
@@ -58,7 +58,7 @@ pub fn as_json(report: &Report) -> Value {
     })
 }
 
-/// How something spreads over many runs.
+/// The mean and standard deviation as JSON.
 #[must_use]
 pub fn spread(of: Spread) -> Value {
     json!({ "mean": of.mean(), "deviation": of.deviation() })
@@ -74,7 +74,7 @@ pub fn write(file: &Path, decisions: &Decisions) -> io::Result<()> {
     std::fs::write(file, decisions.to_string())
 }
 
-/// A failure that was made small and written down.
+/// A failure that was shrunk and saved to a file.
 #[derive(Clone, Debug)]
 pub struct Small {
     file: PathBuf,
@@ -110,7 +110,7 @@ impl Small {
         teller.typed(&format!("synod sim run --trace --replay {}", self.file.display()))
     }
 
-    /// For programs.
+    /// The shrunk failure as JSON.
     #[must_use]
     pub fn as_json(&self, teller: Teller) -> Value {
         let Self { file, draws, of, events, tried } = self;
@@ -118,7 +118,7 @@ impl Small {
                             "command": self.command(teller) } })
     }
 
-    /// For people.
+    /// The shrunk failure as text.
     #[must_use]
     pub fn as_text(&self, teller: Teller) -> String {
         let Self { draws, of, events, tried, .. } = self;
@@ -129,21 +129,21 @@ impl Small {
     }
 }
 
-/// Many runs, and what they came to.
+/// A batch of runs and its results.
 #[derive(Clone, Copy, Debug)]
 pub struct Batch<'a> {
-    /// Which runs.
+    /// The settings of the runs.
     pub runs: &'a Runs,
-    /// What came of them.
+    /// The results.
     pub summary: &'a Summary,
     /// Smaller runs of the first failures.
     pub small: &'a [Option<Small>],
-    /// How long it took.
+    /// Running time, in seconds.
     pub seconds: f64,
 }
 
 impl Batch<'_> {
-    /// What they should have come to, and did not.
+    /// The expected coverage points that were not reached.
     #[must_use]
     pub fn missed(&self) -> Vec<&'static str> {
         self.summary.missed(&self.runs.of.points())
@@ -206,7 +206,7 @@ impl Batch<'_> {
         text
     }
 
-    /// All of it, for programs.
+    /// The results as JSON.
     #[must_use]
     pub fn as_json(&self, teller: Teller) -> Value {
         let summary = self.summary;
@@ -258,7 +258,7 @@ pub fn canary_as_row(canary: &Canary, found: Option<&Found>, seconds: f64) -> Ve
     row
 }
 
-/// A canary, for programs.
+/// A canary's result as JSON.
 #[must_use]
 pub fn canary_as_json(canary: &Canary, found: Option<&Found>, seconds: f64) -> Value {
     let shrunk = found.and_then(|found| found.small.as_ref()).map(|small| {

@@ -1,4 +1,4 @@
-//! What one write or one read costs that is alone.
+//! Measures the cost of a single write or read on an idle cluster.
 
 use std::fmt;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use super::table::{Table, per};
 use super::tally::Spent;
 use crate::engines::{EngineName, with_engine};
 
-/// How often each is done; it is the same every time.
+/// Number of repetitions. All give the same result.
 const TIMES: u64 = 10;
-/// Long enough for everything that one of them sets off.
+/// Wait after a request, long enough for all resulting messages.
 const QUIET: Duration = Duration::from_millis(40);
 
-/// Something that a user asks of a node.
+/// The kind of request measured.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Errand {
     Write,
@@ -34,17 +34,17 @@ struct Path {
     syncs: f64,
 }
 
-/// What one of them costs.
+/// The cost of one request.
 struct Cost {
-    /// Until its user is told.
+    /// Time until the requesting user gets the result.
     answered: Path,
-    /// Until every node's user is told.
+    /// Time until every node has reported the commit.
     everywhere: Path,
     spent: Spent,
 }
 
 impl Path {
-    /// Of a time with disks that take no time, and one with disks that do.
+    /// Derives the units from one time measured with instant syncs and one with normal syncs.
     fn of(at_no_sync: Duration, with_syncs: Duration) -> Self {
         let tenths = |time: Duration, unit: Duration| {
             (time.as_secs_f64() / unit.as_secs_f64() * 10.0).round() / 10.0
@@ -121,7 +121,7 @@ fn cost<L: Measured>(members: u64, errand: Errand, follower: bool) -> Cost {
     }
 }
 
-/// What the errands came to: the longest times, and the costs of all.
+/// The longest latencies and the total cost of the repeated requests.
 #[derive(Default)]
 struct Errands {
     answered: Duration,

@@ -11,20 +11,20 @@ use super::stand::{Measured, Setting, Stand, value};
 use super::table::{Table, quantile};
 use crate::engines::{EngineName, with_engine};
 
-/// How often somebody tries to write.
+/// Interval between write attempts.
 const TRY_EVERY: Duration = Duration::from_millis(1);
-/// Nobody waits longer than this.
+/// Time limit for a failover.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What a crash of the leader came to.
+/// The result of one leader crash.
 struct Outage {
-    /// Until the first write that was asked for after it was done.
+    /// Time from the crash until a new write succeeded.
     time: Duration,
-    /// What was said until then.
+    /// Number of messages sent in that time.
     messages: u64,
 }
 
-/// How long writing stands still when the leader is gone, over so many seeds.
+/// Tabulates the write outage after a leader crash, over `seeds` runs.
 pub(super) fn table(seeds: u64) -> Table {
     let head = "members | the leader's | engine | least ms | p50 ms | p90 ms | most ms | \
                 messages, median";

@@ -1,5 +1,5 @@
-//! What becomes of writing where only some hear each other: in the shapes of Omni-Paxos (EuroSys 2023,
-//! section 2), and where one node is deaf, mute or both.
+//! Measures write availability under partial partitions: the shapes of Omni-Paxos (EuroSys 2023,
+//! section 2), and a node that cannot send, receive, or both.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,45 +12,46 @@ use super::stand::{Measured, Setting, Stand, value};
 use super::table::{Table, quantile};
 use crate::engines::{EngineName, with_engine};
 
-/// For how long each partition is watched.
+/// Duration of each partition.
 const MINUTE: Duration = Duration::from_secs(60);
-/// How often a write is tried at each node, until one is done, and from then on.
+/// Interval between write attempts at each node until one succeeds. `LOOK_EVERY` applies
+/// afterwards.
 const TRY_EVERY: Duration = Duration::from_millis(10);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// In the end, nodes that serve have done so in this time.
+/// A node counts as serving if it completed a write within this time of the end.
 const LATELY: Duration = Duration::from_secs(5);
-/// When a link that is silent is taken for broken: the runtime's `link_timeout_ms`.
+/// Time after which a silent link counts as broken: the runtime's `link_timeout_ms`.
 const NOTICE: Duration = Duration::from_millis(1_500);
-/// For how long a node was away before all hear it and nobody else.
+/// Time for which the hub of the constrained shape is isolated first.
 const AWAY: Duration = Duration::from_secs(2);
 
-/// Who does not hear whom, by the parts that nodes play when it begins.
+/// A partition shape, in terms of the nodes' roles when it starts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Shape {
     /// A row of nodes, with the leader at one end.
     ChainLeaderAtEnd,
     /// A row of nodes, with the leader in the middle.
     ChainLeaderInside,
-    /// All hear one node, which does not lead, and nobody else.
+    /// All nodes are connected only to one follower.
     QuorumLoss,
-    /// The same, and it was away while others wrote.
+    /// Like `QuorumLoss`, but that follower has missed writes.
     Constrained,
-    /// The leader and all others do not hear each other.
+    /// The leader is isolated in both directions.
     LeaderAlone,
-    /// Nobody hears the leader.
+    /// The leader's messages are lost.
     LeaderMute,
-    /// The leader hears nobody.
+    /// Messages to the leader are lost.
     LeaderDeaf,
-    /// A follower and all others do not hear each other.
+    /// A follower is isolated in both directions.
     FollowerAlone,
-    /// Nobody hears a follower.
+    /// A follower's messages are lost.
     FollowerMute,
-    /// A follower hears nobody.
+    /// Messages to a follower are lost.
     FollowerDeaf,
 }
 
 impl Shape {
-    /// Those that three can be in, and that are no other in five.
+    /// The shapes measured with three nodes.
     const OF_THREE: [Self; 3] = [Self::ChainLeaderAtEnd, Self::LeaderAlone, Self::LeaderDeaf];
 
     const OF_FIVE: [Self; 10] = [
@@ -89,7 +90,7 @@ impl Shape {
         )
     }
 
-    /// Cuts, and lets time pass where that belongs to the shape.
+    /// Applies the partition, including any waiting that the shape needs.
     fn strike<L: Measured>(self, stand: &mut Stand<L>) {
         let leader = stand.settle();
         let others: Vec<NodeId> = stand.nodes().filter(|node| *node != leader).collect();
@@ -121,17 +122,17 @@ impl Shape {
     }
 }
 
-/// What became of writing in the minute after a partition began.
+/// Write availability in the minute after a partition began.
 struct Aftermath {
-    /// The longest time without a write that was done; none if none was done in the end.
+    /// The longest time without a completed write. `None` if no node served at the end.
     stands_still: Option<Duration>,
-    /// How often somebody came to lead.
+    /// Number of new leaders.
     leaders: usize,
-    /// At how many nodes writing was possible in the end.
+    /// Number of nodes that served writes at the end.
     served: usize,
 }
 
-/// What becomes of writing under each partition, over so many seeds.
+/// Tabulates write availability under each partition, over `seeds` runs.
 pub(super) fn table(transport: Transport, title: &'static str, seeds: u64) -> Table {
     let engines = EngineName::value_variants();
     let mut table = Table::new(title, "members | partition");
@@ -154,7 +155,7 @@ pub(super) fn table(transport: Transport, title: &'static str, seeds: u64) -> Ta
     table
 }
 
-/// How long writing stood still, how many came to lead, and how many nodes serve in the end.
+/// Formats the outage, the number of new leaders, and the number of nodes serving at the end.
 fn summary(all: &[Aftermath], members: u64) -> String {
     let mut times: Vec<_> = all.iter().filter_map(|it| it.stands_still).collect();
     times.sort_unstable();

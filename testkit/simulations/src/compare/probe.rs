@@ -1,4 +1,5 @@
-//! The local user of a log that is measured: takes in at once what is committed, and notes when what ended.
+//! The local user of a measured log. Applies commits immediately and records when requests
+//! complete.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,12 +8,12 @@ use synod_consensus::{Epoch, Event, Index, Output, ReplicatedLog, Role, Task};
 use synod_engine::{Input, TaskId, Token};
 use synod_sim::{App, Desk};
 
-/// What a node's user was told, and when.
+/// The events that a node's user received, with their times.
 #[derive(Default)]
 pub(super) struct Probe {
     /// The requests that took effect here.
     done: BTreeMap<Token, Done>,
-    /// Up to where entries were told, and when.
+    /// The time of each commit event, by its last index.
     told: BTreeMap<Index, Duration>,
     /// The epochs in which this node came to lead.
     reigns: Vec<Epoch>,
@@ -21,14 +22,14 @@ pub(super) struct Probe {
 /// A request that took effect.
 #[derive(Clone, Copy)]
 pub(super) struct Done {
-    /// When its user was told.
+    /// The completion time.
     pub(super) at: Duration,
-    /// Where the entry is, or which one a read must have reached.
+    /// The index of the entry, or the read index.
     pub(super) index: Index,
 }
 
 impl Probe {
-    /// How this request ended, if it took effect.
+    /// The result of this request, if it took effect.
     pub(super) fn done(&self, token: Token) -> Option<Done> {
         self.done.get(&token).copied()
     }
@@ -38,7 +39,7 @@ impl Probe {
         self.done.range(first..).map(|(token, done)| (*token, *done))
     }
 
-    /// When this node's user was told of the entry.
+    /// The time at which this node reported the entry as committed.
     pub(super) fn told(&self, index: Index) -> Option<Duration> {
         self.told.range(index..).next().map(|(_, at)| *at)
     }

@@ -1,4 +1,4 @@
-//! A cluster to which nothing happens but what is measured.
+//! A fault-free cluster for measurements.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,28 +16,28 @@ use super::tally::{Spent, Tally};
 use crate::engines::Wired;
 use crate::engines::knobs::LogKnobs;
 
-/// How long every message is under way, D in the tables.
+/// The delay of every message, D in the tables.
 pub(super) const DELAY: Duration = Duration::from_millis(1);
-/// How long a sync takes where it takes time, S in the tables.
+/// The duration of a sync, unless syncs are instant. S in the tables.
 pub(super) const SYNC: Duration = Duration::from_millis(1);
-/// What a write says, in bytes.
+/// Size of a written value, in bytes.
 pub(super) const VALUE_BYTES: usize = 256;
 /// Longest wait for anything, in heartbeats: far beyond what any of it takes.
 const PATIENCE: u32 = 400;
 
-/// What can be measured: a log that keeps all of its rules, and whose messages are data.
+/// A log that can be measured: it keeps all its rules, and its messages are serializable.
 pub(super) trait Measured: Wired<Rules = Sound, Message: Serialize> {}
 
 impl<L: Wired<Rules = Sound, Message: Serialize>> Measured for L {}
 
-/// What a cluster is like.
+/// The settings of a measured cluster.
 #[derive(Clone)]
 pub(super) struct Setting {
     pub(super) members: u64,
-    /// How long a sync takes.
+    /// Duration of a sync.
     pub(super) sync: Duration,
     pub(super) transport: Transport,
-    /// How long it takes until both ends of a link that broke know so.
+    /// Time until both ends detect a broken link.
     pub(super) notice: Duration,
     pub(super) knobs: LogKnobs,
     /// Whether anything but the engines' own timeouts is left to chance: what arrives at the same moment is
@@ -49,7 +49,7 @@ pub(super) struct Setting {
 }
 
 impl Setting {
-    /// So many members, as they are by default.
+    /// The default settings for `members` nodes.
     pub(super) fn of(members: u64) -> Self {
         let knobs = LogKnobs { forward_proposals: Some(true), ..LogKnobs::default() };
         let (sync, transport, notice) = (SYNC, Transport::Sessions, DELAY);
@@ -95,7 +95,7 @@ pub(super) struct Stand<L: Measured> {
 }
 
 impl<L: Measured> Stand<L> {
-    /// Such a cluster, with a leader whom all follow.
+    /// Creates a cluster and runs it until all nodes follow a leader.
     pub(super) fn new(setting: &Setting) -> Self {
         let ids: Vec<NodeId> = (1..=setting.members).map(NodeId).collect();
         let engines = ids.iter().map(|&node| {
@@ -107,7 +107,7 @@ impl<L: Measured> Stand<L> {
         let heartbeat = Duration::from_millis(setting.knobs.heartbeat_ms.unwrap_or(50));
         let mut stand = Self { sim, members: setting.members, heartbeat, tokens: 0 };
         stand.settle();
-        // Those who came to lead say so once more within a heartbeat; not just when something is measured.
+        // Offset the measurement from the new leader's next heartbeat.
         stand.sim.run_for(heartbeat / 2);
         stand
     }
@@ -137,7 +137,7 @@ impl<L: Measured> Stand<L> {
         (1..=self.members).map(NodeId)
     }
 
-    /// The next request's name.
+    /// The token of the next request.
     pub(super) fn next(&self) -> Token {
         Token(self.tokens + 1)
     }
@@ -158,34 +158,34 @@ impl<L: Measured> Stand<L> {
         self.sim.request_all(node, requests);
     }
 
-    /// How a request of this node ended, if it took effect.
+    /// The result of a request at this node, if it took effect.
     pub(super) fn done(&self, node: NodeId, token: Token) -> Option<Done> {
         self.sim.app(node)?.done(token)
     }
 
-    /// When the first of the requests from this one on was done, anywhere.
+    /// The earliest completion, at any node, of the requests from `first` on.
     pub(super) fn first_done(&self, first: Token) -> Option<Duration> {
         self.done_since(first).into_iter().min()
     }
 
-    /// When the requests from this one on were done, in no order.
+    /// The completion times of the requests from `first` on, unordered.
     pub(super) fn done_since(&self, first: Token) -> Vec<Duration> {
         let probes = self.nodes().filter_map(|node| self.sim.app(node));
         probes.flat_map(|probe| probe.done_since(first).map(|(_, done)| done.at)).collect()
     }
 
-    /// The epochs in which somebody who is up came to lead.
+    /// The epochs in which a running node became leader.
     pub(super) fn reigns(&self) -> BTreeSet<Epoch> {
         let probes = self.nodes().filter_map(|node| self.sim.app(node));
         probes.flat_map(Probe::reigns).copied().collect()
     }
 
-    /// When a node's user was told of an entry; the end of time if it was not.
+    /// The time at which a node reported an entry as committed, or `Duration::MAX`.
     pub(super) fn told(&self, node: NodeId, index: Index) -> Duration {
         self.sim.app(node).and_then(|probe| probe.told(index)).unwrap_or(Duration::MAX)
     }
 
-    /// What was spent so far.
+    /// The total cost so far.
     pub(super) fn spent(&self) -> Spent {
         Spent { syncs: self.sim.report().counts.syncs, ..self.sim.invariants().spent().clone() }
     }

@@ -1,4 +1,4 @@
-//! What a write costs among many, and what it costs that there are none.
+//! Measures the cost per write in a stream of writes, and the cost of an idle cluster.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use super::table::{Table, per};
 use super::tally::Spent;
 use crate::engines::{EngineName, with_engine};
 
-/// How soon the next writes come: many rounds are under way at once.
+/// Interval between bursts of writes. Short enough that many rounds are in flight.
 const EVERY: Duration = Duration::from_micros(DELAY.as_micros() as u64 / 4);
-/// How often writes come.
+/// Number of bursts.
 const TURNS: u64 = 200;
-/// Long enough for all that they set off.
+/// Wait after the last burst, long enough for all resulting messages.
 const QUIET: Duration = Duration::from_millis(100);
-/// How long nothing is asked for.
+/// Duration of the idle measurement.
 const IDLE: Duration = Duration::from_secs(10);
 
 /// Costs of writes that follow each other closely, at three members.
@@ -44,7 +44,7 @@ pub(super) fn table() -> Table {
     table
 }
 
-/// How soon half of the writes were told to be done, and what all of them cost.
+/// Returns the median latency and the total cost of the writes.
 fn stream<L: Measured>(count: u64, follower: bool) -> (Duration, Spent) {
     let setting = Setting { batches: true, ..Setting::of(3).without_timers() };
     let mut stand = Stand::<L>::new(&setting);
@@ -69,7 +69,7 @@ fn stream<L: Measured>(count: u64, follower: bool) -> (Duration, Spent) {
     (times[times.len() / 2], stand.spent().since(&before))
 }
 
-/// What nodes say that have nothing to do.
+/// Tabulates the traffic of an idle cluster.
 pub(super) fn idle() -> Table {
     let head = "members | engine | messages/s | bytes/s | syncs/s | in a heartbeat of 50 ms";
     let mut table = Table::new("Idle", head);

@@ -1,4 +1,4 @@
-//! A table, for Markdown and for programs.
+//! A result table, formatted as Markdown or JSON.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 /// A table of the comparison.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
-    /// What it shows.
+    /// The table's title.
     pub title: &'static str,
     /// The names of its columns.
     pub columns: Vec<String>,
@@ -34,7 +34,7 @@ impl Table {
     }
 }
 
-/// A heading as programs have it: `messages/write` is `messages_per_write`.
+/// Converts a heading to a JSON key: `messages/write` becomes `messages_per_write`.
 #[must_use]
 pub fn key(heading: &str) -> String {
     let mut words = heading.to_lowercase().replace('\'', "");
@@ -69,7 +69,7 @@ impl fmt::Display for Table {
     }
 }
 
-/// So much of it each, with this many digits behind the point, and none that say nothing.
+/// Formats `sum / count` with up to `digits` decimals, without trailing zeros.
 pub(super) fn per(sum: u64, count: u64, digits: usize) -> String {
     let text = format!("{:.digits$}", sum as f64 / count as f64);
     match text.contains('.') {
@@ -78,7 +78,7 @@ pub(super) fn per(sum: u64, count: u64, digits: usize) -> String {
     }
 }
 
-/// The value that so many percent of these, in their order, do not exceed.
+/// Returns a percentile of sorted values.
 pub(super) fn quantile<T: Copy>(sorted: &[T], percent: usize) -> T {
     sorted[(sorted.len() - 1) * percent / 100]
 }

@@ -1,4 +1,4 @@
-//! Counts what nodes say to each other, where it leaves them.
+//! Counts the messages between nodes, at the sender.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -6,7 +6,7 @@ use std::fmt::{self, Write};
 use serde::Serialize;
 use synod_engine::{Effect, Engine, Invariants, NodeId, To, Violation};
 
-/// What was said since it was last looked at.
+/// A counter of sent messages.
 #[derive(Default)]
 pub(super) struct Tally {
     spent: Spent,
@@ -15,7 +15,7 @@ pub(super) struct Tally {
     buffer: Vec<u8>,
 }
 
-/// What something cost.
+/// A cost in messages, bytes and syncs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Spent {
     /// Messages from node to node, each counted where it left.
@@ -24,7 +24,7 @@ pub(super) struct Spent {
     pub(super) bytes: u64,
     /// Syncs of all disks.
     pub(super) syncs: u64,
-    /// How many messages of which kind.
+    /// Number of messages of each kind.
     pub(super) kinds: BTreeMap<String, u64>,
 }
 
@@ -39,7 +39,7 @@ impl Tally {
 }
 
 impl Spent {
-    /// What was spent since it was `before`.
+    /// Returns the cost since the reading `before`.
     pub(super) fn since(&self, before: &Self) -> Self {
         let earlier = |kind: &str| before.kinds.get(kind).copied().unwrap_or(0);
         let kinds = self.kinds.iter().map(|(kind, count)| (kind.clone(), count - earlier(kind)));
@@ -69,7 +69,7 @@ where
         synod_codec::encode(message, &mut self.buffer);
         self.spent.bytes += self.buffer.len() as u64;
         let mut kind = FirstWord(String::new());
-        // It wants no more than one word, and says so by an error.
+        // `FirstWord` returns an error to stop formatting after one word.
         let _ = write!(kind, "{message:?}");
         *self.spent.kinds.entry(kind.0).or_default() += 1;
         Ok(())

@@ -33,7 +33,7 @@ pub(super) fn bytes(peers: &mut Peers) -> Told {
     must(sent <= most, "Commands Are Sent Once", || format!("{sent} bytes, {most} at most"))
 }
 
-/// One follower less does no harm, two do: a leader alone commits nothing.
+/// Losing one follower does no harm. After losing two, the leader commits nothing.
 pub(super) fn followers_fail(peers: &mut Peers) -> Told {
     peers.one_at_once(3)?;
     let leader = peers.leader()?;
@@ -49,7 +49,8 @@ pub(super) fn followers_fail(peers: &mut Peers) -> Told {
     peers.stand_still(2 * ELECTION)
 }
 
-/// Another goes on when the leader is cut off, and nobody when that one is, too.
+/// A new leader takes over when the leader is cut off. Nothing commits once that one is cut off
+/// too.
 pub(super) fn leaders_fail(peers: &mut Peers) -> Told {
     peers.one_at_once(3)?;
     let first = peers.leader()?;
@@ -82,7 +83,7 @@ pub(super) fn a_follower_comes_back(peers: &mut Peers) -> Told {
     peers.one(3).map(drop)
 }
 
-/// What two of five have is not committed; when the others are back, all go on from where they were.
+/// An entry on two of five nodes is not committed. When the others return, the log continues.
 pub(super) fn too_many_are_away(peers: &mut Peers) -> Told {
     let last = peers.one_at_once(5)?;
     let leader = peers.leader()?;
@@ -94,7 +95,7 @@ pub(super) fn too_many_are_away(peers: &mut Peers) -> Told {
     peers.join(&away);
     let leader = peers.leader()?;
     let next = peers.start(leader);
-    // Behind the one that nobody committed, or in its place; a new leader may have begun with an entry.
+    // The next entry follows or replaces the uncommitted one. A new leader may have added a no-op.
     let places = last.next()..=last.next().next().next();
     let is_near = next.is_some_and(|next| places.contains(&next));
     must(is_near, "A Log Goes On Where It Was", || format!("{last}, then {next:?}"))?;

@@ -1,5 +1,5 @@
-//! The clients of lab 3: clerks, each with one call at a time, that ask one node after the other until they are
-//! answered, for ever.
+//! The clients of lab 3. Each clerk makes one call at a time and retries at each node in turn,
+//! without limit.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -20,23 +20,23 @@ use crate::sim::{History, op, write};
 
 type World<'a, L, R> = Outside<'a, L, Replica<Store<R>>>;
 
-/// How long a clerk waits for an answer before it asks the next node.
+/// Timeout after which a clerk tries the next node.
 const PATIENCE: Duration = Duration::from_millis(200);
-/// How long it waits when a node cannot help.
+/// Pause after a refusal.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// What clerks do as long as nobody asks anything of them.
+/// The background activity of clerks without explicit requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Habit {
-    /// Nothing.
+    /// No calls.
     Rest,
     /// Append to their own keys, and read them.
     OwnKeys,
-    /// The same with any clerk's key, and overwrite some.
+    /// Append to and read any clerk's key, and sometimes overwrite it.
     AnyKey,
 }
 
-/// All clerks of a run, shared by the story that asks them and the simulation in which they act.
+/// All clerks of a run, shared by the scenario and the simulation.
 #[derive(Clone)]
 pub(super) struct Clerks(Rc<RefCell<Desk>>);
 
@@ -48,17 +48,17 @@ struct Desk {
 
 #[derive(Default)]
 struct Clerk {
-    /// Whom it can reach; everybody, if nobody is named.
+    /// The reachable nodes. Empty means all.
     reaches: Vec<NodeId>,
-    /// Its place among those whom it asks.
+    /// Index of the current node among the reachable ones.
     node: usize,
     session: Option<SessionId>,
     number: u64,
     asked: VecDeque<Input>,
     busy: Option<Busy>,
-    /// A wake-up before this time is an old one.
+    /// Wake-ups before this time are stale.
     due: Duration,
-    /// How often it appended by habit.
+    /// Number of background writes.
     appended: u64,
     answer: Option<Output>,
 }
@@ -67,7 +67,7 @@ struct Clerk {
 struct Busy {
     call: Call<Query>,
     numbers: Vec<u64>,
-    /// Its place in the history; a call that opens a session has none.
+    /// The call's index in the history. `None` for opening a session.
     operation: Option<usize>,
 }
 
@@ -76,7 +76,7 @@ pub(super) fn key_of(clerk: usize) -> Bytes {
     Bytes::from(format!("k{clerk}"))
 }
 
-/// What a clerk appends, the first, second and so on.
+/// The value of a clerk's append with this number.
 pub(super) fn part(clerk: usize, number: u64) -> String {
     format!("({clerk}.{number})")
 }
@@ -92,7 +92,7 @@ impl Clerks {
         self.0.borrow().clerks.len()
     }
 
-    /// Has a clerk do this, after all that it was asked before.
+    /// Queues a call for a clerk.
     pub(super) fn ask(&self, clerk: usize, input: Input) {
         let clerk = &mut self.0.borrow_mut().clerks[clerk];
         clerk.answer = None;
@@ -114,7 +114,7 @@ impl Clerks {
         self.0.borrow_mut().habit = habit;
     }
 
-    /// How often a clerk appended by habit.
+    /// Number of background writes of a clerk.
     pub(super) fn appended(&self, clerk: usize) -> u64 {
         self.0.borrow().clerks[clerk].appended
     }
@@ -137,7 +137,7 @@ impl Clerk {
 }
 
 impl Desk {
-    /// What a clerk does by habit.
+    /// Draws a clerk's next background call.
     fn by_habit(&mut self, clerk: usize, dice: &mut Dice) -> Option<Input> {
         let count = self.clerks.len() as u64;
         let key = match self.habit {
@@ -158,7 +158,7 @@ impl Desk {
         Some(Input::Get { key })
     }
 
-    /// A clerk has time: it begins a call, or looks again soon whether there is one to make.
+    /// Starts the clerk's next call, or schedules another check.
     fn turn<L, R>(&mut self, world: &mut World<'_, L, R>, client: ClientId)
     where
         L: ReplicatedLog,
@@ -219,7 +219,7 @@ impl Desk {
         world.wake(client, after);
     }
 
-    /// The node that was asked does not lead; perhaps it knows who does.
+    /// Handles a refusal, following the leader hint if there is one.
     fn refused<L, R>(&mut self, world: &mut World<'_, L, R>, client: ClientId, refusal: Refusal)
     where
         L: ReplicatedLog,
@@ -232,7 +232,7 @@ impl Desk {
             _ => None,
         };
         let hint = leader.and_then(|leader| nodes.iter().position(|node| *node == leader));
-        // Who wakes up takes the next.
+        // The wake-up advances to the next node, so point just before the leader.
         clerk.node = hint.map_or(clerk.node, |hint| hint + nodes.len() - 1);
         self.later(world, client, PAUSE);
     }
@@ -274,7 +274,7 @@ impl Desk {
         if self.habit == Habit::Rest {
             self.turn(world, client);
         } else {
-            // Many ask no more than a few do.
+            // Scale the pause so that the total load does not grow with the number of clerks.
             let most = PAUSE * self.clerks.len().div_ceil(5) as u32;
             let thinks = world.dice().duration(Duration::ZERO, most);
             self.later(world, client, thinks);

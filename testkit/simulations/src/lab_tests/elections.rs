@@ -1,11 +1,11 @@
-//! Lab 2A: who leads.
+//! Lab 2A: leader election.
 
 use std::time::Duration;
 
 use super::Told;
 use super::peers::{ELECTION, Peers, must};
 
-/// One comes to lead, and stays if nothing happens.
+/// A leader is elected and stays if there are no faults.
 pub(super) fn initial(peers: &mut Peers) -> Told {
     peers.leader()?;
     peers.pass(Duration::from_millis(50))?;
@@ -16,7 +16,8 @@ pub(super) fn initial(peers: &mut Peers) -> Told {
     peers.leader().map(drop)
 }
 
-/// Another leads when the leader is cut off, whose return does no harm; and nobody does without a majority.
+/// A new leader is elected when the leader is cut off, and its return does no harm. No node leads
+/// without a majority.
 pub(super) fn after_failures(peers: &mut Peers) -> Told {
     let first = peers.leader()?;
     peers.cut(&[first]);

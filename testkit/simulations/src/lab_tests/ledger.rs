@@ -1,5 +1,4 @@
-//! What was applied, as the lab tests see it: all nodes must apply the same, in the same order, and what was
-//! asked for once must be applied once.
+//! Checks that all nodes apply the same commands in the same order, each only once.
 
 use std::cell::RefCell;
 use std::collections::btree_map::Entry;
@@ -11,7 +10,7 @@ use bytes::Bytes;
 use synod_consensus::{Index, RestoreError, StateMachine};
 use synod_engine::Violation;
 
-/// What the first node that came so far has applied, and whether another applied anything else.
+/// The first command applied at each index, and the first violation found.
 #[derive(Default)]
 pub(super) struct Ledger {
     applied: BTreeMap<Index, Applied>,
@@ -54,7 +53,7 @@ impl Ledger {
     }
 }
 
-/// A node's copy of a service that only remembers, and remembers in eight bytes.
+/// A state machine that keeps only an eight-byte digest of its commands.
 #[derive(Clone, Default)]
 pub(super) struct Witness {
     digest: u64,
@@ -62,7 +61,7 @@ pub(super) struct Witness {
 }
 
 impl Witness {
-    /// Before all commands; what it applies is held against this.
+    /// Creates an empty state that checks its commands against `ledger`.
     pub(super) fn of(ledger: &Rc<RefCell<Ledger>>) -> Self {
         Self { digest: 0, ledger: ledger.clone() }
     }

@@ -1,9 +1,9 @@
-//! Counts what nodes say to each other, beside the invariants of their log.
+//! Counts the messages between nodes, in addition to checking the log's invariants.
 
 use serde::Serialize;
 use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, To, Violation};
 
-/// What was said.
+/// Totals of sent messages.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Sent {
     /// Messages that left for another node.
@@ -12,7 +12,7 @@ pub(super) struct Sent {
     pub(super) bytes: u64,
 }
 
-/// Invariants that count.
+/// Wraps invariants and counts messages.
 #[derive(Default)]
 pub(super) struct Metered<I> {
     log: I,

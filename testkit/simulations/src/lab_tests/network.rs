@@ -2,15 +2,15 @@
 
 use synod_sim::{Mix, Odds, Span};
 
-/// What becomes of messages.
+/// The behaviour of the network.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Network {
     /// All arrive after a moment, in order.
     Reliable,
     /// A tenth is lost. A request and its reply are up to 26 ms under way, and overtake others.
     Unreliable,
-    /// The same, and two of three replies are late: by 0.7 s in the mean, as in the course, and twice that at
-    /// most.
+    /// Like `Unreliable`, and two of three replies are late: by 0.7 s on average, as in the course,
+    /// and at most twice that.
     Reordering,
 }
 

@@ -1,4 +1,4 @@
-//! A simulated cluster moved by hand, whatever log and service it runs: stories are compiled once.
+//! A type-erased simulated cluster, so that scenarios are compiled once for all logs and services.
 
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ use super::meter::{Metered, Sent};
 use crate::engines::Wired;
 use crate::engines::knobs::LogKnobs;
 
-/// What a story does to nodes, and sees of them.
+/// The operations of a scenario on the cluster.
 pub(super) trait Nodes {
     fn now(&self) -> Duration;
     fn run_for(&mut self, time: Duration);
     /// Whether everything held so far.
     fn verdict(&self) -> &Verdict;
-    /// How a node is, if it is up.
+    /// The status of a node, if it is up.
     fn status(&self, node: NodeId) -> Option<Status>;
     /// The last entry that a node's service has applied; none if it is down.
     fn applied(&self, node: NodeId) -> Index;
@@ -28,13 +28,13 @@ pub(super) trait Nodes {
     fn propose(&mut self, node: NodeId, command: Bytes);
     fn crash(&mut self, node: NodeId);
     fn restart(&mut self, node: NodeId);
-    /// Cuts off each of these, and nobody else.
+    /// Isolates each of these nodes, and heals all other links.
     fn unplug(&mut self, nodes: &[NodeId]);
-    /// Parts these from the others, and nobody else.
+    /// Partitions these nodes from the others, and heals all other links.
     fn isolate(&mut self, nodes: &[NodeId]);
-    /// Messages fare like this from here on.
+    /// Switches to this fault mix.
     fn remix(&mut self, mix: &Mix);
-    /// What was said so far.
+    /// Totals of the messages sent so far.
     fn sent(&self) -> Sent;
     /// Bytes of the log that a node has on its disk.
     fn log_bytes(&self, node: NodeId) -> usize;
@@ -54,7 +54,7 @@ pub(super) trait Weighed:
 
 impl<L: Wired<Rules = Without, Message: Serialize, Record: Serialize>> Weighed for L {}
 
-/// So many nodes of the log `L`, all of them voters.
+/// Creates a cluster of `count` voters of the log `L`.
 pub(super) fn nodes<L, S, W>(
     plan: Plan,
     count: u64,
@@ -74,7 +74,7 @@ where
     Sim::new(plan, engines, Replicated::new(empty), Metered::default(), workload)
 }
 
-/// Who asks on behalf of a story.
+/// The client id of a scenario's own proposals.
 const STORY: ClientId = ClientId(u32::MAX);
 
 impl<L, S, W> Nodes for Sim<L, Replica<S>, Metered<L::Invariants>, W>

@@ -1,9 +1,9 @@
-//! What the stories of lab 2 are told with: nodes of a replicated log that are cut off, crash and are asked
-//! to agree.
+//! The harness for lab 2: nodes of a replicated log that can be cut off, crashed and given
+//! commands.
 //!
-//! The course calls a command that its network is connected to *one*, and so does this: somebody who leads
-//! takes it, and so many nodes apply it. Indices count the entries of the log, and a leader may begin with one
-//! that is no command; so stories compare indices, and none says that the first command has index 1.
+//! As in the course, `one` gives a command to a leader and waits until a given number of nodes
+//! apply it. Indices count log entries, and a leader may begin with a no-op. Scenarios therefore
+//! only compare indices, and never assume that the first command has index 1.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -23,37 +23,37 @@ use super::{Setting, Told};
 use crate::engines::knobs::LogKnobs;
 use crate::engines::{EngineName, with_engine};
 
-/// How long agreement may take, and an attempt at it.
+/// Time limit for agreement. `ATTEMPT` limits each attempt.
 const AGREEMENT: Duration = Duration::from_secs(10);
 const ATTEMPT: Duration = Duration::from_secs(2);
-/// How often is looked whether it is there.
+/// Interval between checks for agreement.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// How long an election may take.
+/// Time limit for an election.
 pub(super) const ELECTION: Duration = Duration::from_secs(1);
 
-/// The nodes of a story.
+/// The cluster of a scenario.
 pub(super) struct Peers {
     pub(super) engine: EngineName,
     pub(super) nodes: Box<dyn Nodes>,
     pub(super) all: Vec<NodeId>,
-    /// Chance, for the story.
+    /// The scenario's random number generator.
     pub(super) dice: Dice,
     ledger: Rc<RefCell<Ledger>>,
     cut: BTreeSet<NodeId>,
-    /// How many commands there were.
+    /// Number of commands created.
     commands: u64,
 }
 
 /// A command on its way to agreement.
 struct Wish {
     command: Bytes,
-    /// Where a leader has put it, and when.
+    /// The index at which a leader appended the command, and the time.
     tried: Option<(Index, Duration)>,
     agreed: Option<Index>,
 }
 
 impl Peers {
-    /// So many nodes of a log by itself, which remember in a ledger what they apply.
+    /// Creates `count` nodes of a log that record their applied commands in a ledger.
     pub(super) fn new(setting: Setting, plan: Plan, count: u64, knobs: &LogKnobs) -> Self {
         let Setting { engine, planted, .. } = setting;
         let ledger = Rc::default();
@@ -65,14 +65,14 @@ impl Peers {
         Self { ledger, ..Self::of(nodes, setting, count) }
     }
 
-    /// These nodes, so many, whatever is on their log.
+    /// Wraps an existing cluster of `count` nodes with any service.
     pub(super) fn of(nodes: Box<dyn Nodes>, setting: Setting, count: u64) -> Self {
         let (all, dice) = ((1..=count).map(NodeId).collect(), Dice::new(!setting.seed));
         let (engine, ledger, cut) = (setting.engine, Rc::default(), BTreeSet::new());
         Self { engine, nodes, all, dice, ledger, cut, commands: 0 }
     }
 
-    /// Time passes, and nothing breaks.
+    /// Runs for `time` and fails on any violation.
     pub(super) fn pass(&mut self, time: Duration) -> Told {
         self.nodes.run_for(time);
         if let Some(violation) = self.ledger.borrow_mut().broken.take() {
@@ -98,13 +98,13 @@ impl Peers {
         self.cut.contains(&node)
     }
 
-    /// These hear nobody any more, not even each other.
+    /// Isolates these nodes, also from each other.
     pub(super) fn cut(&mut self, nodes: &[NodeId]) {
         self.cut.extend(nodes);
         self.plug();
     }
 
-    /// These hear all others again that are not cut off.
+    /// Reconnects these nodes.
     pub(super) fn join(&mut self, nodes: &[NodeId]) {
         self.cut.retain(|node| !nodes.contains(node));
         self.plug();
@@ -124,7 +124,7 @@ impl Peers {
         nodes.iter().for_each(|node| self.nodes.crash(*node));
     }
 
-    /// These begin another life, with what they had on disk, and hear the others.
+    /// Restarts these nodes from their disks and reconnects them.
     pub(super) fn restart(&mut self, nodes: &[NodeId]) {
         self.crash(nodes);
         nodes.iter().for_each(|node| self.nodes.restart(*node));
@@ -143,13 +143,14 @@ impl Peers {
         self.nodes.sent()
     }
 
-    /// Those who are up and not cut off.
+    /// The status of each node that is up and connected.
     fn connected(&self) -> impl Iterator<Item = Status> {
         let connected = self.all.iter().filter(|node| !self.is_cut(**node));
         connected.filter_map(|node| self.nodes.status(*node))
     }
 
-    /// Who leads those who are connected, within some seconds. No epoch has two leaders.
+    /// Waits a few seconds for a leader among the connected nodes. Checks that no epoch has two
+    /// leaders.
     pub(super) fn leader(&mut self) -> Result<NodeId, Verdict> {
         for _ in 0..10 {
             let soon = self.dice.between(450, 549);
@@ -167,7 +168,7 @@ impl Peers {
         Err(Verdict::Stuck("nobody leads".to_owned()))
     }
 
-    /// Nobody who is connected leads.
+    /// Checks that no connected node leads.
     pub(super) fn nobody_leads(&self) -> Told {
         let leader = self.connected().find(|status| status.role == Role::Leader);
         leader.map_or(Ok(()), |it| Err(broken("No Leader Without a Majority", it.node.to_string())))
@@ -195,13 +196,13 @@ impl Peers {
         command.into()
     }
 
-    /// Gives a node a new command; where it will be if all goes well, or nothing if the node does not lead.
+    /// Proposes a new command at a node. Returns its index, or `None` if the node does not lead.
     pub(super) fn start(&mut self, node: NodeId) -> Option<Index> {
         let command = self.command(0);
         self.propose(node, command)
     }
 
-    /// The same, and which command it was.
+    /// Like `start`, and also returns the command.
     pub(super) fn start_known(&mut self, node: NodeId) -> Option<(Index, Bytes)> {
         let command = self.command(0);
         Some((self.propose(node, command.clone())?, command))
@@ -213,7 +214,8 @@ impl Peers {
         self.nodes.status(node).map(|status| status.last).filter(|last| *last > before)
     }
 
-    /// Gives all who lead a command each, known to others or not; the last that was taken.
+    /// Proposes a command at every node that considers itself leader. Returns the last one
+    /// accepted.
     pub(super) fn start_at_all(&mut self) -> Option<(NodeId, Index, Bytes)> {
         let mut taken = None;
         for node in self.all.clone() {
@@ -223,7 +225,7 @@ impl Peers {
         taken
     }
 
-    /// So many nodes have applied up to this index, soon.
+    /// Waits until `by` nodes have applied `index`.
     pub(super) fn wait(&mut self, index: Index, by: usize) -> Told {
         let end = self.nodes.now() + AGREEMENT;
         while self.applied_by(index) < by {
@@ -235,17 +237,17 @@ impl Peers {
         Ok(())
     }
 
-    /// How many nodes have applied up to this index.
+    /// Number of nodes that have applied `index`.
     pub(super) fn applied_by(&self, index: Index) -> usize {
         self.all.iter().filter(|node| self.nodes.applied(**node) >= index).count()
     }
 
-    /// Whether this command, and no other entry, was applied at this index by so many.
+    /// Whether `by` nodes have applied this command at this index.
     pub(super) fn is_agreed(&self, index: Index, command: &Bytes, by: usize) -> bool {
         self.applied_by(index) >= by && self.ledger.borrow().command(index) == Some(command)
     }
 
-    /// How many commands were applied by anybody.
+    /// Number of commands applied by any node.
     pub(super) fn count(&self) -> usize {
         self.ledger.borrow().commands().len()
     }
@@ -255,14 +257,14 @@ impl Peers {
         self.ledger.borrow().commands().contains(command)
     }
 
-    /// No node has more of the log on its disk than this.
+    /// Checks that no node's log on disk exceeds `most_bytes`.
     pub(super) fn logs_are_short(&self, most_bytes: usize) -> Told {
         let longest = self.all.iter().map(|node| self.nodes.log_bytes(*node)).max().unwrap_or(0);
         let detail = || format!("{longest} bytes, {most_bytes} at most");
         must(longest <= most_bytes, "Snapshots Shorten the Log", detail)
     }
 
-    /// Time passes, in which nothing new is applied.
+    /// Runs for `time` and checks that no new command is applied.
     pub(super) fn stand_still(&mut self, time: Duration) -> Told {
         let before = self.count();
         self.pass(time)?;
@@ -270,23 +272,23 @@ impl Peers {
         must(self.count() == before, "Nothing Is Committed Without a Majority", detail)
     }
 
-    /// A new command is applied by so many, tried as often as it takes; where.
+    /// Gets a new command applied by `by` nodes, with retries. Returns its index.
     pub(super) fn one(&mut self, by: usize) -> Result<Index, Verdict> {
         self.several(1, by)
     }
 
-    /// The same, at the first attempt.
+    /// Like `one`, without retries.
     pub(super) fn one_at_once(&mut self, by: usize) -> Result<Index, Verdict> {
         self.one_of(0, by)
     }
 
-    /// The same, of a command of this length.
+    /// Like `one_at_once`, with a command of this length.
     pub(super) fn one_of(&mut self, bytes: usize, by: usize) -> Result<Index, Verdict> {
         let command = self.command(bytes);
         self.agree(vec![command], by, false)
     }
 
-    /// So many new commands, given at one moment, are applied by so many; where the last is.
+    /// Gets `count` concurrent commands applied by `by` nodes. Returns the last index.
     pub(super) fn several(&mut self, count: usize, by: usize) -> Result<Index, Verdict> {
         let commands = (0..count).map(|_| self.command(0)).collect();
         self.agree(commands, by, true)
@@ -303,7 +305,7 @@ impl Peers {
                     if !again {
                         return Err(self.disagreement(by));
                     }
-                    // The first may still be applied, late; so this is another.
+                    // Retry with a new command, because the first may still be applied.
                     (wish.tried, wish.command) = (None, self.command(wish.command.len()));
                 }
             }
@@ -316,7 +318,7 @@ impl Peers {
         Err(self.disagreement(by))
     }
 
-    /// Tries a command, or looks what became of it.
+    /// Proposes a pending command, or checks whether it has been agreed.
     fn further(&mut self, wish: &mut Wish, by: usize) {
         match wish.tried {
             Some((index, _)) => {
@@ -344,7 +346,7 @@ impl AsMut<dyn Nodes> for Peers {
     }
 }
 
-/// What a story asserts.
+/// Fails with a violation of `invariant` unless `holds`.
 pub(super) fn must(holds: bool, invariant: &'static str, detail: impl FnOnce() -> String) -> Told {
     if holds { Ok(()) } else { Err(broken(invariant, detail())) }
 }

@@ -1,4 +1,4 @@
-//! Lab 2C: what nodes know survives them.
+//! Lab 2C: state survives crashes.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::Told;
 use super::network::Network;
 use super::peers::{ELECTION, Peers, must};
 
-/// All start anew, then the leader, then who was away while others went on.
+/// Restarts all nodes, then the leader, then nodes that missed entries.
 pub(super) fn restarts(peers: &mut Peers) -> Told {
     let all = peers.all.clone();
     peers.one(3)?;
@@ -48,7 +48,7 @@ pub(super) fn changing_majorities(peers: &mut Peers) -> Told {
     peers.one(5).map(drop)
 }
 
-/// The two who went on crash; one of them and the one who was away must know what was agreed.
+/// The two nodes that committed an entry crash. One of them and the third node must preserve it.
 pub(super) fn a_majority_crashes(peers: &mut Peers) -> Told {
     peers.one(3)?;
     let leader = peers.leader()?;
@@ -99,7 +99,7 @@ pub(super) fn figure_8(peers: &mut Peers) -> Told {
     peers.one(5).map(drop)
 }
 
-/// The same with leaders that are cut off, while messages are lost and, later, very late.
+/// Like `figure_8`, but leaders are cut off, while messages are lost and later also delayed.
 pub(super) fn figure_8_unreliable(peers: &mut Peers) -> Told {
     peers.one(1)?;
     for round in 0..1_000 {
@@ -122,7 +122,7 @@ pub(super) fn figure_8_unreliable(peers: &mut Peers) -> Told {
     peers.one(5).map(drop)
 }
 
-/// Somebody who gives commands to whoever leads, and remembers those that were applied.
+/// A client that proposes to any leader and remembers the commands that were applied.
 #[derive(Default)]
 struct Client {
     waits_for: Option<(Index, Bytes, Duration)>,
@@ -152,7 +152,7 @@ impl Client {
     }
 }
 
-/// Nodes come and go while three clients write. What a client saw applied is still there in the end.
+/// Nodes crash and disconnect while three clients write. Every command seen applied must survive.
 pub(super) fn churn(peers: &mut Peers) -> Told {
     let mut clients: [Client; 3] = Default::default();
     for _ in 0..20 {

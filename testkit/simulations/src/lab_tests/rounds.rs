@@ -12,7 +12,7 @@ use super::clerks::{Habit, key_of, part};
 use super::peers::{ELECTION, must};
 use super::service::Service;
 
-/// What happens to the nodes, and whose keys the clerks use.
+/// The faults of a scenario, and the keys that its clerks use.
 #[derive(Clone, Copy)]
 struct Trouble {
     parts: bool,
@@ -22,11 +22,11 @@ struct Trouble {
 
 const CALM: Trouble = Trouble { parts: false, crashes: false, keys: Habit::OwnKeys };
 
-/// How long clerks work until all is looked at.
+/// Duration of a round, after which the keys are checked.
 const ROUND: Duration = Duration::from_secs(5);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// What nodes may keep of the log where a snapshot is due after ten entries.
+/// Maximum log size when a snapshot is due every ten entries.
 const MOST_LOG_BYTES: usize = 8_000;
 
 pub(super) fn calm(service: &mut Service) -> Told {
@@ -104,7 +104,7 @@ fn all_keys_are_empty(service: &mut Service) -> Result<Vec<u64>, Verdict> {
     all.collect()
 }
 
-/// The clerks come to an end. What each appended to a key of its own is there once, in order, and nothing else.
+/// Checks that each clerk's own key holds exactly its appends, once each and in order.
 fn all_is_there(service: &mut Service, keys: Habit, before: &[u64]) -> Told {
     for (clerk, before) in before.iter().enumerate() {
         let key = key_of(clerk);

@@ -1,4 +1,4 @@
-//! What the stories of lab 3 are told with: the key-value store on a replicated log, and its clerks.
+//! The harness for lab 3: the key-value store on a replicated log, and its clerks.
 
 use std::time::Duration;
 
@@ -15,11 +15,11 @@ use super::{Setting, Told};
 use crate::engines::knobs::LogKnobs;
 use crate::engines::with_engine;
 
-/// How long a call may take where a majority can talk.
+/// Time limit for a call while a majority is connected.
 const CALL: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
-/// The nodes of a story, with the store on them, and who asks them.
+/// The cluster of a scenario, running the store, and its clerks.
 pub(super) struct Service {
     pub(super) peers: Peers,
     pub(super) clerks: Clerks,
@@ -44,7 +44,7 @@ impl Service {
         Self { peers: Peers::of(nodes, setting, count), clerks, is_short }
     }
 
-    /// Parts these from all others; nobody, if none is named.
+    /// Partitions these nodes from the others. An empty list heals the partition.
     pub(super) fn part(&mut self, nodes: &[NodeId]) {
         self.peers.nodes.isolate(nodes);
     }
@@ -61,7 +61,7 @@ impl Service {
         self.answer_by(self.peers.nodes.now() + CALL, clerk, what)
     }
 
-    /// The same, until this time and no longer.
+    /// Like `answer`, with the deadline `end`.
     pub(super) fn answer_by(
         &mut self,
         end: Duration,
@@ -89,7 +89,7 @@ impl Service {
         }
     }
 
-    /// The key has this value.
+    /// Checks that the key has this value.
     pub(super) fn has(&mut self, clerk: usize, key: &str, value: &str) -> Told {
         let found = self.get(clerk, &Bytes::copy_from_slice(key.as_bytes()))?;
         must(found == value, "A Key Has Its Last Value", || {

@@ -3,10 +3,10 @@
 use super::Told;
 use super::peers::{Peers, must};
 
-/// What a node may keep of its log, where a snapshot is due after ten entries.
+/// Maximum log size when a snapshot is due every ten entries.
 const MOST_LOG_BYTES: usize = 2_000;
 
-/// What happens to a node while the others go on without it.
+/// The fault applied to one node while the others continue.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Trouble {
     None,
@@ -26,8 +26,8 @@ pub(super) fn after_a_crash(peers: &mut Peers) -> Told {
     thirty_rounds(peers, Trouble::Crash)
 }
 
-/// Enough for a snapshot, again and again, while one is away: a follower, or every third time the leader.
-/// Who comes back needs more than the others' logs still hold.
+/// Repeatedly writes enough for a snapshot while one node is away: a follower, or every third time
+/// the leader. The returning node needs entries that the others have discarded.
 fn thirty_rounds(peers: &mut Peers, trouble: Trouble) -> Told {
     peers.one(3)?;
     let mut leader = peers.leader()?;

@@ -12,7 +12,7 @@ use super::service::{Service, put};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// What nodes may keep of the log where a snapshot is due after ten entries.
+/// Maximum log size when a snapshot is due every ten entries.
 const MOST_LOG_BYTES: usize = 8_000;
 
 fn append(key: &Bytes, clerk: usize, number: u64) -> Input {
@@ -84,7 +84,7 @@ pub(super) fn one_partition(service: &mut Service) -> Told {
     service.has(0, "1", "15")
 }
 
-/// Who was away while the others shortened their log needs a snapshot, and has all keys then.
+/// A node that was away while the others compacted their logs catches up by snapshot.
 pub(super) fn behind_a_snapshot(service: &mut Service) -> Told {
     let [first, second, third] = service.peers.all[..] else { unreachable!("three nodes") };
     service.put(0, "a", "A")?;

@@ -1,4 +1,4 @@
-//! What many runs of the lab tests came to: the table that students know from dstest, and JSON for programs.
+//! Formats the results of lab test runs: as the table that students know from dstest, and as JSON.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use super::Scenario;
 use crate::engines::EngineName;
 use crate::told::{Rows, as_json as run_as_json, spread};
 
-/// Runs on one log, and what they came to.
+/// The results of runs on one log.
 pub struct Batch {
     /// The log.
     pub engine: EngineName,
-    /// What came of the runs; the name of a mix is that of a scenario.
+    /// The results. Each mix name is the name of a scenario.
     pub summary: Summary,
 }
 
@@ -58,7 +58,7 @@ pub fn failures(batches: &[Batch]) -> impl Iterator<Item = (EngineName, &Report)
     })
 }
 
-/// All of it, for programs.
+/// The results as JSON.
 #[must_use]
 pub fn as_json(batches: &[Batch]) -> Value {
     let engines = batches.iter().map(|Batch { engine, summary }| {

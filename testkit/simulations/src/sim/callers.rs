@@ -1,9 +1,9 @@
-//! Clients of any service in a simulation: each makes one call after the other, at one node after the other until it
-//! is answered or its patience ends, and all is judged by the service's model.
+//! Simulated clients of any service. Each makes calls sequentially, and retries at each node in
+//! turn until it gets a response or times out. The history is checked against the service's model.
 //!
-//! The key-value store has clients of its own ([`clients`](super::clients)), which know of sessions, watches and old
-//! reads. Both share the [`operator`](super::operator) and its [`rivals`](super::rivals), and the same is asked of
-//! both in the [end](super::recovery).
+//! The key-value store has its own clients ([`clients`](super::clients)), which handle sessions,
+//! watches and stale reads. Both share the [`operator`](super::operator), its
+//! [`rivals`](super::rivals), and the checks at the [end](super::recovery).
 
 use std::time::Duration;
 
@@ -21,15 +21,15 @@ use super::operator::{OPERATOR, Operator};
 use super::rivals::{RIVALS, Rivals};
 use super::served::Crew;
 
-/// How a service is called in the simulator.
+/// Adapts a service's workload to the simulator.
 pub trait Simulated: synod_workload::Judged {
-    /// What replicates it.
+    /// The replicated state machine.
     type State: StateMachine + Clone;
 
-    /// What its leader does besides; `()` for nothing.
+    /// The leader's background duties, or `()` if there are none.
     type Duties: Duties<Self::State>;
 
-    /// What a large batch must have met at least once, or it has not tested what it claims to.
+    /// Coverage points that a large batch must reach at least once.
     const POINTS: &'static [&'static str];
 
     /// The clients of a run under this plan.
@@ -44,10 +44,10 @@ pub trait Simulated: synod_workload::Judged {
     /// The answer to a call that was written to the log.
     fn written(&self, response: <Self::State as StateMachine>::Response) -> Self::Answer;
 
-    /// The answer to one that was not; `None` if another node must be asked.
+    /// Converts the result of a read. Returns `None` if another node must be asked.
     fn read(&self, answer: <Self::State as StateMachine>::Answer) -> Option<Self::Answer>;
 
-    /// What this answer shows that the run has come to, if it is of interest.
+    /// The coverage point that this response reaches, if any.
     fn point(&self, answer: &Self::Answer) -> Option<&'static str> {
         let _ = answer;
         None
@@ -59,8 +59,8 @@ pub(super) type Serving<W> = Replica<<W as Simulated>::State, <W as Simulated>::
 
 type World<'a, L, W> = Outside<'a, L, Serving<W>>;
 
-/// Writes what means nothing to anybody, at all nodes: a group that rests is woken by it, as by the clock of a store, and
-/// who has lost sight of the leader meanwhile is told.
+/// A client that sends empty writes to all nodes, like the store's clock. They wake a hibernating
+/// group, so that nodes that lost track of the leader learn of it.
 const WAKER: ClientId = ClientId(u32::MAX);
 const WAKE_EVERY: Duration = Duration::from_secs(10);
 
@@ -82,9 +82,10 @@ pub(super) struct Callers<W: Simulated> {
 struct Lane<W: Simulated> {
     client: W::Client,
     node: usize,
-    /// It was told whom to ask next; without an answer it tries the next.
+    /// Whether a refusal has already chosen the next node. After a timeout, the client moves on by
+    /// one.
     is_directed: bool,
-    /// A wake-up before this time is an old one.
+    /// Wake-ups before this time are stale.
     due: Duration,
     task: Option<Task<W>>,
 }
@@ -92,10 +93,10 @@ struct Lane<W: Simulated> {
 /// A call and its repetitions.
 struct Task<W: Simulated> {
     call: W::Call,
-    /// Its place among all calls.
+    /// The call's index in `calls`.
     place: usize,
     numbers: Vec<u64>,
-    /// How many of them were refused: these did nothing.
+    /// Number of attempts that were refused and had no effect.
     refused: usize,
     give_up: Duration,
 }
@@ -127,7 +128,7 @@ impl<W: Simulated> Callers<W> {
         client.0 as usize + 1 == self.lanes.len()
     }
 
-    /// The client has nothing to do: it finds something, or rests.
+    /// Starts an idle client's next call, or pauses it.
     fn begin_call<L: ReplicatedLog>(&mut self, world: &mut World<'_, L, W>, client: ClientId) {
         let is_last = self.is_last(client);
         let is_free = self.lanes.iter().all(|lane| lane.task.is_none());
@@ -136,7 +137,7 @@ impl<W: Simulated> Callers<W> {
             (false, false) if !self.is_quiet || client.0 == 0 => {
                 Some(self.workload.draw(&mut lane.client, world.dice()))
             }
-            // Others may still change what it is to look at.
+            // The final client waits for the others, which may still change the state.
             (true, true) if is_free && !self.has_seen_all => {
                 let call = self.workload.last(&mut lane.client);
                 self.has_seen_all = call.is_none();
@@ -201,7 +202,7 @@ impl<W: Simulated> Callers<W> {
         self.rest(world, client);
     }
 
-    /// Nobody will know how the call ended, unless all copies were refused.
+    /// Abandons the call. Its outcome is unknown unless all attempts were refused.
     fn give_up<L: ReplicatedLog>(&mut self, world: &mut World<'_, L, W>, client: ClientId) {
         let task = self.lanes[client.0 as usize].task.as_ref();
         let is_refused = task.is_some_and(|task| task.refused == task.numbers.len());
@@ -298,7 +299,7 @@ impl<L: ReplicatedLog, W: Simulated> Workload<L, Serving<W>> for Callers<W> {
             return;
         }
         let Some(task) = &lane.task else { return self.begin_call(world, client) };
-        // What may be done twice is not asked again, unless it surely was not done.
+        // Retry a non-idempotent call only if it certainly had no effect.
         let may_go_on = task.refused == task.numbers.len() || self.workload.may_repeat(&task.call);
         if now >= task.give_up || !may_go_on {
             return self.give_up(world, client);
@@ -349,7 +350,7 @@ impl<L: ReplicatedLog, W: Simulated> Workload<L, Serving<W>> for Callers<W> {
                 };
                 self.redirect(world, client, leader);
             }
-            // The next copy may tell.
+            // A retry may reveal the outcome.
             Reply::Written(Ended::Unknown) | Reply::Read(Ended::Unknown) => {}
             Reply::Changed(_)
             | Reply::Transferred(_)

@@ -1,7 +1,8 @@
-//! Canaries: planted faults, each a rule taken out, and how soon random runs find them.
+//! Canaries are injected bugs, each a disabled safety rule. This module measures how soon random
+//! runs find them.
 //!
-//! A rule that no run misses would be one that nobody needs, or a situation that the simulator never draws. So all
-//! of them are looked for, one after the other, by the runs that are to find true faults.
+//! If no run fails without a rule, the rule is unnecessary or the simulator never produces the
+//! situation. All canaries are therefore searched for with the same runs that look for real bugs.
 
 use std::time::Duration;
 
@@ -10,12 +11,12 @@ use synod_sim::{Chance, Kind, Plan, Report, Swarm, Verdict};
 
 use super::{Budget, Planted, Runs, Shrunk, Subject, shrink_while};
 
-/// One planted fault.
+/// An injected bug.
 #[derive(Clone, Copy, Debug)]
 pub struct Canary {
-    /// What has it.
+    /// The subject that contains the bug.
     pub of: Subject,
-    /// The fault.
+    /// The disabled rule.
     pub planted: Planted,
 }
 
@@ -24,12 +25,13 @@ pub struct Canary {
 pub struct Found {
     /// The first run that broke something.
     pub report: Report,
-    /// That run, made small, if there was time for it.
+    /// The shrunk run, if shrinking was requested and succeeded.
     pub small: Option<Shrunk>,
 }
 
 impl Canary {
-    /// All that can be planted in this; or in everything, and in the store on one log only.
+    /// All canaries of `of`. With `None`, those of all subjects, with the store's own rules on one
+    /// log only.
     #[must_use]
     pub fn all(of: Option<Subject>) -> Vec<Self> {
         let canaries = |of: Subject| Planted::all(of).map(move |planted| Self { of, planted });
@@ -49,19 +51,19 @@ impl Canary {
         self.planted.name(self.of)
     }
 
-    /// What the rule says.
+    /// A description of the rule.
     #[must_use]
     pub fn meaning(&self) -> &'static str {
         self.planted.meaning(self.of)
     }
 
-    /// Looks for the first run among these that ends badly, and makes it small for as long as `shrinking` says.
+    /// Finds the first failing run of `swarm`, and shrinks it for up to `shrinking`.
     #[must_use]
     pub fn find(&self, swarm: &Swarm, shrinking: Duration) -> Option<Found> {
         self.find_while(swarm, shrinking, &|| true)
     }
 
-    /// The same, until `goes_on` says no.
+    /// Like `find`, but stops when `goes_on` returns `false`.
     #[must_use]
     pub fn find_while(
         &self,
@@ -74,7 +76,7 @@ impl Canary {
         let summary = swarm.run_while(goes_on, |seed| {
             let report = runs.run(seed);
             match report.verdict.kind() {
-                // Nobody can say whether it is found.
+                // An undecided run does not count as finding the bug.
                 Kind::Undecided => Report { verdict: Verdict::Sound, ..report },
                 _ => report,
             }

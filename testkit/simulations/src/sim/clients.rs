@@ -1,16 +1,16 @@
-//! Clients of the store in a simulation: they write and read a few keys, retry as a clerk does, and
-//! record what they saw.
+//! Simulated clients of the store. They write and read a few keys, retry like a clerk, and record
+//! their history.
 //!
 //! A session has several *lanes*, each with one call at a time, so that commands of one session
-//! overtake each other. A lane sends a command again, under the same number, until it is answered or
-//! its patience ends; a part of the commands is sent twice from the start, to be sure that duplicates
-//! are common. Reads go to any node; writes do where followers forward them. One more client keeps the
-//! replicated clock ticking, one looks at states that may be old ([`stale`](super::stale)), some watch
+//! overtake each other. A lane resends a command under the same number until it gets a response or
+//! times out. Some commands are sent twice from the start, to make duplicates common. Reads go to
+//! any node, and so do writes if followers forward them. One more client advances the replicated
+//! clock, one makes stale reads ([`stale`](super::stale)), some watch
 //! ([`watchers`](super::watchers)), and the [`operator`](super::operator) or its
 //! [`rivals`](super::rivals) change the members.
 //!
-//! At the end of a run the clients [close](Clients::close): each key is read once more, so that what was
-//! acknowledged must still be there.
+//! At the end of a run the clients [close](Clients::close): each key is read once more, to check
+//! that acknowledged writes survived.
 
 use std::time::Duration;
 
@@ -41,14 +41,15 @@ pub struct Clients {
     habits: Habits,
     sessions: Vec<Session>,
     lanes: Vec<Lane>,
-    /// What was last read of each key: what a compare-and-swap expects.
+    /// The last value read of each key, which a compare-and-swap expects.
     seen: Vec<Option<Bytes>>,
     history: History,
     stale: Stale,
     operator: Option<Operator>,
     rivals: Option<Rivals>,
     watchers: Watchers,
-    /// Only one lane begins calls, and has patience: a cluster that has fallen behind must be able to catch up.
+    /// If set, only one lane starts calls, with longer timeouts, so that a lagging cluster can
+    /// catch up.
     is_quiet: bool,
     /// The keys that must still be read, last of all; `None` before that.
     closing: Option<Vec<u64>>,
@@ -77,13 +78,13 @@ impl Clients {
         }
     }
 
-    /// Nothing new is begun: what was begun is finished, and each key read once more.
+    /// Stops starting new calls. Pending calls finish, and each key is read once more.
     pub fn close(&mut self) {
         self.quieten();
         self.closing = Some((0..self.habits.keys).collect());
     }
 
-    /// What keeps the clients from being done, once they were told to close.
+    /// Describes the work that is still outstanding after `close`, if any.
     #[must_use]
     pub fn missing(&self) -> Option<String> {
         if let Some(missing) = self.operator.as_ref().and_then(Operator::missing) {
@@ -102,7 +103,7 @@ impl Clients {
         (client.0 / self.habits.lanes) as usize
     }
 
-    /// The lane has nothing to do: it finds something, or rests.
+    /// Starts an idle lane's next call, or pauses it.
     fn begin_call<L: ReplicatedLog, R: Rules>(
         &mut self,
         world: &mut World<'_, L, R>,
@@ -117,7 +118,8 @@ impl Clients {
             let Some(last) = last else { return self.rest(world, client) };
             key = last;
         }
-        // In turn where both must be answered: a session is over that writes too seldom.
+        // When quiet, alternate reads and writes: both must succeed, and a session that rarely
+        // writes expires.
         let drawn = world.dice().chance(self.habits.reads_ppm);
         let reads = if self.is_quiet { self.history.len().is_multiple_of(2) } else { drawn };
         let task = if last.is_some() || reads {
@@ -149,7 +151,8 @@ impl Clients {
         }
     }
 
-    /// A write to this key, and now and then to others with it: what it means, and how it is said.
+    /// Draws a write to `key`, sometimes a multi-key transaction. Returns the model inputs and the
+    /// store command.
     fn draw_write<L: ReplicatedLog, R: Rules>(
         &self,
         world: &mut World<'_, L, R>,
@@ -207,7 +210,7 @@ impl Clients {
         world.wake(client, pause);
     }
 
-    /// Nobody will know how the call ended.
+    /// Abandons the lane's call.
     fn give_up<L: ReplicatedLog, R: Rules>(
         &mut self,
         world: &mut World<'_, L, R>,
@@ -386,7 +389,7 @@ impl<L: ReplicatedLog, R: Rules> Workload<L, Replica<Store<R>>> for Clients {
             for node in world.nodes().to_vec() {
                 world.call(CLOCK, node, tick.clone());
             }
-            // Who lags behind with a slow disk must be able to catch up in the end.
+            // Tick less often at the end, so that a node with a slow disk can catch up.
             let pause = if self.is_quiet { 10 * TICK } else { TICK };
             return world.wake(CLOCK, pause);
         }

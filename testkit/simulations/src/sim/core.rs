@@ -1,13 +1,13 @@
-//! The first of the two things that a run must come to: a core that is just large enough works by itself,
-//! while all others stay away for good (as in TigerBeetle's simulator).
+//! The first liveness check of a run: a minimal core of nodes must make progress while all others
+//! stay away (as in TigerBeetle's simulator).
 //!
-//! Half of the runs are asked for it. The core is drawn: nodes in any order until they are enough by all that the
-//! nodes among them, and the one that knows the most, believe of who the members are; a node that lost all it
-//! had does not count until it is a voter again. Somebody in it must come to lead, and a write and a read that
-//! clients begin from then on must be answered. Then all come back.
+//! Half of the runs do this check. Nodes are added to the core in random order until they form a
+//! quorum under the membership known to each of them and to the most up-to-date node. A wiped node
+//! does not count until it is a voter again. The core must elect a leader and answer a new write
+//! and a new read. Then all nodes return.
 //!
-//! A core that does nothing is excused if it is not enough any more, or may not be, since a change of members was
-//! under way: that waits for those whom it makes members. What follows is asked of all.
+//! A stuck core is excused if it is no longer a quorum, or if a membership change may be in
+//! progress, because that waits for the new members. The later recovery check applies to all runs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,7 +63,7 @@ fn draw<L: Wired, A: App<L>, W: Workload<L, A> + Crew>(
     random: &mut Random,
 ) -> Option<Vec<NodeId>> {
     let mut nodes = cluster.nodes().to_vec();
-    // Who is down tells what it knows once it is back.
+    // Restart crashed nodes so that their membership is known.
     nodes.iter().for_each(|node| cluster.restart(*node));
     for last in (1..nodes.len()).rev() {
         nodes.swap(last, random.below(last as u64 + 1) as usize);
@@ -76,7 +76,8 @@ fn draw<L: Wired, A: App<L>, W: Workload<L, A> + Crew>(
     })
 }
 
-/// Whether `core` has a quorum, and who may lead it, by what each of these nodes believes.
+/// Whether `core` contains a quorum and an eligible leader under the membership known to each of
+/// `believers`.
 fn is_enough<L: Wired, A: App<L>, W: Workload<L, A> + Crew>(
     cluster: &Sim<L, A, L::Invariants, W>,
     core: &[NodeId],

@@ -1,9 +1,9 @@
-//! What a seed draws before anything happens: the size of the cluster, its knobs, and what its clients are
-//! like.
+//! Derives the setup of a run from its seed: the cluster's size and settings, and the clients'
+//! behaviour.
 //!
-//! Every knob that changes what the engine does is off in some runs and on in others, since what is always
-//! on hides what happens without it. Timeouts are drawn too: where elections take about as long as a late
-//! message, answers come to questions that nobody asks any more.
+//! Every setting that changes the engine's behaviour is on in some runs and off in others, because
+//! a feature that is always on hides the behaviour without it. Timeouts are random too. If an
+//! election takes about as long as a late message, replies arrive for obsolete requests.
 
 use std::time::Duration;
 
@@ -12,22 +12,23 @@ use synod_sim::{Mix, Often, Span};
 
 use crate::engines::knobs::LogKnobs;
 
-/// One run in so many writes values so large that the store forgets what happened first.
+/// Interval, in seeds, between runs whose values are so large that the store compacts its history.
 const BULKY_EVERY: u64 = 996;
-/// Which: one of the mix `default` over sessions, where much is written.
+/// The offset of those seeds. It selects the mix `default` over sessions, which completes many
+/// writes.
 const BULKY_SEED: u64 = 120;
 
 /// The longest command, and all that may be uncommitted at a time, in bytes.
 const MAX_COMMAND_BYTES: usize = 2 << 20;
 
-/// How the clients behave.
+/// The settings of the simulated clients.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Habits {
     /// Sessions.
     pub(crate) sessions: u32,
     /// Lanes of each session.
     pub(crate) lanes: u32,
-    /// Keys that they fight over.
+    /// Number of keys that the clients contend on.
     pub(crate) keys: u64,
     /// The longest pause between two calls of a lane.
     pub(crate) think: Duration,
@@ -47,30 +48,30 @@ pub(crate) struct Habits {
     pub(crate) rivals: Option<Duration>,
     /// Watches.
     pub(crate) watchers: usize,
-    /// How long values are at least; if they are long, the store forgets what happened first.
+    /// Minimum value size. Large values make the store compact its history.
     pub(crate) value_bytes: usize,
 }
 
-/// What was drawn.
+/// The setup derived from a seed.
 pub(super) struct Drawn {
-    /// How each node is configured.
+    /// The log settings of every node.
     pub(super) knobs: LogKnobs,
     /// The founders, and those that may join them.
     pub(super) founders: Vec<NodeId>,
     pub(super) spares: u64,
     pub(super) habits: Habits,
-    /// How far applying lags behind, at most.
+    /// Maximum delay in applying entries.
     pub(super) lag: Duration,
     /// Callers that give up, in millionths.
     pub(super) cancel_ppm: u32,
 }
 
-/// What `seed` stands for under these faults.
+/// Derives the setup for `seed` under these faults.
 pub(super) fn draw(seed: u64, mix: &Mix) -> Drawn {
     let mut shape = Random::new(seed ^ 0x5eed);
     let bulky = seed % BULKY_EVERY == BULKY_SEED;
     let rivals = shape.chance(250_000) && !bulky;
-    // Changes that meet in the air have majorities without a common node only where the count is even.
+    // Concurrent changes can have disjoint majorities only if the number of voters is even.
     let founders = if rivals && shape.chance(500_000) { 4 } else { shape.between(2, 5) };
     let churn = shape.chance(800_000).then(|| Duration::from_millis(shape.between(20, 1_000)));
     let spares = if churn.is_some() || rivals { shape.between(1, 2) } else { 0 };
@@ -101,7 +102,7 @@ pub(super) fn draw(seed: u64, mix: &Mix) -> Drawn {
         habits.think = Duration::from_millis(shape.between(500, 4_000));
     }
     if rivals {
-        // They say enough themselves: a run that hears less of others lasts longer.
+        // Rivals generate enough events. With fewer other clients, the run covers more time.
         (habits.sessions, habits.lanes, habits.watchers) = (1, habits.lanes.min(2), 0);
         habits.think = Duration::from_millis(shape.between(100, 1_000));
     }
@@ -159,7 +160,8 @@ fn draw_knobs(shape: &mut Random, mix: &Mix) -> LogKnobs {
         let max_drift_percent = mix.drift_ppm.div_ceil(10_000).max(1) as u8;
         knobs.lease_max_drift_percent = Some(max_drift_percent);
         if drifts && shape.chance(500_000) {
-            // Whoever promised campaigns as soon as it may, so that a lease that lasts too long meets another leader.
+            // A node campaigns as soon as its promise expires, so that an overlong lease overlaps
+            // another leader.
             let min = shape.between(600, 1_000);
             knobs.election_timeout_min_ms = Some(min);
             knobs.election_timeout_max_ms = Some(min + 100);

@@ -1,8 +1,9 @@
-//! What simulated clients saw, to be judged.
+//! Records and checks the history of the simulated clients.
 //!
-//! Two judges look at it. Each key is a register, and one order of the calls must explain what all saw
-//! (`synod_check`). And revisions follow time: whatever key it is about, no call is answered from an older
-//! state than one that was told before the call began. The second judges as the answers come.
+//! There are two checks. First, each key is a register whose history must be linearizable
+//! (`synod_check`). Second, revisions follow real time across all keys: no call may be answered
+//! from a state older than one reported before the call began. The second check runs as responses
+//! arrive.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use super::operation;
 #[derive(Debug, Default)]
 pub(crate) struct History {
     calls: Vec<Operation<Input, Output>>,
-    /// The newest revision that had been told when each call began.
+    /// For each call, the newest revision reported before it began.
     floors: Vec<Revision>,
     newest: Revision,
     /// Calls that are parts of one transaction.
@@ -30,12 +31,12 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// How many calls began.
+    /// Number of calls started.
     pub(super) fn len(&self) -> usize {
         self.calls.len()
     }
 
-    /// What of the calls from this one on was not answered: no write, or no read.
+    /// Reports whether the calls from `first` on lack an answered write or an answered read.
     pub(super) fn unanswered_since(&self, first: usize) -> Option<String> {
         let answered = |reads: bool| {
             let mut calls = self.calls[first..].iter().filter(|call| call.returned.is_some());
@@ -48,7 +49,7 @@ impl History {
         if answered(true) { None } else { missing("read") }
     }
 
-    /// The newest revision that anybody was told.
+    /// The newest revision reported to any client.
     pub(super) fn newest(&self) -> Revision {
         self.newest
     }
@@ -197,7 +198,7 @@ impl History {
         let mut places = vec![None; self.len()];
         for event in events {
             let serials = event.value.iter().flat_map(|value| operation::serials(value));
-            // What was appended to is told again: the first time counts.
+            // An append repeats earlier values, so the first occurrence counts.
             for serial in serials.filter(|serial| *serial < self.len()) {
                 places[serial].get_or_insert(event.revision);
             }
@@ -228,7 +229,7 @@ impl History {
     }
 }
 
-/// What the store says of a write, in the words of the judge.
+/// Converts the store's write result to the checker's output.
 fn output_of(written: &Written) -> Output {
     match written {
         Written::Stored { revision } | Written::Deleted { revision } => {

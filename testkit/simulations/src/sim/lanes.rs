@@ -1,4 +1,4 @@
-//! What a simulated client remembers: its session, and for each of its lanes the call that it is at.
+//! The state of a simulated client: its session, and the current call of each lane.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -18,16 +18,17 @@ pub(super) struct Session {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lane {
     pub(super) node: usize,
-    /// It was told whom to ask next; without an answer it tries the next.
+    /// Whether a refusal has already chosen the next node. After a timeout, the lane moves on by
+    /// one.
     pub(super) is_directed: bool,
-    /// A wake-up before this time is an old one.
+    /// Wake-ups before this time are stale.
     pub(super) due: Duration,
     pub(super) task: Task,
     /// The last command that was answered, with the answer: a late duplicate must say the same.
     pub(super) settled: Option<(Vec<u64>, Response)>,
 }
 
-/// What a lane is at.
+/// The current activity of a lane.
 #[derive(Clone, Debug, Default)]
 pub(super) enum Task {
     #[default]
@@ -51,7 +52,7 @@ pub(super) enum Task {
 pub(super) struct Attempts {
     pub(super) call: Call<Query>,
     pub(super) numbers: Vec<u64>,
-    /// How many of them were refused: these did nothing.
+    /// Number of attempts that were refused and had no effect.
     pub(super) refused: usize,
     pub(super) give_up: Duration,
 }
@@ -67,7 +68,7 @@ impl Session {
         self.unanswered.iter().copied().min().unwrap_or(self.last_number + 1)
     }
 
-    /// Nobody waits for command `number` of `session` any more; unless that was an earlier session.
+    /// Stops waiting for command `number`, unless `session` is an earlier session.
     pub(super) fn settle(&mut self, session: SessionId, number: u64) {
         if self.id == Some(session) {
             self.unanswered.retain(|unanswered| *unanswered != number);

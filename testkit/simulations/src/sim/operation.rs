@@ -1,4 +1,4 @@
-//! What a simulated client asks, in the words of the store.
+//! Converts the checker's inputs to commands of the store.
 
 use synod_check::registers::Input;
 use synod_kv::message::{Action, Compare, Expect, Op, Relation, Span, Target, Txn};

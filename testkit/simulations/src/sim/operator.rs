@@ -1,10 +1,10 @@
-//! The operator of a simulated cluster: adds, promotes, demotes, removes and replaces nodes, moves
-//! leadership, and empties the directories of nodes, as operators do.
+//! The operator of a simulated cluster. It adds, promotes, demotes, removes and replaces nodes,
+//! transfers leadership, and wipes data directories.
 //!
-//! It changes one thing at a time, at the node that it believes to lead, and asks that node who the
-//! members are before each step. Whatever it does must be safe; so that the group can go on at all, it
-//! leaves two voters, of whom some may lead, and, once it has emptied a voter's directory, no other voter
-//! loses its own before the members have changed without the first.
+//! The operator makes one change at a time, at the node that it believes to be the leader, and
+//! fetches the membership before each step. Every step must be safe. To keep the group live, it
+//! leaves at least two voters, some of which may lead. After wiping a voter, it wipes no other
+//! until the first has been removed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,30 +26,31 @@ pub(super) const OPERATOR: ClientId = ClientId(u32::MAX - 1);
 /// message and any pause takes.
 const FORGOTTEN: Duration = Duration::from_secs(20);
 
-/// What the operator is at.
+/// The operator's state.
 #[derive(Debug)]
 pub(super) struct Operator {
     /// The longest pause between two steps.
     think: Duration,
     /// Whether it may add an arbiter.
     arbiters: bool,
-    /// Whom it asks.
+    /// Index of the node that the operator calls.
     node: usize,
-    /// The latest in which a leader told who the members are. What a deposed one tells may be long past.
+    /// The latest epoch in which a leader reported the members. Reports of earlier leaders may be
+    /// stale.
     epoch: Epoch,
     /// The call that it waits for, and until when.
     waits: Option<(u64, Job, Duration)>,
-    /// A voter whose directory was emptied: the members still count on what it was.
+    /// A wiped voter that the membership still counts on.
     wiped: Option<NodeId>,
     /// A founder whose directory was emptied behind its back, and has not been repaired yet.
     emptied: Option<NodeId>,
     /// Nodes whose directories were emptied and that are to be members again.
     strangers: BTreeSet<NodeId>,
-    /// When a call was last left unanswered.
+    /// The last time that a call ended with an unknown outcome.
     in_doubt: Duration,
-    /// When a change was last told to have taken effect.
+    /// The last time that a change was confirmed.
     settled: Duration,
-    /// It finishes what it began, and begins nothing.
+    /// If set, the operator only finishes pending work.
     is_closing: bool,
 }
 
@@ -61,7 +62,7 @@ enum Job {
     Transfer,
 }
 
-/// What it decides on.
+/// The operator's next action.
 enum Step {
     Change(Vec<Change>),
     Transfer(Option<NodeId>),
@@ -91,12 +92,12 @@ impl Operator {
         self.is_closing = true;
     }
 
-    /// Whether this node is what the members take it for: not one that lost all that it had.
+    /// Whether this node still has the data that the members expect, and was not wiped.
     pub(super) fn counts(&self, node: NodeId) -> bool {
         self.wiped != Some(node) && !self.strangers.contains(&node)
     }
 
-    /// What it still has to do before the cluster is whole.
+    /// Describes the remaining repairs, if any.
     pub(super) fn missing(&self) -> Option<String> {
         if let Some(node) = self.wiped {
             return Some(format!("the members count on {node}, which lost all that it had"));
@@ -184,7 +185,7 @@ impl Operator {
         self.node = place.unwrap_or(self.node + 1);
     }
 
-    /// A leader said who the members are.
+    /// Chooses and starts the next step, given the members that a leader reported.
     fn act<L: ReplicatedLog, A: Served<L>>(
         &mut self,
         world: &mut Outside<'_, L, A>,
@@ -223,7 +224,7 @@ impl Operator {
         }
     }
 
-    /// What brings back a node that lost all that it had.
+    /// Returns the next changes needed to restore a wiped node.
     fn repair<L: ReplicatedLog, A: Served<L>>(
         &self,
         world: &mut Outside<'_, L, A>,
@@ -278,10 +279,10 @@ impl Operator {
         }
     }
 
-    /// Whether a voter may lose its directory: one at a time, and only where no change that was asked for
-    /// may still be under way. One of unknown fate is, however long ago it was asked for, in the log of a
-    /// node that counts by it, until a later change took effect. The others must be enough to hold the log, or the
-    /// next leader could not even let it go.
+    /// Whether a voter may be wiped: one at a time, and only if no requested change may be pending.
+    /// A change with an unknown outcome can stay in effect in some node's log until a later change
+    /// commits. The remaining nodes must be enough to hold the log, or the next leader could not
+    /// remove the wiped one.
     fn may_wipe(&self, members: &Membership, node: NodeId) -> bool {
         let is_clear = self.is_clear();
         let is_whole = self.wiped.is_none() && self.strangers.is_empty();
@@ -294,13 +295,13 @@ impl Operator {
         self.in_doubt.is_zero() || self.settled > self.in_doubt + FORGOTTEN
     }
 
-    /// Whether a change may be under way of which it was told nothing.
+    /// Whether a change with an unknown outcome may be in progress.
     pub(super) fn may_change_members(&self) -> bool {
         matches!(self.waits, Some((_, Job::Change(_), _))) || !self.is_clear()
     }
 
-    /// A sensible wish about this node: members come more easily than they go. One arbiter at most: with two, a
-    /// voter that lost its directory could not be removed before one of them.
+    /// Draws a valid change for this node, favouring growth. Allows at most one arbiter: with two,
+    /// a wiped voter could not be removed before one of them.
     fn wish<L: ReplicatedLog, A: Served<L>>(
         &self,
         world: &mut Outside<'_, L, A>,
@@ -327,7 +328,7 @@ impl Operator {
         }
     }
 
-    /// How a change ended.
+    /// Handles the outcome of a change.
     fn changed<L: ReplicatedLog, A: Served<L>>(
         &mut self,
         world: &mut Outside<'_, L, A>,
@@ -356,7 +357,7 @@ impl Operator {
         }
     }
 
-    /// These wishes are what the members are, and will stay so.
+    /// Updates the operator's state after these changes are known to be in effect.
     fn took_effect<L: ReplicatedLog, A: Served<L>>(
         &mut self,
         world: &mut Outside<'_, L, A>,
@@ -383,13 +384,13 @@ impl Operator {
     }
 }
 
-/// How many voters may lead.
+/// Number of voters that may lead.
 fn leaders(members: &Membership) -> usize {
     let may_lead = |node| members.member(node).is_some_and(|member| member.priority > 0);
     members.quorum().incoming().iter().filter(|node| may_lead(*node)).count()
 }
 
-/// How a node is known now.
+/// The contact details of a node's current incarnation.
 pub(super) fn contact<L: ReplicatedLog, A: Served<L>>(
     world: &mut Outside<'_, L, A>,
     node: NodeId,

@@ -1,4 +1,5 @@
-//! Planted faults: a simulation in which one rule is not kept, to show that it would be found.
+//! Injected bugs: a simulation with one safety rule disabled, to show that the checks would find
+//! it.
 
 use synod_engine::{Sound, Without};
 use synod_sim::{Plan, Run};
@@ -6,10 +7,10 @@ use synod_sim::{Plan, Run};
 use super::{Subject, cluster, finish};
 use crate::engines::{EngineName, with_engine};
 
-/// What a simulation leaves out.
+/// The safety rule that a simulation disables, if any.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Planted {
-    /// Nothing: this is what servers run.
+    /// No rule is disabled. Servers run this way.
     #[default]
     Nothing,
     /// A rule of the protocol, by its number in [`Subject::rules`].
@@ -37,7 +38,7 @@ impl Planted {
         Self::all(of).find(|planted| planted.name(of) == name)
     }
 
-    /// What is left out, by name.
+    /// The name of the disabled rule.
     #[must_use]
     pub fn name(self, of: impl Into<Subject>) -> &'static str {
         match self {
@@ -47,7 +48,7 @@ impl Planted {
         }
     }
 
-    /// What the rule that is left out says.
+    /// A description of the disabled rule.
     #[must_use]
     pub fn meaning(self, of: impl Into<Subject>) -> &'static str {
         let meaning = match self {
@@ -84,7 +85,7 @@ impl Planted {
         }
     }
 
-    /// The same run of the store on this log, with its story in place of the trace.
+    /// Runs the store on this log, with a narration in place of the trace.
     pub(super) fn narrate(self, engine: EngineName, plan: Plan) -> Run {
         let (log, store) = self.rules(engine);
         with_engine!(engine, without Log => {
@@ -104,5 +105,5 @@ fn without(rules: &[&str], number: usize) -> Without {
 
 const NOTHING: &str = "nothing";
 
-/// A story that would have more lines is told without details.
+/// Maximum lines of a detailed narration. Longer ones omit the details.
 const PAGE: usize = 100;

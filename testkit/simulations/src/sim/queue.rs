@@ -9,10 +9,10 @@ use synod_workload::queue::{Answer, Call, Tasks};
 
 use super::Simulated;
 
-/// How long workers may be silent: longer than a leader takes to step down, and the next one to be found.
+/// Worker timeout. Longer than a leader takes to step down and be replaced.
 const SILENCE: Duration = Duration::from_secs(4);
 
-/// How much of it they can rely on: clocks run up to a tenth too fast.
+/// The part of `SILENCE` that workers can rely on, since clocks run up to a tenth too fast.
 const RELIED_ON: Duration = Duration::from_millis(3_600);
 
 impl Simulated for Tasks {
@@ -36,7 +36,7 @@ impl Simulated for Tasks {
     ];
 
     fn under(plan: &Plan) -> Self {
-        // Where clocks jump, nobody can rely on them.
+        // Workers cannot rely on timeouts if clocks jump.
         let relied_on = if plan.mix.step.runs_ppm == 0 { RELIED_ON } else { Duration::ZERO };
         Self::new(0, SILENCE, relied_on)
     }

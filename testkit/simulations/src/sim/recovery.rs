@@ -1,5 +1,5 @@
-//! What every run must come to once nothing goes wrong any more: heal, converge, serve, and keep what was
-//! acknowledged.
+//! The final liveness check: after the faults end, the cluster must heal, converge, serve, and keep
+//! all acknowledged writes.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use super::core;
 use super::served::{Crew, Served};
 use crate::engines::Wired;
 
-/// How long it may take, in virtual time. Elections take less than a second each, and an operator has to
-/// repeat itself; but with appends of one entry, one at a time, to a disk that takes a fifth of a second, a
-/// follower that lacks a thousand entries needs minutes.
+/// Time limit, in virtual time. Elections take under a second each, and the operator may need
+/// retries. But with single-entry appends, one in flight, and syncs of 200 ms, a follower that
+/// lacks a thousand entries needs minutes.
 const WITHIN: Duration = Duration::from_secs(600);
 
 /// The clients close, and the cluster must be whole; before that, in half of the runs, its [core] must work.
@@ -28,7 +28,7 @@ pub(super) fn recover<L: Wired, A: Served<L>, W: Workload<L, A> + Crew>(
     cluster.recover(WITHIN, |cluster| diverges(cluster).or_else(|| cluster.workload().missing()));
 }
 
-/// What keeps the members from being one: a leader, and everything that it has committed on all.
+/// Describes why the members have not yet converged on a leader and all its commits, if so.
 fn diverges<L: Wired, A: Served<L>, W: Workload<L, A>>(
     cluster: &Sim<L, A, L::Invariants, W>,
 ) -> Option<String> {

@@ -1,9 +1,9 @@
-//! Operators that know nothing of each other, one beside each node: as soon as that node leads, it is asked
-//! for one change of members after the other, whatever became of the last.
+//! Uncoordinated operators, one per node. While its node leads, each requests membership changes
+//! without waiting for the previous one.
 //!
-//! The careful [`operator`](super::operator) waits for the end of each change, as people do. These find
-//! what goes wrong when changes meet in the air: the bug of 2015 (a new leader that changes members before
-//! an entry of its own term is committed) needs two leaders that both have a change under way.
+//! The careful [`operator`](super::operator) waits for each change to end. Rivals find bugs in
+//! concurrent changes. The bug of 2015 (a new leader that changes members before an entry of its
+//! own term is committed) needs two leaders that both have a change in progress.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use synod_sim::{ClientId, Outside};
 use super::operator::{contact, pick};
 use super::served::Served;
 
-/// The first of them; each has the number of its node besides.
+/// The client id of the first rival. Each adds the index of its node.
 pub(super) const RIVALS: u32 = 1 << 29;
 
-/// How long they wait at a node that leads, at most.
+/// Maximum pause between requests to a leader.
 const HASTE: Duration = Duration::from_millis(15);
 
-/// What the rivals are at.
+/// The state of all rivals.
 #[derive(Debug)]
 pub(super) struct Rivals {
     /// The longest pause between two questions to a node that does not lead.
@@ -31,12 +31,12 @@ pub(super) struct Rivals {
     is_closing: bool,
 }
 
-/// What one of them knows of its node.
+/// A rival's knowledge of its node.
 #[derive(Clone, Debug, Default)]
 struct Beside {
-    /// As far as it last said.
+    /// Whether the node led at its last response.
     leads: bool,
-    /// Who the members are, as it said last.
+    /// The members that the node last reported.
     members: Arc<Membership>,
 }
 
@@ -95,8 +95,8 @@ impl Rivals {
     }
 }
 
-/// What a node that knows these members might be asked next, if anything. Two majorities of one change each
-/// have no node in common only where the count of voters was even: so there are four most of the time.
+/// Draws the next request for a node with these members, if any. Aims for four voters, because two
+/// single changes can have disjoint majorities only from an even count.
 fn wish<L: ReplicatedLog, A: Served<L>>(
     world: &mut Outside<'_, L, A>,
     members: &Membership,

@@ -1,21 +1,21 @@
-//! Which runs a batch of seeds stands for.
+//! Maps seeds to runs.
 
 use synod_sim::{Mix, Plan, Report, Run, Transport};
 
 use super::{Planted, Subject};
 
-/// What the runs of a batch have in common.
+/// The settings shared by the runs of a batch.
 #[derive(Clone, Debug)]
 pub struct Runs {
-    /// What they are of.
+    /// The simulated subject.
     pub of: Subject,
     /// The faults; `None` takes those that the subject survives in turn.
     pub mix: Option<Mix>,
-    /// How messages travel; `None` takes all ways that the subject knows in turn.
+    /// The transport. `None` uses all that the subject supports, in turn.
     pub transport: Option<Transport>,
     /// Length of each run.
     pub max_events: u64,
-    /// A fault to be found.
+    /// The injected bug, if any.
     pub planted: Planted,
 }
 
@@ -61,7 +61,8 @@ impl Runs {
         run
     }
 
-    /// The same, with its story in place of the trace; `None` if the subject has no words for one.
+    /// Like `make`, with a narration in place of the trace. `None` if the subject cannot be
+    /// narrated.
     #[must_use]
     pub fn narrate(&self, plan: Plan) -> Option<Run> {
         let Subject::Store(engine) = self.of else { return None };
@@ -74,7 +75,7 @@ impl Runs {
         self.make(self.plan(seed)).report
     }
 
-    /// The run of one seed, made twice: where the two part is its verdict.
+    /// Runs one seed twice. Any divergence becomes the verdict.
     #[must_use]
     pub fn run_twice(&self, seed: u64) -> Report {
         let run = || self.make(Plan { keep_steps: true, ..self.plan(seed) });

@@ -1,4 +1,4 @@
-//! What those need to know of a simulated service who do not call it: operators, and whoever judges its recovery.
+//! The service-independent interfaces that the operators and the recovery checks use.
 
 use synod_consensus::{Index, ReplicatedLog, StateMachine};
 use synod_engine::NodeId;
@@ -10,7 +10,7 @@ use synod_sim::replicated::{Call, Replica};
 pub(super) trait Served<L: ReplicatedLog>:
     App<L, Call = Call<<Self as Served<L>>::Query>>
 {
-    /// What clients ask it.
+    /// The service's query type.
     type Query;
 
     /// The last entry that it has applied.
@@ -30,21 +30,21 @@ pub(super) trait Crew {
     /// From here on nobody changes the members, but to finish what was begun, and one client alone goes on.
     fn quieten(&mut self);
 
-    /// Nothing new is begun: what was begun is finished, and all that is left is looked at.
+    /// Stops starting new calls. Pending calls finish, and the final state is read.
     fn close(&mut self);
 
-    /// What keeps the clients from being done, once they were told to close.
+    /// Describes the work that is still outstanding after `close`, if any.
     fn missing(&self) -> Option<String>;
 
-    /// Whether a change of members may be under way that nobody was told of.
+    /// Whether a membership change with an unknown outcome may be in progress.
     fn may_change_members(&self) -> bool;
 
-    /// Whether this node is what the members take it for: not one that lost all that it had.
+    /// Whether this node still has the data that the members expect, and was not wiped.
     fn counts(&self, node: NodeId) -> bool;
 
-    /// How many calls were made.
+    /// Number of calls made.
     fn asked(&self) -> usize;
 
-    /// What of the calls from this one on was not answered: no write, or no read.
+    /// Describes the kind of response that the calls from `first` on still lack, if any.
     fn unanswered_since(&self, first: usize) -> Option<String>;
 }

@@ -10,7 +10,7 @@ use super::subject::{MIXES, TRANSPORTS};
 use super::{finish, serve};
 use crate::engines::{MultiPaxos, Raft, Sound, Wired, Without, Zab};
 
-/// All of them.
+/// The trials of all these services.
 pub(super) const TRIALS: &[Trial] = &[
     on::<Raft<Without>, Tasks>("queue", "The work queue on Raft"),
     on::<MultiPaxos<Without>, Tasks>("queue-paxos", "The work queue on Multi-Paxos"),
@@ -28,7 +28,8 @@ pub(super) const TRIALS: &[Trial] = &[
     },
 ];
 
-/// Logs that may be without a rule serve for both: each more takes as long to compile as all else here.
+/// Builds the trial of a service on a log. Sound runs also use the log type with removable rules,
+/// because each further instantiation doubles the compile time.
 const fn on<L, W>(name: &'static str, about: &'static str) -> Trial
 where
     L: Wired + Scripted<Rules = Without>,

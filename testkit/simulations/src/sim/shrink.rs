@@ -1,4 +1,4 @@
-//! A run that failed, made small: fewer events, and as few draws as still break the same property.
+//! Shrinks a failed run to fewer events and fewer random draws that still break the same property.
 
 use std::time::{Duration, Instant};
 
@@ -6,21 +6,21 @@ use synod_sim::{Attempt, Decisions, Plan, Run};
 
 use super::Runs;
 
-/// How much may be spent on making a failure small.
+/// The limits on shrinking.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
-    /// No more runs than this are made.
+    /// Maximum number of runs.
     pub runs: usize,
-    /// No run begins later than this. What a budget of time leaves differs from machine to machine.
+    /// Time after which no run starts. Results under a time limit vary between machines.
     pub time: Duration,
 }
 
-/// A failure that was made small.
+/// A shrunk failure.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
     /// The run that is left, with its decisions.
     pub run: Run,
-    /// How many runs it took.
+    /// Number of runs tried.
     pub tried: usize,
 }
 
@@ -31,7 +31,7 @@ pub fn shrink(log: &Decisions, budget: Budget) -> Option<Shrunk> {
     shrink_while(log, budget, &|| true)
 }
 
-/// The same, with what was found by then once `goes_on` says no.
+/// Like `shrink`, but returns the best run so far when `goes_on` returns `false`.
 #[must_use]
 pub fn shrink_while(log: &Decisions, budget: Budget, goes_on: &dyn Fn() -> bool) -> Option<Shrunk> {
     let (mut runs, seed) = Runs::from_words(&log.config)?;
@@ -49,7 +49,7 @@ pub fn shrink_while(log: &Decisions, budget: Budget, goes_on: &dyn Fn() -> bool)
         used.map_or(Attempt::Passes, Attempt::Fails)
     };
     let mut log = log.clone();
-    // What shows in the end only needs fewer events before it.
+    // A failure that shows only at the end may need fewer events before it.
     let mut less = runs.max_events / 2;
     while less > 0 {
         let shorter = Runs { max_events: runs.max_events - less, ..runs.clone() };
@@ -68,7 +68,7 @@ impl Runs {
     /// The run of these decisions, if it ends as they [ended](Decisions::ended) before, with no more events
     /// than `most`.
     fn replay(&self, seed: u64, log: &Decisions, most: u64) -> Option<Run> {
-        // What comes due is an event more often than not; what goes on without any is no story.
+        // Most scheduled items are events. Abort replays that continue without producing any.
         let give_up_after = most.saturating_mul(4).saturating_add(10_000);
         let plan = Plan { give_up_after, ..self.plan(seed).replaying(log.clone()) };
         let run = self.make(plan);

@@ -1,8 +1,8 @@
-//! Reads that may be old, and what even they must not say.
+//! Makes and checks stale reads.
 //!
-//! They are not linearizable, so they are judged by a weaker model: a key that was last changed at one
-//! revision holds one value, whoever is asked and whenever; the store has one revision at each index, and
-//! later ones at later indices; and nothing is read before somebody asked for it to be written.
+//! Stale reads are not linearizable, so they are checked against a weaker model. A key has one
+//! value per revision, on every node and at any time. The store has one revision at each index, and
+//! revisions do not decrease with the index. No value is read before its write was invoked.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,14 +23,14 @@ type World<'a, L, R> = Outside<'a, L, Replica<Store<R>>>;
 /// The client that asks for them.
 pub(super) const ONLOOKER: ClientId = ClientId(u32::MAX - 2);
 
-/// What was read so far.
+/// The results of the reads so far.
 #[derive(Debug, Default)]
 pub(super) struct Stale {
     /// By key and the revision of its last change.
     values: BTreeMap<(Bytes, Revision), Bytes>,
     /// The revision of the store at each index that was told: the same wherever one asks.
     revisions: BTreeMap<Index, Revision>,
-    /// Which node and key a call is about.
+    /// The node and key of each pending call.
     calls: BTreeMap<u64, (NodeId, Bytes)>,
 }
 

@@ -1,4 +1,5 @@
-//! What can be run in the simulator: the store on a replicated log, or a protocol by itself.
+//! The subjects of a simulation: the store on a replicated log, another service, or a protocol
+//! alone.
 
 use std::fmt;
 use std::sync::LazyLock;
@@ -11,7 +12,7 @@ use synod_trials::Trial;
 use super::services;
 use crate::engines::EngineName;
 
-/// What a run is of.
+/// The system that a run simulates.
 #[derive(Clone, Copy, Debug)]
 pub enum Subject {
     /// The key-value store on this replicated log.
@@ -20,7 +21,7 @@ pub enum Subject {
     Alone(Trial),
 }
 
-/// What a batch on any log must have met at least once, or it has not tested what it claims to.
+/// Coverage points that a batch on any log must reach at least once.
 const POINTS: &[&str] = &[
     "leader elected",
     "snapshot installed",
@@ -71,7 +72,7 @@ pub(super) const MIXES: &[Mix] =
 pub(super) const TRANSPORTS: &[Transport] = &[Transport::Sessions, Transport::Datagrams];
 
 impl Subject {
-    /// What it is called.
+    /// The subject's name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -95,7 +96,7 @@ impl Subject {
         }
     }
 
-    /// What each of them says.
+    /// A description of each protocol rule.
     #[must_use]
     pub fn meanings(self) -> &'static [&'static str] {
         match self {
@@ -113,7 +114,7 @@ impl Subject {
         }
     }
 
-    /// What each of these says.
+    /// A description of each service rule.
     #[must_use]
     pub fn service_meanings(self) -> &'static [&'static str] {
         match self {
@@ -122,7 +123,7 @@ impl Subject {
         }
     }
 
-    /// What a large batch must have met at least once, or it has not tested what it claims to.
+    /// Coverage points that a large batch must reach at least once.
     #[must_use]
     pub fn points(self) -> Vec<&'static str> {
         match self {
@@ -147,7 +148,7 @@ impl Subject {
         }
     }
 
-    /// How messages travel in its runs, in turn.
+    /// The transports that the subject's runs use in turn.
     pub(super) fn transports(self) -> &'static [Transport] {
         match self {
             Self::Store(_) => TRANSPORTS,

@@ -1,10 +1,10 @@
-//! Clients that watch: each asks what happened after the revision that it has seen, at one node after the
-//! other, and remembers all that it was told.
+//! Simulated watchers. Each polls the nodes in turn for the changes after its last revision, and
+//! records them.
 //!
-//! The first wants everything. What it was told is the history by which the others are judged, and
-//! which must itself be one: without gaps, with every acknowledged write in its place, and every
-//! transaction whole ([`synod_check::watch`]). Watches ask any state, old or not; so none of this may
-//! depend on whom they ask.
+//! The first watcher covers all keys. Its events are the reference for the others. They must have
+//! no gaps, and must contain every acknowledged write and only whole transactions
+//! ([`synod_check::watch`]). Watches may read stale replicas, so the results must not depend on the
+//! node.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub(super) const WATCHERS: u32 = 1 << 30;
 #[derive(Debug, Default)]
 pub(super) struct Watchers {
     all: Vec<Watcher>,
-    /// Whether so much is written that the store may forget.
+    /// Whether the run writes enough for the store to compact its history.
     may_forget: bool,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct Watchers {
 struct Watcher {
     /// The key that it watches; `None`: all.
     key: Option<Bytes>,
-    /// The first revision that it wants, or wanted when it was last told that it came too late.
+    /// The first revision covered. Advances when the store reports a compaction.
     from: Revision,
     through: Revision,
     told: Vec<Told>,
@@ -48,7 +48,7 @@ struct Watcher {
 }
 
 impl Watchers {
-    /// So many, over so many keys.
+    /// Creates `count` watchers over `keys` keys.
     pub(super) fn new(count: usize, keys: u64, may_forget: bool) -> Self {
         let watcher = |place: usize| Watcher {
             key: (place > 0).then(|| operation::key(place as u64 % keys)),
@@ -67,7 +67,7 @@ impl Watchers {
         }
     }
 
-    /// Who has not been told of everything up to this revision.
+    /// Describes a watcher that has not reached revision `newest`, if any.
     pub(super) fn missing(&self, newest: Revision) -> Option<String> {
         let place = self.all.iter().position(|watcher| watcher.through < newest)?;
         Some(format!("watcher {place} was not told everything up to revision {newest}"))
@@ -92,7 +92,7 @@ impl Watchers {
         world.wake(client, Duration::from_millis(pause));
     }
 
-    /// A node says what happened.
+    /// Handles a node's response to a watcher.
     pub(super) fn told<L: ReplicatedLog, R: Rules>(
         &mut self,
         world: &mut World<'_, L, R>,
@@ -126,7 +126,7 @@ impl Watchers {
         }
     }
 
-    /// Whether what all were told is what happened.
+    /// Checks the events of all watchers.
     pub(super) fn judge(&self, history: &History) -> Result<(), Violation> {
         let Some((first, others)) = self.all.split_first() else { return Ok(()) };
         let events: Vec<Event> = first.told.iter().flat_map(|told| &told.events).cloned().collect();
@@ -146,7 +146,7 @@ impl Watchers {
 }
 
 impl Watcher {
-    /// Judges what it was told up to this revision.
+    /// Checks this watcher's events up to revision `through`.
     fn judge(&self, history: &[Event], through: Revision) -> Result<(), Broken> {
         let until = |told: &Told| Told {
             through: told.through.min(through),
