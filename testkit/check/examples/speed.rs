@@ -1,4 +1,4 @@
-//! How long the judges take: histories of 100,000 operations of 50 clients, of several shapes.
+//! Times the checkers on histories of 100,000 operations by 50 clients, of several shapes.
 //!
 //! `cargo run --release -p synod-check --example speed`
 
@@ -16,8 +16,8 @@ type History = Vec<Operation<Input, Output>>;
 const OPERATIONS: u64 = 100_000;
 const CLIENTS: u64 = 50;
 
-/// What clients ask that each wait for an answer before they ask again, when each operation takes effect
-/// at one instant of its time. `draw` draws what is asked; of a million, so many are never answered.
+/// Generates a linearizable history of sequential clients. `draw` generates the requests, and
+/// `unknown_per_million` is the share without a response.
 fn record(unknown_per_million: u32, draw: impl Fn(&mut Random, u64) -> Input) -> History {
     let mut random = Random::new(1);
     let mut free_at = vec![0; CLIENTS as usize];
@@ -72,7 +72,7 @@ fn key(random: &mut Random, keys: u64) -> Bytes {
     format!("key-{}", random.below(keys)).into()
 }
 
-/// Half reads, half puts of values of their own.
+/// Half reads, half puts of unique values.
 fn reads_and_puts(keys: u64) -> impl Fn(&mut Random, u64) -> Input {
     move |random, number| {
         let key = key(random, keys);
@@ -98,7 +98,7 @@ fn everything(keys: u64) -> impl Fn(&mut Random, u64) -> Input {
     }
 }
 
-/// The same without deletions.
+/// Like `everything`, without deletions.
 fn all_but_deletions(keys: u64) -> impl Fn(&mut Random, u64) -> Input {
     let draw = everything(keys);
     move |random, number| match draw(random, number) {
@@ -107,7 +107,7 @@ fn all_but_deletions(keys: u64) -> impl Fn(&mut Random, u64) -> Input {
     }
 }
 
-/// Values that anybody may have written.
+/// Few distinct values, so that a read does not identify its write.
 fn few_values(keys: u64) -> impl Fn(&mut Random, u64) -> Input {
     move |random, _| {
         let key = key(random, keys);
@@ -120,7 +120,7 @@ fn few_values(keys: u64) -> impl Fn(&mut Random, u64) -> Input {
     }
 }
 
-/// The same history, but the last read of the last key finds what nobody wrote since: what an early one found.
+/// Makes the last read of the last key stale: it returns the result of an early read.
 fn spoiled(mut history: History) -> History {
     let found = |operation: &Operation<Input, Output>| match (&operation.input, operation.output())
     {

@@ -1,5 +1,5 @@
-//! All tests of the judges, in one program. [`operations`] makes histories, [`brute`] and [`oracles`] judge small ones
-//! by trying everything.
+//! All tests of the checkers, in one program. [`operations`] builds histories. [`brute`] and
+//! [`oracles`] check small ones by exhaustive search.
 
 mod brute;
 mod files;

@@ -1,4 +1,4 @@
-//! What the file of a history looks like, and what is no such file.
+//! Tests the history file format and the rejection of invalid files.
 
 use crate::operations;
 use crate::operations::{append, at_revision, cas, get, unknown, written};

@@ -11,7 +11,7 @@ fn judge(text: &str) -> Verdict {
     check(&Registers, &read(text), DEFAULT_MAX_STEPS)
 }
 
-/// Two writes at once; both are read, the later one never again by who saw the other after it.
+/// Two concurrent writes, both of which are read.
 const LINES: &str = "\
 INFO  jepsen.util - 0\t:invoke\t:write\t1
 INFO  jepsen.util - 1\t:invoke\t:write\t2
@@ -104,7 +104,7 @@ fn what_is_no_map_of_an_event_is_refused_with_its_line() {
         ("[1 2]", "no map"),
     ] {
         let error = jepsen::read(format!("{first}{line}\n").as_bytes()).expect_err(line);
-        // What is odd then is the first.
+        // In these cases, the error points at the first line.
         let is_first = ["without :key", "some values are pairs"].contains(&words);
         assert_eq!(error.line, if is_first { 1 } else { 2 }, "{line:?}: {error}");
         assert!(error.why.contains(words), "{line:?}: {error}");
@@ -123,7 +123,7 @@ fn values_nested_without_end_are_refused() {
 /// The picture is XML, and shows each operation and why it ends.
 #[test]
 fn a_violation_is_drawn() {
-    // What is read last was overwritten before.
+    // The last read returns a value that was already overwritten.
     let text = format!("{LINES}2\t:invoke\t:read\tnil\n2\t:ok\t:read\t\"<&\"\n")
         .replace("\t1\n", "\t\"a\"\n")
         .replace("\t2\n", "\t\"<&\"\n")

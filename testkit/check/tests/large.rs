@@ -12,7 +12,7 @@ use synod_kv::message::{Answer, Command, Expect, Op, Query, Response, SessionId,
 
 type History = Vec<Operation<Input, Output>>;
 
-/// What the clients do, and what is recorded of it.
+/// The settings of the clients and of the recording.
 #[derive(Clone, Copy)]
 struct Load {
     operations: u64,
@@ -20,7 +20,7 @@ struct Load {
     keys: u64,
     /// Of a million operations, those whose fate is never known; half of them take effect.
     unknown_per_million: u32,
-    /// Whether answers tell revisions.
+    /// Whether responses include revisions.
     revisions: bool,
 }
 
@@ -32,7 +32,7 @@ const USUAL: Load = Load {
     revisions: true,
 };
 
-/// What `load` leaves behind when each operation takes effect at one instant of its time.
+/// Records a history of `load` in which each operation takes effect atomically.
 fn record(seed: u64, load: Load) -> History {
     let mut random = Random::new(seed);
     let mut free_at = vec![0; load.clients as usize];
@@ -82,7 +82,7 @@ fn random_input(random: &mut Random, number: u64, keys: u64) -> Input {
     }
 }
 
-/// The store, asked in the words of the model.
+/// The real store, adapted to the model's inputs and outputs.
 struct Service {
     store: Store,
     index: u64,
@@ -195,7 +195,7 @@ fn lost_append(history: &History) -> History {
     with_found(history, place, [&tokens[..1], &tokens[2..]].concat().concat())
 }
 
-/// A get returns what was there before what an earlier get has returned.
+/// Makes a get return a value older than one that an earlier get returned.
 fn stale_read(history: &History) -> History {
     let of_one_key: Vec<_> =
         found(history).filter(|(place, _)| history[*place].input.key() == "key-0").collect();

@@ -1,5 +1,5 @@
-//! Lists, queues and ranges: the judge and an oracle agree on small histories, a planted fault is found,
-//! and a long legal history is accepted.
+//! Lists, queues and ranges: the checker agrees with an oracle on small histories, finds an
+//! injected fault, and accepts a long legal history.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{Debug, Display};
@@ -17,7 +17,7 @@ fn name(number: u64) -> Bytes {
     ["a", "b", "c", "d", "e", "f", "g", "h"][number as usize % 8].into()
 }
 
-/// Lets judge and oracle decide; whether it is legal.
+/// Asserts that checker and oracle agree, and returns whether the history is legal.
 fn agree<M: Model>(
     model: &M,
     whole: &M,
@@ -180,7 +180,7 @@ fn ranges_and_the_oracle_agree() {
     assert!(counts.iter().all(|count| *count > 2_000), "{counts:?}");
 }
 
-/// What a service answers that handles one call after the other.
+/// Generates the history of a service that handles calls sequentially.
 fn in_turn<S: Default, I, O>(
     count: u64,
     mut draw: impl FnMut(&mut Random, u64) -> I,

@@ -1,5 +1,5 @@
-//! The judge of multicast: it agrees with an oracle on small histories, and finds each planted fault by
-//! the name of the rule that it breaks.
+//! The multicast checker agrees with an oracle on small histories, and reports the violated rule
+//! for each injected fault.
 
 use std::collections::BTreeMap;
 
@@ -120,7 +120,7 @@ fn keeps(events: &[Event], rule: Rule) -> bool {
         Step::Deliver { message } => Some(message.clone()),
         Step::Send { .. } | Step::Crash => None,
     });
-    // What happened before what: in one process, and from a sending to its deliveries.
+    // Happens-before: process order, and from a send to its deliveries.
     let mut before = vec![vec![false; events.len()]; events.len()];
     for one in 0..events.len() {
         for other in one + 1..events.len() {

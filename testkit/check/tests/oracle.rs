@@ -106,7 +106,7 @@ fn unique_history(random: &mut Random) -> Vec<Operation> {
     for name in &names[..count] {
         let begin = random.below(12);
         let time = begin..=begin + random.below(7);
-        // What may be found: nothing, one value, or two in a row.
+        // A read may return nothing, one value, or two concatenated values.
         let mut value =
             (random.below(6) > 0).then(|| names[random.below(count as u64) as usize].to_owned());
         if appends && random.below(2) == 0 {

@@ -9,7 +9,7 @@ fn read(text: &str, kind: Option<Kind>) -> Result<History, synod_check::file::Re
     History::read(text.as_bytes(), Format::Synod, kind)
 }
 
-/// From when to when, what was asked, and what came back.
+/// Start time, end time, request and response.
 type Line = (u64, u64, &'static str, &'static str);
 
 fn file(model: &str, operations: &[Line]) -> String {
@@ -154,7 +154,7 @@ fn what_is_of_another_model_is_refused_with_its_line() {
     assert!(error.line == 1 && error.why.contains("register, cas, append"), "{error}");
 }
 
-/// The same events in every notation: a register is written, and then read.
+/// Returns a write and a read of a register, in every notation.
 fn notations(written: &str, found: &str) -> Vec<(&'static str, String)> {
     let events = [
         ("0", "invoke", "write", written),
@@ -258,11 +258,11 @@ fn keys_are_a_field_or_the_first_of_all_pairs() {
     assert_eq!(stale.key.as_deref(), Some("\"b\""), "of the other key");
     let operations: Vec<_> = stale.operations.iter().map(ToString::to_string).collect();
     assert_eq!(operations, ["lines 3, 4  process 1  :read \"b\" 1"]);
-    // The same with pairs, of which one answer has lost its key.
+    // Keys given as pairs, with one response missing its key.
     let pairs = keyed("nil").replace(":key \"a\", :value 1", ":value [a 1]");
     let pairs = pairs.replace(":key \"b\", :value nil}\n{", ":value [b nil]}\n{");
     assert!(judge(&pairs.replace(":key \"b\", ", "")).verdict.is_ok());
-    // A register may hold pairs: a read that asks for nothing tells.
+    // A register may hold pairs. A read without a key shows that they are not keys.
     let pair = notations("[1 2]", "[3 4]").remove(0).1;
     assert!(matches!(judge(&pair).verdict, Verdict::Illegal(_)));
 }
@@ -307,7 +307,7 @@ fn nothing_is_a_value_like_others_once_it_is_written() {
         assert!(judge(&history(asks, "nil")).verdict.is_ok(), "{asks}");
         assert!(!judge(&history(asks, "1")).verdict.is_ok(), "{asks}");
     }
-    // A store of text that is appended to says that there is nothing by empty text.
+    // A store of appendable text returns the empty string for a missing key.
     let text = |found: &str| {
         format!(
             "0 :invoke :get nil\n0 :ok :get \"\"\n0 :invoke :append \"a\"\n0 :ok :append \"a\"\n\
@@ -382,7 +382,7 @@ fn transactions_are_judged_as_strictly_serializable() {
         assert!(judged.verdict.is_ok(), "{all:?}: {:?}", judged.story);
     }
     let wrong: [&[_]; 9] = [
-        // What is stale, though each answer by itself is possible.
+        // Stale reads, although each response alone is possible.
         &[("[:append :x 1]", 1, 2), ("[:r :x nil]", 3, 4)],
         &[("[:w :x 1]", 1, 2), ("[:w :x 2]", 3, 4), ("[:r :x 1]", 5, 6)],
         // Lists in two orders, with a part in common and without.
@@ -411,7 +411,7 @@ fn transactions_are_judged_as_strictly_serializable() {
         assert!(matches!(judged.verdict, Verdict::Illegal(_)), "{all:?}: {}", judged.verdict);
         assert!(!judged.operations.is_empty() && judged.story.is_some(), "{all:?}");
     }
-    // In the order of clients alone, who comes later may miss what others did before.
+    // Under client order alone, a later client may miss earlier writes of others.
     let stale = transactions(&[("[:append :x 1]", 1, 2), ("[:r :x nil]", 3, 4)]);
     let recording = Recording::read(stale.as_bytes(), None, None).unwrap();
     assert!(recording.judge(Consistency::Sequential, 100, &mut |_| ()).verdict.is_ok());

@@ -1,4 +1,4 @@
-//! The judge of watches finds each fault that is planted, by the name of the rule that it breaks.
+//! The watch checker reports the violated rule for each injected fault.
 
 use bytes::Bytes;
 use synod_check::watch::{Broken, Event, Rule, Told, Watched, Write, check_history, check_watch};
@@ -8,7 +8,7 @@ fn event(revision: u64, key: &'static str, value: Option<&'static str>) -> Event
     Event { revision, key: key.into(), value, prev: None, is_create: false }
 }
 
-/// What happened: two keys, a transaction at revision 3, a deletion at 5.
+/// The reference history: two keys, a transaction at revision 3, a deletion at 5.
 fn history() -> Vec<Event> {
     let mut events = vec![
         event(1, "a", Some("1")),
@@ -28,7 +28,7 @@ fn history() -> Vec<Event> {
     events
 }
 
-/// A watch of everything from revision 2 on, told in batches that end with these revisions.
+/// The events from revision 2 on, in batches that end at these revisions.
 fn told(batches: &[u64]) -> Vec<Told> {
     let mut events: Vec<_> = history().into_iter().filter(|event| event.revision >= 2).collect();
     let mut told = Vec::new();
@@ -44,7 +44,7 @@ fn judged(told: Vec<Told>) -> Result<(), Rule> {
     check_watch(&history(), &watched).map_err(|broken: Broken| broken.rule)
 }
 
-/// The same watch, with a fault planted in what it was told.
+/// Checks the watch after injecting `fault` into its batches.
 fn with(fault: impl FnOnce(&mut Vec<Told>)) -> Result<(), Rule> {
     let mut told = told(&[2, 4, 6]);
     fault(&mut told);

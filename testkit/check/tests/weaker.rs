@@ -1,5 +1,5 @@
-//! Weaker questions than linearizability: judge and oracle agree on small histories, and each planted
-//! fault is found. What oracles there are of causes and sessions is in `oracles`.
+//! Consistency levels weaker than linearizability: checker and oracle agree on small histories, and
+//! each injected fault is found. The causal and session oracles are in `oracles`.
 
 use crate::operations;
 use crate::oracles;
@@ -221,7 +221,7 @@ fn session_guarantees_and_the_oracle_agree() {
     }
 }
 
-/// One operation of each client after the other, with these answers.
+/// Builds a sequential history from these steps and responses.
 fn story(steps: &[(u64, &str, &str, Option<&str>)]) -> Vec<operations::Operation> {
     let step = |(number, (client, asks, key, value)): (usize, &(u64, &str, &str, Option<&str>))| {
         let (key, value) =
@@ -285,7 +285,7 @@ fn each_broken_session_guarantee_is_told_by_its_name() {
     broken(&[wrote, (1, "get", "x", None)], Guarantee::ReadYourWrites, "read your writes");
     let back = [wrote, (2, "get", "x", Some("a")), (2, "get", "x", None)];
     broken(&back, Guarantee::MonotonicReads, "monotonic reads");
-    // Who found a overwrote it with b, and somebody found b before a.
+    // A client that read a overwrote it with b, and another read b before a.
     let follows = [
         wrote,
         (2, "get", "x", Some("a")),

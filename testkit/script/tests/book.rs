@@ -172,7 +172,7 @@ expect n1 leader epoch=2 commit=3 applies=a
     rewrite::<Log>(&path, ALL()).unwrap();
 }
 
-/// The last lines that these commands say, on three nodes of which n1 leads.
+/// Returns the last output lines of these commands, on three nodes led by n1.
 fn said(commands: &str) -> String {
     let text = format!("nodes 3\nquiet tick n1 election\nquiet settle\n\n{commands}\n");
     let (_folder, path) = file(&text);
@@ -181,7 +181,7 @@ fn said(commands: &str) -> String {
     text.rsplit("----\n").next().expect("a last part").to_owned()
 }
 
-/// How often n1 speaks to this node, and how much of it is lost.
+/// Counts the heartbeats from n1 to this node, and those lost.
 fn spoken(said: &str, to: &str) -> (usize, usize) {
     let lines = said.lines().filter(|line| line.starts_with(&format!("n1 -> {to} Heartbeat")));
     let lines: Vec<_> = lines.collect();

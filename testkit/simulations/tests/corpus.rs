@@ -1,13 +1,15 @@
-//! Small runs that failed once, in `corpus/`: each is the log of the decisions that were left when a failure was
-//! shrunk, and says how it ended.
+//! Replays the shrunk failures in `corpus/`. Each file is a log of random decisions, with the
+//! verdict that it produced.
 //!
-//! A log with a rule taken out is a *canary*: it must still end as it did, and break nothing once the rule is back. A
-//! log with all rules in is of a bug that was mended: it must break nothing.
+//! A log with a disabled rule is a *canary*: it must still produce its verdict, and break nothing
+//! once the rule is restored. A log with all rules enabled records a fixed bug: it must break
+//! nothing.
 //!
-//! A log rots when draws move: the run that it stands for is another one then. A canary that has rotted is looked
-//! for anew among whole runs; the test fails only if the fault is not found at all. To have it found, shrunk and
-//! written anew: `SYNOD_REWRITE=1 cargo test -p synod-simulations --test corpus`. A log of a mended bug rots without a
-//! word: such a bug gets a story of its own, beside the log.
+//! A log goes stale when the sequence of draws changes, because it then describes another run. A
+//! stale canary is searched for again among full runs, and the test fails only if the bug is not
+//! found at all. To find, shrink and rewrite it: `SYNOD_REWRITE=1 cargo test -p synod-simulations
+//! --test corpus`. The log of a fixed bug goes stale silently, so such a bug also gets its own
+//! scenario test.
 //!
 //! To add one: `synod sim run PROTOCOL --seed S --without RULE --shrink --record FILE`.
 
@@ -78,7 +80,7 @@ fn what_was_found_once_is_found_and_what_was_mended_stays_mended() {
     }
 }
 
-/// Or a reader would believe that something is tested.
+/// Guards against a corpus that appears to test more than it does.
 #[test]
 fn the_corpus_has_canaries_of_every_engine_and_they_are_small() {
     let logs = logs();

@@ -30,7 +30,7 @@ fn zab_passes_every_scenario() {
     passes(EngineName::Zab);
 }
 
-/// Or a scenario could pass because it sees nothing.
+/// Guards against scenarios that pass because they detect nothing.
 #[test]
 fn scenarios_find_what_a_rule_prevents() {
     let planted = |rule| Planted::named(EngineName::Raft, rule).expect("a rule");

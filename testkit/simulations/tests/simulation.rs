@@ -1,5 +1,5 @@
-//! What Raft would break without, found by the store and the invariants in random runs. What every log must
-//! do is in `conformance`; `synod swarm raft --without RULE` tries any rule.
+//! Checks that random runs detect Raft with a safety rule disabled. The guarantees of every log are
+//! in `conformance`. `synod swarm raft --without RULE` tries any rule.
 
 use clap::ValueEnum;
 use synod_engines::EngineName;

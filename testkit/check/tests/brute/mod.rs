@@ -1,5 +1,4 @@
-//! An oracle that tries every order there is, and small histories for it: of a real execution, and
-//! spoiled ones.
+//! An oracle that tries every order, and a generator of small histories, both valid and corrupted.
 
 use synod_check::{Model, Operation};
 use synod_engine::Random;
@@ -36,13 +35,13 @@ where
     })
 }
 
-/// In real time.
+/// Whether `one` precedes `other` in real time.
 pub(crate) fn in_time<I, O>(one: &Operation<I, O>, other: &Operation<I, O>) -> bool {
     one.returned.as_ref().is_some_and(|returned| returned.at < other.invoked)
 }
 
-/// Of one client: who asks at the time of an answer has had it. Two that took no time at all, at the same
-/// time, are in no order.
+/// Whether `one` precedes `other` in client order. A response precedes an invocation at the same
+/// time. Two instantaneous operations at the same time are unordered.
 pub(crate) fn of_client<I, O>(one: &Operation<I, O>, other: &Operation<I, O>) -> bool {
     let has_had = |one: &Operation<I, O>, other: &Operation<I, O>| {
         one.returned.as_ref().is_some_and(|returned| returned.at <= other.invoked)

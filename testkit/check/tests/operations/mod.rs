@@ -48,12 +48,12 @@ pub(crate) fn written(revision: Option<u64>) -> Output {
     Output::Written { revision }
 }
 
-/// The same operation, of unknown fate.
+/// Removes the response of an operation.
 pub(crate) fn unknown(operation: Operation) -> Operation {
     Operation { returned: None, ..operation }
 }
 
-/// The same operation, with the revision that its answer told.
+/// Adds a revision to the response of an operation.
 pub(crate) fn at_revision(revision: u64, mut operation: Operation) -> Operation {
     match operation.returned.as_mut().map(|returned| &mut returned.output) {
         Some(Output::Value { revision: told, .. } | Output::Written { revision: told }) => {

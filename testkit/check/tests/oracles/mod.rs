@@ -91,7 +91,7 @@ impl Causal {
                 }),
                 Level::Convergent => fitting.iter().any(|total| {
                     (0..count).all(|place| {
-                        // Itself stands after all that it knows of.
+                        // The operation comes after all its causes.
                         let mut own: Vec<_> = total.to_vec();
                         own.retain(|other| *other != place);
                         own.push(place);

@@ -57,12 +57,12 @@ pub(crate) fn replay_from_decisions(engine: &str) {
     }
 }
 
-/// The judges are awake, whatever the log: a store that forgets its sessions is found out.
+/// Checks that the checkers detect a store that forgets its sessions, on any log.
 pub(crate) fn find_lost_sessions(engine: &str) {
     let runs = runs(engine);
     let planted = Planted::named(runs.of, "sessions_in_snapshot").expect("a rule");
     let runs = Runs { mix: Some(Mix::CRASHY), planted, ..runs };
-    // Nodes that refuse what others apply come to different states: reads that may be old tell.
+    // Nodes that refuse what others apply diverge, which stale reads reveal.
     let expected = ["Linearizability", "Exactly Once", "One State Per Index"];
     let told = |report: &Report| matches!(&report.verdict, Verdict::Violated(by) if expected.contains(&by.invariant));
     assert!((0..1_000).any(|seed| told(&runs.run(seed))), "it went unnoticed");
@@ -73,7 +73,7 @@ pub(crate) fn find_a_lying_disk(engine: &str) {
     assert!(found(&runs).is_some(), "a lie went unnoticed");
 }
 
-/// Nodes begin with what their last lives knew to be committed, as servers do.
+/// Nodes restart with the commit index known to their previous incarnation, as servers do.
 pub(crate) fn may_begin_where_the_last_life_had_come<L: Wired<Rules = Sound>>() {
     for seed in 0..60 {
         let mix = [Mix::CRASHY, Mix::SLOW_DISKS, Mix::DEFAULT][seed as usize % 3].clone();

@@ -1,7 +1,7 @@
-//! What every replicated log promises, told once and run on each engine: stories with one thing going
-//! wrong at a time ([`stories`]), and batches of random runs with everything going wrong ([`batches`]).
+//! The guarantees of every replicated log, written once and run on each engine: scenarios with one
+//! fault at a time ([`stories`]), and batches of random runs with all faults ([`batches`]).
 //!
-//! An engine that is added gets a line at the end of this file.
+//! To add an engine, add a line at the end of this file.
 
 #![allow(clippy::unwrap_used, reason = "a story that cannot go on has failed")]
 

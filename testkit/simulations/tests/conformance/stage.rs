@@ -1,5 +1,5 @@
-//! A cluster for a story: no faults but those of the story, a state machine that remembers lines, and
-//! somebody who asks one thing after the other.
+//! A cluster for scenarios: only scripted faults, a state machine that stores lines, and one
+//! client.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use synod_simulations::sim::newborn;
 
 /// Longest wait for anything, in virtual time: far beyond what any of it takes.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How often the asker looks for something to ask.
+/// Interval at which the client checks for queued requests.
 const BEAT: Duration = Duration::from_millis(1);
 const ASKER: ClientId = ClientId(0);
 
@@ -105,12 +105,12 @@ pub(crate) struct Stage<L: Wired> {
 }
 
 impl<L: Wired<Rules = Sound>> Stage<L> {
-    /// So many founders, and spares that may join them.
+    /// Creates a cluster of founding members, and spares that may join them.
     pub(crate) fn new(founders: u64, spares: u64, knobs: &LogKnobs) -> Self {
         Self::within(Mix::CALM, founders, spares, knobs)
     }
 
-    /// Three founders and a spare, so far from each other that a message takes so long.
+    /// Creates three founding members and a spare, with this message delay.
     pub(crate) fn apart(delay: Duration) -> Self {
         let delay = Span { low: delay, high: delay + delay / 20 };
         Self::within(Mix { delay, ..Mix::CALM }, 3, 1, &LogKnobs::default())
@@ -129,7 +129,7 @@ impl<L: Wired<Rules = Sound>> Stage<L> {
         Self { sim: sim.with_wipes(newborn::<L>), count }
     }
 
-    /// Three founders with the default knobs.
+    /// Creates three founding members with the default settings.
     pub(crate) fn of_three() -> Self {
         Self::new(3, 0, &LogKnobs::default())
     }
@@ -158,14 +158,14 @@ impl<L: Wired<Rules = Sound>> Stage<L> {
         }
     }
 
-    /// Nothing that must always hold was broken.
+    /// Asserts that no invariant was violated.
     #[track_caller]
     pub(crate) fn check(&self) {
         let verdict = self.sim.report().verdict;
         assert!(verdict.is_sound(), "{verdict}");
     }
 
-    /// Who leads, among these, and knows it of itself.
+    /// Returns a node among these that considers itself leader.
     fn leader_among(&self, nodes: &[NodeId]) -> Option<NodeId> {
         let all = nodes.iter().filter_map(|node| Some(self.sim.engine(*node)?.status()));
         let leaders = all.filter(|status| status.role == Role::Leader);
@@ -193,7 +193,7 @@ impl<L: Wired<Rules = Sound>> Stage<L> {
         self.leader_of(&all)
     }
 
-    /// How a node is known.
+    /// The contact details of a node.
     pub(crate) fn contact(&self, node: NodeId) -> Contact {
         self.sim.workload().contacts[&node].clone()
     }
@@ -211,7 +211,7 @@ impl<L: Wired<Rules = Sound>> Stage<L> {
         self.ask(node, Call::Write(Bytes::from(line.into())))
     }
 
-    /// What came back so far.
+    /// The response to a request, if it has arrived.
     pub(crate) fn answer(&self, ticket: Ticket) -> Option<&Told> {
         self.sim.workload().answers.get(&ticket)
     }
@@ -231,7 +231,7 @@ impl<L: Wired<Rules = Sound>> Stage<L> {
         assert!(matches!(told, Answer::Written(Outcome::Done(_))), "{told:?}");
     }
 
-    /// What a linearizable read finds at a node, where it must succeed in the end.
+    /// Returns the result of a linearizable read at a node, which must eventually succeed.
     #[track_caller]
     pub(crate) fn read(&mut self, node: NodeId) -> Vec<String> {
         let end = self.sim.now() + PATIENCE;

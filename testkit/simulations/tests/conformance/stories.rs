@@ -1,4 +1,4 @@
-//! One thing goes wrong at a time, and what must become of it.
+//! Scenarios with one fault at a time.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub(crate) fn a_write_is_read_at_every_member<L: Wired<Rules = Sound>>() {
     assert_eq!(stage.read(leader), lines(10));
 }
 
-/// One way; a round trip takes longer than a heartbeat, of which the default is 50 ms.
+/// The one-way delay. A round trip takes longer than the default heartbeat interval of 50 ms.
 const FAR: Duration = Duration::from_millis(40);
 
 pub(crate) fn who_is_far_away_serves_reads<L: Wired<Rules = Sound>>() {
@@ -55,7 +55,7 @@ pub(crate) fn who_is_far_away_serves_reads<L: Wired<Rules = Sound>>() {
     assert_eq!(stage.status(leader).epoch, epoch, "distance alone costs no leadership");
 }
 
-/// Something is always under way to it.
+/// Entries are always in flight to the distant node.
 pub(crate) fn who_is_far_away_becomes_a_voter_while_others_write<L: Wired<Rules = Sound>>() {
     let mut stage = Stage::<L>::apart(FAR);
     let (leader, newcomer) = (stage.settle(), NodeId(4));
@@ -190,7 +190,7 @@ pub(crate) fn who_comes_late_gets_a_snapshot<L: Wired<Rules = Sound>>() {
 }
 
 pub(crate) fn a_member_that_was_down_catches_up_from_the_log<L: Wired<Rules = Sound>>() {
-    // What is not in memory any more is read from disk.
+    // Entries that are no longer in memory are read from disk.
     let knobs = LogKnobs { max_cached_log_bytes: Some(0), ..LogKnobs::default() };
     let mut stage = Stage::<L>::new(3, 0, &knobs);
     let leader = stage.settle();
@@ -277,7 +277,7 @@ pub(crate) fn what_cannot_be_is_refused<L: Wired<Rules = Sound>>() {
     assert_eq!(stage.answered(elsewhere), Answer::Changed(Outcome::Refused(refusal)));
 }
 
-/// What is not committed is bounded: proposals beyond it are refused, and those who were taken end.
+/// Uncommitted data is bounded. Proposals beyond the limit are refused, and accepted ones end.
 pub(crate) fn a_leader_alone_refuses_what_it_cannot_keep<L: Wired<Rules = Sound>>() {
     let (max_command_bytes, max_uncommitted_bytes) = (Some(1_000), Some(4_000));
     let knobs = LogKnobs { max_command_bytes, max_uncommitted_bytes, ..LogKnobs::default() };
