@@ -8,10 +8,8 @@
 //!
 //! - An operation that changes nothing and may come next is appended immediately.
 //! - An operation with an unknown outcome directly precedes one that needs it. The branch is pruned
-//!   if
-//!   the next operation could equally come first, or cancels the unknown one. Such a step is
-//!   memoized
-//!   together with the previous state, which determines what may follow.
+//!   if the next operation could equally come first, or cancels the unknown one. Such a step is
+//!   memoized together with the previous state, which determines what may follow.
 //!
 //! If the values identify the write that each read observed, a write is placed only after all reads
 //! of the version that it overwrites. Writes known to be consecutive are placed consecutively.

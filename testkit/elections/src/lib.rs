@@ -1,8 +1,7 @@
 //! The cost of elections, measured in the simulator on lossless links.
 //!
 //! - [`CASES`]: the number of messages of each election, compared with theory. Each election has a
-//!   module
-//!   that counts them; [`logs`] covers the replicated logs.
+//!   module that counts them; [`logs`] covers the replicated logs.
 //! - [`SUCCESSIONS`]: the time to replace a crashed leader.
 //! - [`downtime`]: that time for Raft by election timeout, as in figure 16 of its paper.
 //!

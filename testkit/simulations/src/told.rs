@@ -25,7 +25,7 @@ pub struct Rows {
 pub struct Teller {
     /// The name under which `synod` is invoked.
     pub program: &'static str,
-    /// Its version.
+    /// The program's version.
     pub version: &'static str,
 }
 
@@ -85,8 +85,8 @@ pub struct Small {
 }
 
 impl Small {
-    /// Makes the failure of `log` small, for no longer than this or until `goes_on` says no; `None` if its replay
-    /// ends otherwise.
+    /// Shrinks the failure of `log` and writes it to `file`. Stops after `time` or when `goes_on`
+    /// returns `false`. Returns `None` if the replay does not reproduce the failure.
     ///
     /// # Errors
     /// If `file` cannot be written.

@@ -78,7 +78,7 @@ impl Setting {
             sync: exactly(self.sync),
             ..Mix::CALM
         };
-        // Draws that are not there are 0: a sync takes as long as it says.
+        // Missing draws are 0, so a sync takes exactly its configured time.
         let calmest = Decisions { seed: self.seed, ..Decisions::default() };
         let chance = if self.batches { Chance::Drawn } else { Chance::Replayed(calmest) };
         let (seed, transport) = (self.seed, self.transport);

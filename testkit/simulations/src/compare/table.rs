@@ -11,7 +11,7 @@ pub struct Table {
     pub title: &'static str,
     /// The names of its columns.
     pub columns: Vec<String>,
-    /// Its rows.
+    /// The cells of each row.
     pub rows: Vec<Vec<String>>,
 }
 
@@ -22,7 +22,7 @@ impl Table {
         Self { title, columns, rows: Vec::new() }
     }
 
-    /// Its rows as objects: numbers are numbers, a time in units of the network and the disk is their counts.
+    /// The rows as JSON objects. A time such as `2 D + S` becomes counts of delays and syncs.
     #[must_use]
     pub fn as_json(&self) -> Value {
         let keys: Vec<String> = self.columns.iter().map(|column| key(column)).collect();

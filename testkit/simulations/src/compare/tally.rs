@@ -20,7 +20,7 @@ pub(super) struct Tally {
 pub(super) struct Spent {
     /// Messages from node to node, each counted where it left.
     pub(super) messages: u64,
-    /// Their bytes as the runtime writes them, without the frames that share them.
+    /// Encoded size of the messages, excluding the shared frames.
     pub(super) bytes: u64,
     /// Syncs of all disks.
     pub(super) syncs: u64,

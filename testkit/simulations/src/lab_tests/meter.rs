@@ -8,7 +8,7 @@ use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, To, V
 pub(super) struct Sent {
     /// Messages that left for another node.
     pub(super) messages: u64,
-    /// Their bytes.
+    /// Encoded size of those messages.
     pub(super) bytes: u64,
 }
 

@@ -28,7 +28,7 @@ pub(super) const ONLOOKER: ClientId = ClientId(u32::MAX - 2);
 pub(super) struct Stale {
     /// By key and the revision of its last change.
     values: BTreeMap<(Bytes, Revision), Bytes>,
-    /// The revision of the store at each index that was told: the same wherever one asks.
+    /// The store's revision at each observed index, which must be equal on all nodes.
     revisions: BTreeMap<Index, Revision>,
     /// The node and key of each pending call.
     calls: BTreeMap<u64, (NodeId, Bytes)>,
