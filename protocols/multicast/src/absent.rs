@@ -1,22 +1,24 @@
-//! Who might be a member and is none: called ever more rarely, and never forgotten.
+//! Nodes outside the view that may join it. They are contacted ever more rarely, and never
+//! forgotten.
 //!
-//! The pause between two calls is an eighth of the time that somebody is away. So a partition heals soon after it ended,
-//! and a member that never comes back costs twenty calls in the first day and a hundred in its first million years.
+//! The pause between two attempts is an eighth of the time that the node has been absent. A
+//! partition therefore heals soon after it ends, and a node that never returns costs about a
+//! hundred messages on the first day and a few per day after that.
 
 use alloc::collections::BTreeMap;
 
 use synod_engine::NodeId;
 
-/// Calls come at least this many heartbeats apart.
+/// Minimum pause between two attempts to contact a node, in heartbeats.
 const LEAST_PAUSE: u64 = 2;
 
-/// This part of the time since it was last a member passes between two calls.
+/// The pause between two attempts is the node's time of absence divided by this number.
 const PATIENCE: u64 = 8;
 
-/// So many are remembered.
+/// Maximum number of absent nodes that are tracked.
 const MOST: usize = 256;
 
-/// The nodes that are called, and the count of heartbeats that tells when.
+/// The nodes to contact, and the heartbeat count that schedules the attempts.
 #[derive(Clone, Hash)]
 pub(crate) struct Absent {
     nodes: BTreeMap<NodeId, Away>,
@@ -35,7 +37,7 @@ impl Absent {
         Self { nodes: nodes.collect(), beats: 0 }
     }
 
-    /// It is a member no more.
+    /// Adds a node that dropped out of the view.
     pub(crate) fn add(&mut self, node: NodeId) {
         if self.nodes.len() < MOST {
             let now = self.beats;
@@ -43,7 +45,7 @@ impl Absent {
         }
     }
 
-    /// It is a member, or has left for good.
+    /// Removes a node that is a member again.
     pub(crate) fn remove(&mut self, node: NodeId) {
         self.nodes.remove(&node);
     }
@@ -52,7 +54,7 @@ impl Absent {
         self.nodes.contains_key(&node)
     }
 
-    /// A heartbeat passes: whom to call now.
+    /// Counts a heartbeat. Returns the nodes to contact now.
     pub(crate) fn beat(&mut self) -> impl Iterator<Item = NodeId> {
         self.beats += 1;
         let now = self.beats;

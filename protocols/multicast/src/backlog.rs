@@ -1,4 +1,4 @@
-//! What the local user wants to say and is not sent yet.
+//! The queue of the local user's messages that are not sent yet.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -9,16 +9,16 @@ use synod_engine::Token;
 use crate::packet::{LENGTH_BYTES, join};
 use crate::{Event, Order, Part};
 
-/// Messages in the order in which they were asked for.
+/// Unsent messages, in request order.
 #[derive(Clone, Default, Hash)]
 pub(crate) struct Backlog {
     waiting: VecDeque<Waiting>,
     size_bytes: usize,
-    /// What of the first one is sent, in pieces.
+    /// Bytes of the first message that are already sent as fragments.
     sent_bytes: usize,
-    /// How many messages were sent in this life.
+    /// Number of messages sent in this incarnation.
     sent: u64,
-    /// What is to be told of the past, before anything else.
+    /// Catch-up messages, which are sent before all others.
     past: VecDeque<Bytes>,
 }
 
@@ -30,10 +30,10 @@ pub(crate) struct Waiting {
     pub(crate) payload: Bytes,
 }
 
-/// The number of the message that tells of the past, which is no message of its sender.
+/// The message number that marks a catch-up message. User messages are numbered from 1.
 pub(crate) const PAST: u64 = 0;
 
-/// What goes into one packet.
+/// The content of one packet.
 pub(crate) struct Content {
     pub(crate) first: u64,
     pub(crate) part: Part,
@@ -41,7 +41,7 @@ pub(crate) struct Content {
 }
 
 impl Backlog {
-    /// How many bytes wait.
+    /// Total size of the queued payloads.
     pub(crate) fn size_bytes(&self) -> usize {
         self.size_bytes
     }
@@ -55,7 +55,8 @@ impl Backlog {
         self.waiting.push_back(waiting);
     }
 
-    /// The next view begins. What was sent of a message in pieces is of no use in it. This is to be told of the past.
+    /// Begins the next view and queues its catch-up messages, `past`. A partly sent message
+    /// restarts from its first byte.
     pub(crate) fn begin_again(&mut self, past: Vec<Bytes>) {
         (self.sent_bytes, self.past) = (0, past.into());
     }
@@ -68,7 +69,8 @@ impl Backlog {
         self.waiting.front().map(|first| (first.order, first.uniform))
     }
 
-    /// Takes as much as fits into these bytes, all of one kind; says which messages are on their way with it.
+    /// Takes as many messages of one kind as fit into `room_bytes`. Adds a `Sent` event to `out`
+    /// for each completed one.
     pub(crate) fn take(&mut self, room_bytes: usize, out: &mut Vec<Event>) -> Option<Content> {
         if let Some(past) = self.past.front().cloned() {
             let (part, bytes) = self.cut(&past, room_bytes);
@@ -104,13 +106,13 @@ impl Backlog {
         Some(Content { first, part, bytes })
     }
 
-    /// Gives up what waits; the token of each message.
+    /// Drops all queued messages and returns their tokens.
     pub(crate) fn give_up(&mut self) -> impl Iterator<Item = Token> {
         (self.size_bytes, self.sent_bytes) = (0, 0);
         self.waiting.drain(..).map(|waiting| waiting.token)
     }
 
-    /// The next piece of a message, or all of it.
+    /// Returns the next fragment of a message, or the whole message if it fits.
     fn cut(&mut self, payload: &Bytes, room_bytes: usize) -> (Part, Bytes) {
         let begin = self.sent_bytes;
         if payload.len() - begin > room_bytes {

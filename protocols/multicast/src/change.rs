@@ -1,8 +1,10 @@
-//! From one view to the next: who is to be in it, and what each of them has of the last one.
+//! The state of a view change: the members of the next view, and the packets that each has from its
+//! old view.
 //!
-//! Whoever proposes a view sends its own flush to all who are to be in it; who hears of it joins with one. When a node
-//! has everybody's, it knows what anybody has of its present view, and asks for what it lacks. Who lacks nothing is
-//! ready; when all are, the next view begins. One who hears somebody speak in it knows that all were.
+//! The proposer sends its flush to all members of the next view, and each receiver joins by sending
+//! its own. A node that has all flushes knows which packets of its current view exist, and requests
+//! those that it lacks. A node that lacks none is ready. The next view begins when all are ready.
+//! Any message sent in the next view proves that they were.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -12,23 +14,23 @@ use synod_engine::NodeId;
 
 use crate::{Flush, Member, Runs, ViewId};
 
-/// The next view, as far as it has come.
+/// A view change in progress.
 #[derive(Clone, Hash)]
 pub(crate) struct Change {
     pub(crate) next: ViewId,
     pub(crate) members: Arc<[Member]>,
-    /// The place of this node in it.
+    /// This node's index in the next view.
     pub(crate) own: usize,
-    /// What each said last.
+    /// The latest flush of each member.
     flushes: Vec<Option<Arc<Flush>>>,
-    /// Heartbeats since it began.
+    /// Heartbeats since the change began.
     pub(crate) age: u32,
-    /// Whether it is known what there is of the last view.
+    /// Whether all flushes have arrived, which fixes the set of packets of the old view.
     pub(crate) is_closed: bool,
 }
 
 impl Change {
-    /// A view that this node joins, with its own flush. `None` if it is not to be in it.
+    /// Starts a change with this node's own flush. `None` if this node is not in the next view.
     pub(crate) fn new(flush: Flush, me: Member) -> Option<Self> {
         let own = flush.members.binary_search(&me).ok()?;
         let mut flushes = alloc::vec![None; flush.members.len()];
@@ -41,7 +43,7 @@ impl Change {
         self.members.binary_search_by_key(&node, |member| member.node).ok()
     }
 
-    /// Takes in what a member says, unless it said more before.
+    /// Stores a member's flush, unless the stored one shows more progress.
     pub(crate) fn hear(&mut self, place: usize, flush: Arc<Flush>) {
         let weight = |flush: &Flush| (flush.is_ready, flush.heard.count_ones());
         let last = self.flushes[place].as_deref().map(weight);
@@ -50,7 +52,7 @@ impl Change {
         }
     }
 
-    /// What this node says now.
+    /// Updates and returns this node's own flush.
     pub(crate) fn speak(&mut self, is_ready: bool) -> Option<Arc<Flush>> {
         let heard = self.heard();
         let own = self.flushes[self.own].as_mut()?;
@@ -61,7 +63,7 @@ impl Change {
         Some(own.clone())
     }
 
-    /// A bit for each who was heard.
+    /// A bit for each member whose flush has arrived.
     fn heard(&self) -> u32 {
         let places = self.flushes.iter().enumerate().filter(|(_, flush)| flush.is_some());
         places.map(|(place, _)| 1 << place).sum()
@@ -71,7 +73,7 @@ impl Change {
         self.flushes.iter().all(Option::is_some)
     }
 
-    /// Whether this node has said that it is ready.
+    /// Whether this node has declared itself ready.
     pub(crate) fn is_ready(&self) -> bool {
         self.flushes[self.own].as_ref().is_some_and(|own| own.is_ready)
     }
@@ -80,7 +82,7 @@ impl Change {
         self.flushes.iter().all(|flush| flush.as_ref().is_some_and(|flush| flush.is_ready))
     }
 
-    /// Those who come from the same view, this node among them.
+    /// The members that come from `view`, with their flushes.
     fn fellows(&self, view: ViewId) -> impl Iterator<Item = (NodeId, &Flush)> {
         let flushes = self.members.iter().zip(&self.flushes);
         let flushes = flushes.filter_map(|(member, flush)| Some((member.node, flush.as_deref()?)));
@@ -104,12 +106,13 @@ impl Change {
         if firsts.len() > 1 { firsts.into_values().collect() } else { BTreeSet::new() }
     }
 
-    /// What any of them has of the packets of this member of the last view.
+    /// The reports, by members that come from `view`, of which packets they have from its member
+    /// `of`.
     pub(crate) fn reports(&self, view: ViewId, of: usize) -> Vec<&Runs> {
         self.fellows(view).filter_map(|(_, flush)| flush.have.get(of)).collect()
     }
 
-    /// One who has this packet; another at each turn.
+    /// Picks another member that has this packet. Successive values of `turn` rotate through them.
     pub(crate) fn holder(&self, view: ViewId, of: usize, number: u64, turn: u32) -> Option<NodeId> {
         let own = self.members[self.own].node;
         let has = |flush: &Flush| {
@@ -120,7 +123,7 @@ impl Change {
         holders.get(turn as usize % holders.len().max(1)).copied()
     }
 
-    /// Some members, this one among them, who all hear each other.
+    /// A subset of the members, including this node, that have all received each other's flushes.
     pub(crate) fn connected(&self) -> Vec<Member> {
         let hears = |one: usize, other: usize| {
             one == other || self.flushes[one].as_ref().is_some_and(|it| it.heard >> other & 1 == 1)
@@ -156,7 +159,7 @@ mod tests {
             is_ready: false,
         };
         let mut change = Change::new(flush(1), members[0]).expect("a member");
-        // The third and the fourth do not hear each other.
+        // The third and the fourth member cannot reach each other.
         for (place, heard) in [(1, 0b1111), (2, 0b0111), (3, 0b1011)] {
             change.hear(place, Arc::new(flush(heard)));
         }

@@ -1,4 +1,4 @@
-//! Every knob of a member.
+//! The settings of a member.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -6,85 +6,93 @@ use core::time::Duration;
 
 use synod_engine::{ConfigError, NodeId, Sound};
 
-/// Bytes of a message that carries a packet beyond what the packet contains, at most.
+/// Maximum overhead of a message that carries a packet, in bytes.
 pub(crate) const HEADER_BYTES: usize = 72;
 
-/// Bytes of one cause or one range in a packet, at most.
+/// Maximum size of one cause or one range in a packet, in bytes.
 pub(crate) const ENTRY_BYTES: usize = 8;
 
-/// Bytes that a member takes in a message about a new view, at most.
+/// Maximum size of one member of the next view in a flush, in bytes.
 const MEMBER_BYTES: usize = 20;
 
-/// Bytes of what is said there of a member of the last view, at most, without gaps.
+/// Maximum size of a flush's report on one member of the old view, without gaps, in bytes.
 const STREAM_BYTES: usize = 8;
 
-/// Bytes of a gap in what a member has of another's packets, at most.
+/// Maximum size of one gap in a list of packet numbers, in bytes.
 const GAP_BYTES: usize = 4;
 
-/// Who takes part, and how. What is said to be the same on all members must be.
+/// The settings of a member. Some must be equal on all members, as noted.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
     /// This node.
     pub node: NodeId,
-    /// Whom this node calls: all of a fixed group, or any one member of an open one, who tells of the others.
-    /// Those that do not run cost next to nothing. This node itself may be among them.
+    /// The nodes to contact: all members of a fixed group, or any one member of an open group,
+    /// which introduces the others. Nodes that are down cost almost nothing. The list may include
+    /// this node.
     pub members: Arc<[NodeId]>,
-    /// A member shows this often that it is there. A new sequencer takes about five of these.
+    /// Interval between heartbeats. Replacing a failed sequencer takes about five intervals.
     pub heartbeat_ms: u64,
-    /// Who is silent for so many heartbeats is left behind; more, if it was heard as rarely before.
+    /// Heartbeats of silence after which a member is removed. The timeout grows for a member that
+    /// had long silences before.
     pub silent_heartbeats: u32,
-    /// A smaller view sends nothing: what is cast waits. 1 lets every side of a partition go on by itself; a
-    /// majority of all members lets one side go on at most. The same on all members.
+    /// Minimum view size for sending. In a smaller view, messages stay queued. With 1, every side
+    /// of a partition continues. With a majority of all members, at most one side does. Must be
+    /// equal on all members.
     pub min_members: usize,
-    /// No view grows beyond this.
+    /// Maximum number of members in a view.
     pub max_members: usize,
-    /// No message is longer than this as bytes. Below what passes everywhere in one packet: 1280 bytes with
-    /// the headers of IPv6 and of the transport.
+    /// Maximum size of an encoded message. The default fits into 1280 bytes with the IPv6 and
+    /// transport headers, so it needs no IP fragmentation.
     pub max_message_bytes: usize,
-    /// A longer payload is refused. One that does not fit in a message travels in pieces.
+    /// Maximum size of a payload; a larger one is refused. A payload that does not fit in one
+    /// message is fragmented.
     pub max_payload_bytes: usize,
-    /// Payloads that may wait until they are sent. Beyond it, more are refused.
+    /// Maximum total size of the payloads that wait to be sent. Further payloads are refused.
     pub max_backlog_bytes: usize,
-    /// So many packets of a member may be under way, not acknowledged by everybody; which bounds what the
-    /// others remember of it. The same on all members.
+    /// Maximum number of a member's packets in flight, that is, not acknowledged by all members.
+    /// This bounds the memory that the others use for them. Must be equal on all members.
     pub window_packets: u64,
-    /// Whether one datagram reaches all (IP multicast). Then repairs go to all, and large groups ask for them
-    /// one at a time; else whoever misses something asks at once and is answered alone.
+    /// Whether one datagram reaches all members (IP multicast). If so, large groups stagger their
+    /// repair requests and send repairs to all. Otherwise a member requests a missing packet at
+    /// once and gets its own reply.
     pub is_shared: bool,
-    /// Whether every batch is acknowledged at once, and sent again if it is not: a lost last message is found
-    /// within two round trips instead of a heartbeat, at the price of a datagram per member and batch.
+    /// Whether every batch is acknowledged at once, and retransmitted if it is not. The loss of a
+    /// last message is then detected within two round trips instead of a heartbeat. Costs one
+    /// datagram per member and batch.
     pub acks_at_once: bool,
-    /// While a member loses more of all packets than this, parity packets are sent; with 100 never. Below the
-    /// default, few packets wait for a repair anyway.
+    /// Parity packets are sent while some member's packet loss exceeds this value. 100 disables
+    /// them. Below the default, few packets wait for a repair anyway.
     pub parity_above_percent: u8,
-    /// A member for which the others wait this long is slow.
+    /// A member counts as slow after it has held up the others for this long.
     pub slow_ms: u64,
-    /// What becomes of a slow member.
+    /// The policy for slow members.
     pub slow: Slow,
-    /// So many of the last messages are told to those who come later, or come back. The same on all members.
+    /// Number of recent messages that are replayed to members that join late or return. Must be
+    /// equal on all members.
     pub past_messages: usize,
-    /// The rules it keeps.
+    /// The safety rules in force.
     pub rules: R,
 }
 
-/// What becomes of a member that is too slow.
+/// The policy for a member that is too slow.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Slow {
-    /// The others wait for it.
+    /// The other members wait for the slow one.
     Wait,
-    /// The others go on without it. It may come back, and misses what was said meanwhile.
+    /// The other members remove the slow one. It may rejoin, and misses the messages sent in
+    /// between.
     Leave,
 }
 
 impl Config<Sound> {
-    /// The defaults for `node`, which calls these members.
+    /// The default settings for `node`, which contacts `members`.
     pub fn new(node: NodeId, members: impl IntoIterator<Item = NodeId>) -> Self {
         Self::with_rules(node, members, Sound)
     }
 }
 
 impl<R> Config<R> {
-    /// The defaults for `node`, which calls these members, keeping `rules`.
+    /// The default settings for `node`, which contacts `members` and follows `rules`.
     pub fn with_rules(node: NodeId, members: impl IntoIterator<Item = NodeId>, rules: R) -> Self {
         let mut members: Vec<_> = members.into_iter().collect();
         members.sort_unstable();
@@ -110,10 +118,10 @@ impl<R> Config<R> {
         }
     }
 
-    /// Checks the knobs against each other.
+    /// Checks that the settings are consistent.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         let least_bytes =
             self.max_members * (MEMBER_BYTES + STREAM_BYTES + GAP_BYTES) + HEADER_BYTES;
@@ -137,18 +145,19 @@ impl<R> Config<R> {
         ])
     }
 
-    /// How often a member of a group of this size shows that it is there: large groups have more to hear.
+    /// The heartbeat interval for a group of this size. Large groups use a longer one to limit
+    /// traffic.
     pub(crate) fn heartbeat(&self, members: usize) -> Duration {
         Duration::from_millis(self.heartbeat_ms) * (1 + members as u32 / 16)
     }
 
-    /// How many gaps fit in a message that asks for them.
+    /// Maximum number of gaps in one repair request.
     pub(crate) fn max_runs(&self) -> usize {
         (self.max_message_bytes - HEADER_BYTES) / GAP_BYTES
     }
 
-    /// How many gaps a member of a group of this size bears in what it has of the others, so that it can name them all in
-    /// one message.
+    /// Maximum number of gaps that a member of a group of this size accepts over all streams, so
+    /// that one flush can list them all.
     pub(crate) fn max_gaps(&self, members: usize) -> usize {
         let taken = HEADER_BYTES + self.max_members * MEMBER_BYTES + members * STREAM_BYTES;
         self.max_message_bytes.saturating_sub(taken) / GAP_BYTES

@@ -1,20 +1,20 @@
-//! Who is there: each member shows it at every heartbeat, and is missed after some without.
+//! The failure detector: a member is suspected after several heartbeats without a message from it.
 //!
-//! Time is counted in this node's own heartbeats. A node that stood still has counted one at most when it goes on, and
-//! does not take the others for dead. How long a silence means something is learned from those that ended: where the
-//! network loses or delays much, it takes longer.
+//! Time is counted in this node's own heartbeats. A paused node has counted at most one when it
+//! resumes, so it does not suspect the others. The timeout adapts to earlier silences that ended:
+//! it grows on a network with much loss or delay.
 
 use alloc::collections::BTreeMap;
 
 use crate::Member;
 
-/// More silence than this is never borne: in heartbeats.
+/// Upper bound of the adaptive timeout, in heartbeats.
 const LONGEST: u32 = 100;
 
-/// After so many heartbeats, what was learned of a silence is one heartbeat less.
+/// The longest recorded silence shrinks by one heartbeat after this many heartbeats.
 const FORGETS_EVERY: u32 = 50;
 
-/// What was heard of each other member.
+/// The silence counters of each member.
 #[derive(Clone, Default, Hash)]
 pub(crate) struct Detector {
     peers: BTreeMap<Member, Peer>,
@@ -22,16 +22,16 @@ pub(crate) struct Detector {
 
 #[derive(Clone, Copy, Default, Hash)]
 struct Peer {
-    /// Heartbeats since it was heard, or expected.
+    /// Heartbeats since the peer's last message, or since `expect` reset the count.
     silent: u32,
-    /// How long it was silent before it was expected.
+    /// The peer's silence before `expect` reset the count, in heartbeats.
     missed: u32,
-    /// The longest such time that ended.
+    /// The longest silence that ended, in heartbeats.
     longest: u32,
-    /// Heartbeats since that was looked at.
+    /// Heartbeats since `longest` was last reduced.
     age: u32,
     has_left: bool,
-    /// Whether it is known to be in a later view without this node.
+    /// Whether the peer is known to be in a later view without this node.
     has_moved_on: bool,
 }
 
@@ -42,7 +42,7 @@ impl Detector {
         (peer.silent, peer.missed) = (0, 0);
     }
 
-    /// It said its last word.
+    /// Records that a member has left for good.
     pub(crate) fn left(&mut self, member: Member) {
         self.peers.entry(member).or_default().has_left = true;
     }
@@ -56,7 +56,7 @@ impl Detector {
         self.peers.get(&member).is_some_and(|peer| peer.has_left)
     }
 
-    /// These are members now, or are to be: silence counts anew.
+    /// Restarts the timeouts of the members of a new or proposed view.
     pub(crate) fn expect(&mut self, members: &[Member]) {
         for member in members {
             let peer = self.peers.entry(*member).or_default();
@@ -65,7 +65,7 @@ impl Detector {
         }
     }
 
-    /// A heartbeat passes.
+    /// Counts a heartbeat.
     pub(crate) fn beat(&mut self, members: &[Member]) {
         for member in members {
             let peer = self.peers.entry(*member).or_default();
@@ -77,7 +77,7 @@ impl Detector {
         }
     }
 
-    /// Whether it is to be left behind.
+    /// Whether a member should be removed from the view.
     pub(crate) fn is_missed(&self, member: Member, silent_heartbeats: u32) -> bool {
         self.peers.get(&member).is_some_and(|peer| {
             peer.has_left
@@ -86,7 +86,7 @@ impl Detector {
         })
     }
 
-    /// Forgets those who are none of these.
+    /// Forgets the members for which `is_known` is false.
     pub(crate) fn keep(&mut self, is_known: impl Fn(Member) -> bool) {
         self.peers.retain(|member, _| is_known(*member));
     }

@@ -1,4 +1,4 @@
-//! A view while it lasts: what each member said in it, and what of that may be delivered.
+//! The state of the current view: each member's packets, and the rules for delivering them.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -9,44 +9,47 @@ use synod_engine::{Instant, NodeId};
 use crate::stream::{Bounds, Stream, Taken};
 use crate::{Event, Member, Order, Packet, Rules, ViewId};
 
-/// The place of the member that orders.
+/// The sequencer's index in a view.
 const SEQUENCER: usize = 0;
 
 /// A view, seen by one of its members.
 #[derive(Clone, Hash)]
 pub(crate) struct Group {
     pub(crate) id: ViewId,
-    /// In the order of their ids.
+    /// Sorted by id. The other vectors use the same indexes.
     pub(crate) members: Arc<[Member]>,
-    /// The place of this node.
+    /// This node's index.
     pub(crate) own: usize,
-    /// By place.
+    /// Each member's packets.
     pub(crate) streams: Vec<Stream>,
-    /// By place, how many packets of this node that member has.
+    /// For each member, the number of this node's packets that it has acknowledged.
     pub(crate) acked: Vec<u64>,
-    /// By place, how many packets of that member this node has acknowledged; at its own, what it said that everybody has.
+    /// For each member, the number of its packets that this node has acknowledged. At this node's
+    /// own index, the stable packet number that it last announced.
     pub(crate) told: Vec<u64>,
-    /// By place, the loss that the member reported last.
+    /// For each member, the packet loss that it last reported.
     pub(crate) loss_percent: Vec<u8>,
     /// This node's last uniform packet.
     pub(crate) uniform: u64,
-    /// A packet whose way to all and back is timed, and when it was sent.
+    /// The packet whose round trip to all members is being measured, and its send time.
     pub(crate) timed: Option<(u64, Instant)>,
-    /// Who keeps the others waiting, and for how many heartbeats.
+    /// The member that holds up the others, and for how many heartbeats it has done so.
     slowest: (usize, u64),
-    /// By place, how often this node has asked for that member's packets since it had this many.
+    /// For each member, a count of its packets received, and the repair requests repeated since
+    /// that count changed.
     asked: Vec<(u64, u32)>,
-    /// By place, how far the sequencer, if it is this node, has put that member's packets in order.
+    /// For each member, the last packet that this node has ordered as the sequencer.
     ordered: Vec<u64>,
-    /// By place, the last causal packet that was delivered, and whether this node's next one has to name it.
+    /// For each member, the last causal packet delivered, and whether this node's next causal
+    /// packet must list it.
     causes: Vec<(u64, bool)>,
-    /// The sequencer's packets are read up to this one.
+    /// The last packet of the sequencer whose ranges were read.
     read: u64,
-    /// What comes next in total order.
+    /// The ranges that come next in the total order.
     agreed: VecDeque<Range>,
     /// The number of total-order packets that were delivered.
     total_count: u64,
-    /// By place, the last total-order packet that was delivered.
+    /// For each member, the last total-order packet delivered.
     last_total: Vec<u64>,
 }
 
@@ -55,12 +58,12 @@ pub(crate) struct Group {
 struct Range {
     of: usize,
     through: u64,
-    /// The sequencer's packet that says so.
+    /// The sequencer's packet that announced this range.
     said_in: u64,
 }
 
 impl Group {
-    /// A view that begins. It comes after another, if it is not a node's first.
+    /// Begins a view. `last` is the previous view, if there is one.
     pub(crate) fn new(id: ViewId, members: Arc<[Member]>, own: usize, last: Option<&Self>) -> Self {
         let told = |member: &Member| {
             let last = last?;
@@ -91,23 +94,23 @@ impl Group {
         }
     }
 
-    /// The place of a member.
+    /// A member's index in the view.
     pub(crate) fn place(&self, node: NodeId) -> Option<usize> {
         self.members.binary_search_by_key(&node, |member| member.node).ok()
     }
 
-    /// The places of all others.
+    /// The indexes of all other members.
     pub(crate) fn others(&self) -> impl Iterator<Item = usize> + use<> {
         let own = self.own;
         (0..self.members.len()).filter(move |place| *place != own)
     }
 
-    /// Whether this node puts messages in order, and speaks for the group to those who are not in it.
+    /// Whether this node is the sequencer, which also represents the group to nodes outside it.
     pub(crate) fn is_first(&self) -> bool {
         self.own == SEQUENCER
     }
 
-    /// What this node said.
+    /// This node's own stream.
     pub(crate) fn mine(&mut self) -> &mut Stream {
         &mut self.streams[self.own]
     }
@@ -117,12 +120,12 @@ impl Group {
         self.streams[self.own].have()
     }
 
-    /// By place, how many packets of that member are here.
+    /// For each member, the number of its packets received without a gap.
     pub(crate) fn have(&self) -> Vec<u64> {
         self.streams.iter().map(Stream::have).collect()
     }
 
-    /// This node says something more.
+    /// Appends a packet to this node's own stream.
     pub(crate) fn append(&mut self, packet: Arc<Packet>) {
         if packet.uniform {
             self.uniform = packet.number;
@@ -132,7 +135,8 @@ impl Group {
         debug_assert_eq!(taken, Taken::New, "its own packets follow each other");
     }
 
-    /// Counts how often this node asks for the packets of a member in vain.
+    /// Counts a repair request for a member's packets. Returns the number of repeats without
+    /// progress.
     pub(crate) fn turn(&mut self, of: usize) -> u32 {
         let have = self.streams[of].have();
         let (had, turn) = self.asked[of];
@@ -141,7 +145,8 @@ impl Group {
         turn
     }
 
-    /// Who has kept the others waiting for just so many heartbeats, and how far it is behind.
+    /// Counts a heartbeat. Returns the slowest member's index and its lag in packets, once it has
+    /// held up the others for exactly `heartbeats`.
     pub(crate) fn hold_up(&mut self, window_packets: u64, heartbeats: u64) -> Option<(usize, u64)> {
         let sent = self.sent();
         let others = self.acked.iter().enumerate().filter(|(place, _)| *place != self.own);
@@ -154,15 +159,15 @@ impl Group {
         (self.slowest.1 == heartbeats.max(1)).then_some((slowest, sent - acked))
     }
 
-    /// Everybody has what the slowest has.
+    /// Sets this node's stable packet number to the lowest acknowledgement.
     pub(crate) fn settle(&mut self) {
         let sent = self.sent();
         let others = self.acked.iter().enumerate().filter(|(place, _)| *place != self.own);
         self.streams[self.own].stable = others.map(|(_, acked)| *acked).min().unwrap_or(sent);
     }
 
-    /// What the sequencer says next: how far each other member's messages are in order now, and whether a uniform one
-    /// is among them.
+    /// On the sequencer, orders the newly received packets of the other members. Returns the ranges
+    /// to announce, and whether they contain a uniform message.
     pub(crate) fn put_in_order(&mut self) -> (Vec<(u8, u64)>, bool) {
         let (mut ranges, mut is_uniform) = (Vec::new(), false);
         if self.own != SEQUENCER {
@@ -178,7 +183,8 @@ impl Group {
         (ranges, is_uniform)
     }
 
-    /// Whether everybody has the causal messages that this node has delivered: what rests on them can be uniform then.
+    /// Whether all members have the causal messages that this node has delivered. Only then can a
+    /// message that depends on them be uniform.
     pub(crate) fn is_past_stable(&self) -> bool {
         self.others().all(|place| self.causes[place].0 <= self.streams[place].stable)
     }
@@ -198,7 +204,8 @@ impl Group {
         causes.collect()
     }
 
-    /// Delivers what may be delivered. When the view ends, what is here is all that there will be.
+    /// Delivers all deliverable messages. `is_last` means that the view ends and no more packets
+    /// will arrive.
     pub(crate) fn deliver<R: Rules>(&mut self, rules: R, is_last: bool, out: &mut Vec<Event>) {
         let waits = !is_last && rules.uniform_waits_for_all();
         for (stream, member) in self.streams.iter_mut().zip(&*self.members) {
@@ -216,7 +223,7 @@ impl Group {
         self.streams.iter_mut().for_each(Stream::forget);
     }
 
-    /// Delivers what has all of its causes; whether there was any.
+    /// Delivers the causal packets whose causes are delivered. Returns whether there were any.
     fn deliver_causal<R: Rules>(&mut self, rules: R, waits: bool, out: &mut Vec<Event>) -> bool {
         let mut has_moved = false;
         for place in 0..self.streams.len() {
@@ -238,7 +245,8 @@ impl Group {
         has_moved
     }
 
-    /// Reads what the sequencer says. Its own messages are in order where they stand.
+    /// Reads the ranges in the sequencer's new packets. Its own messages are ordered by their
+    /// position in its stream.
     fn read_ranges(&mut self, is_last: bool) {
         let sequencer = &self.streams[SEQUENCER];
         while self.read < sequencer.have() {
@@ -251,7 +259,8 @@ impl Group {
             self.agreed.extend(ranges.map(|(of, through)| Range { of, through, said_in }));
         }
         if is_last {
-            // What the sequencer did not come to is in order of the members, as everybody can see.
+            // Packets that the sequencer did not order follow in member order, which all members
+            // compute alike.
             let rest =
                 (0..self.streams.len()).map(|of| Range { of, through: u64::MAX, said_in: 0 });
             self.agreed.extend(rest);

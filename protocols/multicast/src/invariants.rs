@@ -1,4 +1,5 @@
-//! What must hold after every step, numbered as in the guide. What was delivered is judged at the end of a run.
+//! The invariants checked after every step, numbered as in the guide. Deliveries are checked at the
+//! end of a run.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -7,7 +8,7 @@ use synod_engine::{Effect, Invariants, Sometimes, Stepped, Violation};
 
 use crate::{Config, Multicast, Rules};
 
-/// The last invariant: what a member remembers and says has its bounds.
+/// Checks invariant 7: a member's memory and message sizes are bounded.
 #[derive(Clone, Debug, Default)]
 pub struct Bounded {
     max_message_bytes: usize,
@@ -16,7 +17,7 @@ pub struct Bounded {
 }
 
 impl Bounded {
-    /// Of members with these bounds.
+    /// Creates a checker for the bounds in `config`.
     #[must_use]
     pub fn of<R>(config: &Config<R>) -> Self {
         Self {

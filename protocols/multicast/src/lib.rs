@@ -1,62 +1,73 @@
-//! Reliable, ordered multicast: what one member of a group says reaches all, in the order that it asks for.
+//! Reliable, ordered multicast: a message from one member of a group reaches all members, in the
+//! requested order.
 //!
-//! Members say things to each other over a network that loses, repeats and reorders. Each message asks for an [`Order`]:
-//! none, that of its sender (FIFO), that of causes, or one order for all (total). It may also be *uniform*: then nobody
-//! delivers it before everybody has it, and what a member has delivered is not lost with it.
+//! The network may lose, duplicate and reorder datagrams. Each message requests an [`Order`]: none,
+//! its sender's (FIFO), causal, or one order for all members (total). A message may also be
+//! *uniform*: no member delivers it before all have it, so a delivered message survives the crash
+//! of the member that delivered it.
 //!
 //! # Roles
 //!
-//! All members are alike but for the *sequencer*, the one with the lowest id: it says in which order the messages of
-//! others come, a range at a time. The messages themselves travel once.
+//! All members are equal except the *sequencer*, the member with the lowest id. It announces the
+//! total order of the other members' messages, a range at a time. The messages themselves are sent
+//! only once.
 //!
 //! # Messages
 //!
 //! | message | from | to | meaning |
 //! |---|---|---|---|
-//! | `Data` | a member | all | a packet: some messages, and ranges of the total order if it is the sequencer's |
-//! | `Status` | a member | all, or who waits for it | how many packets I sent, and have of each member |
-//! | `Nack` | who misses packets | who sent them, or has them | send these again |
-//! | `Parity` | a member | all, while somebody loses much | rebuild any one of my last packets from the others |
-//! | `Hello` | the first of a group | somebody outside | these are my members; let us be one group |
-//! | `Flush` | all who are to be in a view | each other | this is what I have of the last one |
+//! | `Data` | a member | all | a packet: messages and, from the sequencer, ranges of the total order |
+//! | `Status` | a member | all, or one that awaits it | the number of packets sent, and received from each member |
+//! | `Nack` | a member that lacks packets | their sender, or another holder | a request to retransmit them |
+//! | `Parity` | a member | all, while loss is high | rebuilds any one of the sender's last packets from the others |
+//! | `Hello` | a group's first member | a node outside the group | the member list, and an offer to merge |
+//! | `Flush` | the members of the next view | each other | the packets that the sender has from its old view |
 //!
-//! All are datagrams, and nothing is durable: who starts again is a new member.
+//! All messages are datagrams, and no state is durable: a node that restarts is a new member.
 //!
 //! # Packets
 //!
-//! The packets of a member are numbered in each view. Who sees a gap asks for it, and whoever has the packet can answer.
-//! Each member tells how far it has those of each other; what everybody has is forgotten, and a member sends no more than a
-//! window beyond that. So memory is bounded, and who keeps the others waiting has a name ([`Event::Slow`]).
+//! A member's packets are numbered within each view. A receiver that sees a gap requests the
+//! packet, and any member that has it can reply. Each member acknowledges the packets of every
+//! other. A packet that all members have is *stable* and is discarded, and a member sends at most
+//! one window beyond its stable packets. Memory is therefore bounded, and a member that holds up
+//! the others is reported ([`Event::Slow`]).
 //!
 //! # Views
 //!
-//! A *view* is the group between two changes. Who is silent is left behind; who comes, or comes back, is taken in; either
-//! way all who go on together first give each other what any of them has of the view that ends, deliver it, and only
-//! then begin the next. So the ranges of a sequencer that died are lost only if nobody delivered by them, and its
-//! successor begins where all agree.
+//! A *view* is the membership between two changes. Silent members are removed, and new or returning
+//! nodes are added. In both cases, the members that continue together first exchange all packets
+//! that any of them has from the old view and deliver them. Only then does the next view begin. The
+//! ranges of a crashed sequencer are therefore lost only if no remaining member used them, and its
+//! successor starts from an agreed state.
 //!
-//! When the network parts, each side goes on as a view of its own, and they become one again when they hear each other;
-//! or, with [`Config::min_members`] of a majority, only one side goes on. Who comes late hears what is said from then on,
-//! and the recent past if [`Config::past_messages`] says so.
+//! In a network partition, each side continues as its own view, and the views merge when contact
+//! returns. If [`Config::min_members`] is a majority, only one side continues. A late joiner
+//! receives the messages sent after it joined, and recent ones too if [`Config::past_messages`] is
+//! set.
 //!
-//! A member can be in two consecutive views of another member and still have been elsewhere in between. The user then
-//! gets a *transitional* view first, which lists only the members that made the same step ([`Event::View`]).
+//! A member can be in two consecutive views of another member and still have been elsewhere in
+//! between. The user then gets a *transitional* view first, which lists only the members that made
+//! the same step ([`Event::View`]).
 //!
 //! # Invariants
 //!
-//! 1. **Integrity**: a message is delivered once to each, and only if it was sent.
-//! 2. **Agreement**: those who go from one view to the next together have delivered the same messages in it.
-//! 3. **Order**: among messages that ask for the same order, it is kept: FIFO and causal by each member, total by those
-//!    who go on together; and total order is causal.
-//! 4. **Uniform**: what anybody delivers of uniform messages before its view ends, all deliver who were in that view and do
-//!    not crash.
-//! 5. **Continuity**: a member that is listed in two consecutive views, and reaches the second, came from the first.
-//! 6. **Catch-up**: with [`Config::past_messages`], a message that a member lacks after a split is delivered as
-//!    [`Event::Earlier`] or counted in [`Multicast::missed`].
-//! 7. **Bounded**: a member remembers no more than three windows of each, and no message is longer than its bound.
+//! 1. **Integrity**: a message is delivered once to each member, and only if it was sent.
+//! 2. **Agreement**: members that move from one view to the next together have delivered the same
+//!    messages in it.
+//! 3. **Order**: each order holds among the messages that request it: FIFO and causal order at
+//!    every member, total order among members that continue together. Total order is also causal.
+//! 4. **Uniform**: if any member delivers a uniform message before its view ends, all members of
+//!    that view deliver it, unless they crash.
+//! 5. **Continuity**: a member that is listed in two consecutive views, and reaches the second,
+//!    came from the first.
+//! 6. **Catch-up**: with [`Config::past_messages`], a message that a member lacks after a split is
+//!    delivered as [`Event::Earlier`] or counted in [`Multicast::missed`].
+//! 7. **Bounded**: a member stores at most three windows of packets per member, and no message
+//!    exceeds the size limit.
 //!
-//! The first six are checked at the end of a simulated run, on the events of all members, in
-//! `testkit/trials`; the last is [`Bounded`].
+//! `testkit/trials` checks the first six at the end of a simulated run, on the events of all
+//! members. [`Bounded`] checks the last.
 //!
 //! # Example
 //!
@@ -79,19 +90,22 @@
 //! assert!(sim.engines().all(|(_, member)| member.counts().delivered == 1));
 //! ```
 //!
-//! # What is left out
+//! # Not implemented
 //!
-//! Codes that rebuild several packets of a block, such as Reed-Solomon. A consensus on views:
-//! without [`Config::min_members`] two sides of a partition both go on. Secrets, and members who lie.
+//! Codes that rebuild several packets of a block, such as Reed-Solomon. Consensus on views: without
+//! [`Config::min_members`], both sides of a partition continue. Encryption, and tolerance of
+//! Byzantine members.
 //!
 //! # Papers
 //!
-//! Vassos Hadzilacos and Sam Toueg, "A Modular Approach to Fault-Tolerant Broadcasts and Related Problems" (1994): what the
-//! orders mean. Kenneth Birman, André Schiper and Pat Stephenson, "Lightweight Causal and Atomic Group Multicast" (1991):
-//! causal order by counting, views with a flush. RFC 5401 (NORM's building blocks): repair by negative acknowledgement.
+//! Vassos Hadzilacos and Sam Toueg, "A Modular Approach to Fault-Tolerant Broadcasts and Related
+//! Problems" (1994): the definitions of the orders. Kenneth Birman, André Schiper and Pat
+//! Stephenson, "Lightweight Causal and Atomic Group Multicast" (1991): causal order by counting,
+//! views with a flush. RFC 5401 (NORM's building blocks): repair by negative acknowledgement.
 //!
-//! Read on: [`Config`], [`Request`], [`Event`], [`Message`], `node.rs`; then `stream.rs` and `group.rs` for what is
-//! delivered when, `membership.rs` for views, `repair.rs` and `parity.rs` for what is missing.
+//! Read on: [`Config`], [`Request`], [`Event`], [`Message`], `node.rs`; then `stream.rs` and
+//! `group.rs` for delivery, `membership.rs` for views, `repair.rs` and `parity.rs` for lost
+//! packets.
 
 #![no_std]
 

@@ -1,6 +1,7 @@
-//! Who belongs to the group: heartbeats, and how one view follows another.
+//! Group membership: heartbeats and view changes.
 //!
-//! The first member, by id, of those who hear each other proposes; the state of a proposal is in `change.rs`.
+//! Among the members that can reach each other, the one with the lowest id proposes the next view.
+//! The state of a proposal is in `change.rs`.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -12,13 +13,14 @@ use crate::group::Group;
 use crate::stream::Stream;
 use crate::{Config, Event, Flush, Hello, Member, Message, Multicast, Rules, Timer, ViewId};
 
-/// A view that is not agreed upon after so many times the silence that is borne is tried with fewer.
+/// A view change that takes more than this many failure timeouts is retried with only the connected
+/// members.
 const TRIES: u32 = 3;
 
-/// Each such attempt may take twice as long as the last, up to so many times.
+/// Maximum number of times that the timeout of a view change doubles, once per retry.
 const MOST_DOUBLINGS: u32 = 5;
 
-/// So many lives that ended are remembered.
+/// Maximum number of replaced incarnations that are remembered.
 const MOST_REPLACED: usize = 64;
 
 /// Heartbeats for which a member postpones leaving after it lost contact with others. If they are only a pause away,
@@ -26,7 +28,8 @@ const MOST_REPLACED: usize = 64;
 const LINGER_HEARTBEATS: u32 = 25;
 
 impl<R: Rules> Multicast<R> {
-    /// A heartbeat: shows that this node is there, and looks who else is.
+    /// Handles the heartbeat timer: checks for failed members and sends this node's status or
+    /// flush.
     pub(crate) fn beat(&mut self, context: &mut Context<'_, Self>) {
         let members = self.change.as_ref().map_or(&self.group.members, |change| &change.members);
         let members = members.clone();
@@ -45,7 +48,8 @@ impl<R: Rules> Multicast<R> {
         context.set_timer(Timer::Heartbeat, self.config.heartbeat(members.len()));
     }
 
-    /// Leaves behind who is missed, if it is on this node to say so.
+    /// Proposes a view without the suspected members, if this node is the first of those that
+    /// remain.
     pub(crate) fn review(&mut self, context: &mut Context<'_, Self>) {
         let members = self.change.as_ref().map_or(&self.group.members, |change| &change.members);
         let most = self.config.silent_heartbeats.max(self.min_silent_heartbeats);
@@ -60,7 +64,8 @@ impl<R: Rules> Multicast<R> {
         } else if let Some(change) = &self.change
             && change.age > most.saturating_mul(TRIES << self.attempts.min(MOST_DOUBLINGS))
         {
-            // All are heard here, and yet some are not ready: they do not hear each other. Or all takes long here.
+            // All members reach this node, yet some are not ready: they cannot reach each other, or
+            // the network is slow.
             self.attempts += 1;
             let connected = change.connected();
             self.propose(context, connected);
@@ -74,7 +79,8 @@ impl<R: Rules> Multicast<R> {
         self.join(context, next, &members.into());
     }
 
-    /// Takes part in a proposal: says what there is of the present view, and takes no more of it but what others have.
+    /// Joins a proposal and reports this node's packets of the current view. From now on, only
+    /// packets that some member reported are accepted.
     fn join(&mut self, context: &mut Context<'_, Self>, next: ViewId, members: &Arc<[Member]>) {
         let have = self.group.streams.iter().map(Stream::report).collect();
         let (view, heard, is_ready) = (self.group.id, 0, false);
@@ -87,7 +93,7 @@ impl<R: Rules> Multicast<R> {
         self.go_on(context);
     }
 
-    /// Somebody says what it has, for a view that is to come.
+    /// Handles a member's flush for a proposed view.
     pub(crate) fn flushed(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -104,7 +110,7 @@ impl<R: Rules> Multicast<R> {
         // The sender may be leaving the view that this node is about to begin. Beginning it keeps the two together.
         self.install_if_begun(context, from, flush.view);
         if *next == self.group.id {
-            // It has not heard that all were ready.
+            // The sender does not know yet that all members were ready.
             return self.say_status(context, Some(from), false);
         }
         let known = self.change.as_ref().map_or(self.group.id, |change| change.next);
@@ -121,7 +127,7 @@ impl<R: Rules> Multicast<R> {
         }
     }
 
-    /// Looks how far the next view has come.
+    /// Advances the view change, and installs the next view when all members are ready.
     pub(crate) fn go_on(&mut self, context: &mut Context<'_, Self>) {
         let Some(change) = &mut self.change else { return };
         if !change.is_closed && change.has_all() {
@@ -142,7 +148,7 @@ impl<R: Rules> Multicast<R> {
         }
     }
 
-    /// Tells all who are to be in the next view what this node has of the last.
+    /// Sends this node's flush to the other members of the next view.
     fn say_flush(&mut self, context: &mut Context<'_, Self>) {
         let Some(change) = &mut self.change else { return };
         let Some(flush) = change.speak(change.is_ready()) else { return };
@@ -167,7 +173,8 @@ impl<R: Rules> Multicast<R> {
         }
     }
 
-    /// The next view begins. What is left of the last is delivered, as by all others who come from it.
+    /// Begins the next view. First delivers the rest of the old view, as do all members that come
+    /// from it.
     pub(crate) fn install(&mut self, context: &mut Context<'_, Self>) {
         let Some(change) = self.change.take() else { return };
         let (next, members, own) = (change.next, change.members.clone(), change.own);
@@ -204,7 +211,7 @@ impl<R: Rules> Multicast<R> {
         self.detector.keep(|member| is_member(member) || self.absent.contains(member.node));
         self.attempts = 0;
         self.strangers.clear();
-        // Who has not heard that all were ready hears it by this.
+        // This status shows the other members that all were ready.
         self.say_status(context, None, false);
     }
 
@@ -220,7 +227,7 @@ impl<R: Rules> Multicast<R> {
         is_needed.then_some(Event::View { id, members })
     }
 
-    /// Calls those who might be members, if this node speaks for the group.
+    /// Sends `Hello` to the absent nodes that are due, if this node is the group's first member.
     fn call(&mut self, context: &mut Context<'_, Self>) {
         let is_first = self.group.is_first();
         let due: Vec<_> = self.absent.beat().filter(|_| is_first).collect();
@@ -232,8 +239,9 @@ impl<R: Rules> Multicast<R> {
         context.send_now(to, Message::Hello(Arc::new(Hello { view, members, answers })));
     }
 
-    /// Somebody who is not in this view says hello. Two groups become one when their first members have heard each other
-    /// in both directions: then the one with the lower id proposes, at its next heartbeat.
+    /// Handles a `Hello`. Two groups merge once their first members have exchanged greetings in
+    /// both directions. The one with the lower id then proposes the merged view at its next
+    /// heartbeat.
     pub(crate) fn greeted(&mut self, context: &mut Context<'_, Self>, from: NodeId, hello: &Hello) {
         self.highest = self.highest.max(hello.view.number);
         let Some(stranger) = hello.members.iter().find(|member| member.node == from) else {
@@ -254,11 +262,11 @@ impl<R: Rules> Multicast<R> {
             return self.greet(context, from, Some(hello.view));
         }
         if self.replaced.contains(stranger) {
-            // It did not start again: two call themselves so, and the one that came later is the member.
+            // The node did not restart: two processes use its id. The later one is the member.
             return context.emit_now(Event::Twins(from));
         }
         if let Some(place) = self.group.place(from) {
-            // It has started again: the one that is in this view is gone.
+            // The node has restarted, so its incarnation in this view is gone.
             let gone = self.group.members[place];
             self.replaced.truncate(MOST_REPLACED - 1);
             self.replaced.push_front(gone);
@@ -277,13 +285,14 @@ impl<R: Rules> Multicast<R> {
                     self.strangers.push(hello.members.clone());
                 }
             }
-            // They take this node for the one that it was before it started again.
+            // The other group still lists an earlier incarnation of this node.
             first if first == self.me.node => self.greet(context, from, Some(hello.view)),
             first => self.greet(context, first, None),
         }
     }
 
-    /// Makes one group of this one and all that were met since the last heartbeat, if it is on this node.
+    /// Proposes a merge with all groups met since the last heartbeat, unless one of them has a
+    /// first member with a lower id.
     fn unite(&mut self, context: &mut Context<'_, Self>) {
         let strangers = core::mem::take(&mut self.strangers);
         if strangers.iter().any(|others| others[0].node < self.me.node) {

@@ -1,7 +1,7 @@
-//! What members say to each other.
+//! The messages between members.
 //!
-//! All messages are datagrams: each may be lost, repeated, overtaken. Nothing is durable, so there is nothing
-//! that a message could wait for, and all are sent *now*.
+//! All messages are datagrams, which may be lost, duplicated or reordered. No state is durable, so
+//! no message waits for a disk write: all are sent *now*.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -13,81 +13,85 @@ use synod_engine::{Class, Incarnation, NodeId};
 
 use crate::{Packet, Runs};
 
-/// A member in one of its lives.
+/// One incarnation of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Member {
-    /// Who.
+    /// The node's id.
     pub node: NodeId,
-    /// Drawn when it starts.
+    /// The incarnation, chosen at random when the node starts.
     pub life: Incarnation,
 }
 
-/// The name of a view, and of the proposal that it was. Of two, the higher counts.
+/// The id of a view and of its proposal. Of two proposals, the higher id wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct ViewId {
-    /// Higher than all that its proposer knew.
+    /// Higher than every view number that the proposer knew.
     pub number: u64,
-    /// Drawn by the proposer: the sides of a partition may come to the same number.
+    /// Chosen at random by the proposer, because two sides of a partition may reach the same
+    /// number.
     pub nonce: u32,
 }
 
-/// A message. Members of a view are named by their place in it.
+/// A message between members. A member of a view is identified by its index in that view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
-    /// To all: what its sender has to say. To some: the answer to a [`Nack`](Self::Nack), by whoever has it.
+    /// A new packet, sent to all members, or a retransmission by any holder in reply to a
+    /// [`Nack`](Self::Nack).
     Data {
-        /// The view in which it was sent.
+        /// The view in which the packet was first sent.
         view: ViewId,
-        /// The place of who sent it first.
+        /// The index of the original sender.
         of: u8,
-        /// What was sent.
+        /// The packet.
         packet: Arc<Packet>,
-        /// Of an answer: to whom, and what that one said of the time.
+        /// In a retransmission, the requester's index and the timestamp of its request.
         answers: Option<(u8, u32)>,
     },
-    /// To all at each heartbeat, and to whoever waits for it: what a member has said and heard.
+    /// A member's sent and received packet counts. Sent to all at each heartbeat, and to a member
+    /// that awaits an acknowledgement.
     Status {
-        /// The present view.
+        /// The sender's current view.
         view: ViewId,
-        /// The number of its last packet.
+        /// The number of the sender's last packet.
         sent: u64,
-        /// All members have its packets up to this one.
+        /// All members have the sender's packets up to this number.
         stable: u64,
-        /// By place, all packets of that member up to this one are here.
+        /// For each member, the number up to which the sender has all its packets.
         have: Vec<u64>,
-        /// How many of the recent packets of others did not arrive here.
+        /// The share of the other members' recent packets that did not reach the sender.
         loss_percent: u8,
-        /// Whether this is its last word.
+        /// Whether the sender leaves the group with this message.
         leaves: bool,
     },
-    /// To who sent them, or to another who has them: packets that are missing.
+    /// A request to retransmit missing packets, sent to their original sender or another holder.
     Nack {
-        /// The view in which they were sent.
+        /// The view in which the packets were sent.
         view: ViewId,
-        /// The place of who sent them.
+        /// The index of the original sender.
         of: u8,
-        /// The place of who is to answer.
+        /// The index of the member that should reply.
         asks: u8,
-        /// Their numbers.
+        /// The numbers of the missing packets.
         missing: Runs,
-        /// The asker's clock, in microseconds, which comes back with the answer.
+        /// The requester's clock, in microseconds. The reply echoes it.
         stamp_us: u32,
-        /// How long an answer usually takes.
+        /// The requester's estimate of the round-trip time, in microseconds.
         round_trip_us: u32,
     },
-    /// From the first of a view to somebody who is not in it.
+    /// A greeting to a node outside the sender's view, used to merge groups.
     Hello(Arc<Hello>),
-    /// To all who are to be in the next view: what this member has of the last one.
+    /// The packets that the sender has from its old view. Sent to all members of the next view.
     Flush(Arc<Flush>),
-    /// To all, behind a block of the sender's packets, while somebody loses many: any one of them can be rebuilt.
+    /// Parity of a block of the sender's packets, from which any one of them can be rebuilt. Sent
+    /// to all after each block while some member's loss is high.
     Parity {
-        /// The view in which they were sent.
+        /// The view in which the packets were sent.
         view: ViewId,
         /// The number of the first packet of the block.
         first: u64,
-        /// How many follow it.
+        /// The number of packets in the block after the first.
         more: u8,
-        /// The exclusive or of the encoded packets, each behind its length in two bytes.
+        /// The XOR of the encoded packets, each prefixed with its two-byte length.
         sum: Bytes,
     },
 }
@@ -95,28 +99,29 @@ pub enum Message {
 /// See [`Message::Hello`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Hello {
-    /// The view of who says it.
+    /// The sender's view.
     pub view: ViewId,
-    /// Its members.
+    /// The members of that view.
     pub members: Arc<[Member]>,
-    /// The view of who is greeted, if that one said hello before: so that nobody counts on an old greeting.
+    /// In a reply, the view named in the receiver's greeting. This lets the receiver recognize
+    /// stale replies.
     pub answers: Option<ViewId>,
 }
 
-/// See [`Message::Flush`]. Whoever is named in a higher one than it knows takes part.
+/// See [`Message::Flush`]. A listed member joins the proposal if it knows no higher one.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Flush {
     /// The next view.
     pub next: ViewId,
-    /// Its members.
+    /// The members of the next view.
     pub members: Arc<[Member]>,
-    /// The present view of who says it.
+    /// The sender's current view.
     pub view: ViewId,
-    /// By place in the present view, the packets of that member that are here.
+    /// For each member of the current view, the packets that the sender has from it.
     pub have: Vec<Runs>,
-    /// By place in the next view, a bit for each whose flush was heard.
+    /// A bit for each member of the next view whose flush the sender has received.
     pub heard: u32,
-    /// Whether this one has all that any of those has who come from the same view.
+    /// Whether the sender has every packet that any member from the same view has.
     pub is_ready: bool,
 }
 

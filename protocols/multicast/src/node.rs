@@ -1,4 +1,4 @@
-//! The member: the dispatch table, and what it does when no more input is at hand.
+//! The member engine: the dispatch table, and the work at the end of each batch of inputs.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -24,22 +24,23 @@ use crate::{Config, Counts, Event, Member, Message, Refusal, Request, Rules, Tim
 /// Copies of the last status. If all are lost, the others wait for the member's timeout.
 const FAREWELL_COPIES: usize = 3;
 
-/// A member of a group, or one that looks for it.
+/// A member of a multicast group. It starts in a view of its own and looks for the others.
 #[derive(Clone)]
 pub struct Multicast<R = Sound> {
     pub(crate) config: Arc<Config<R>>,
     pub(crate) me: Member,
-    /// The present view.
+    /// The current view.
     pub(crate) group: Group,
-    /// The next one, while it is agreed upon: nothing new is sent in the present one then.
+    /// The view change in progress. No new packets are sent during it.
     pub(crate) change: Option<Change>,
-    /// The highest number of a view that was heard of.
+    /// The highest view number seen.
     pub(crate) highest: u64,
-    /// How often a view did not come about since the present one began.
+    /// Number of view changes that timed out since the current view began.
     pub(crate) attempts: u32,
-    /// Groups whose first member has heard this one since the last heartbeat, and was heard.
+    /// Other groups whose first member has exchanged greetings with this node since the last
+    /// heartbeat.
     pub(crate) strangers: Vec<Arc<[Member]>>,
-    /// Members that started again under the same id, and are not taken in again.
+    /// Incarnations that were replaced by a restart under the same id. They may not rejoin.
     pub(crate) replaced: VecDeque<Member>,
     pub(crate) detector: Detector,
     /// See [`tolerate_silence`](Self::tolerate_silence).
@@ -53,15 +54,15 @@ pub struct Multicast<R = Sound> {
     pub(crate) loss: Loss,
     pub(crate) counts: Counts,
     pub(crate) stage: Stage,
-    /// Room for what is told, kept from batch to batch.
+    /// A buffer for events, reused across batches.
     events: Vec<Event>,
 }
 
-/// Whether this node takes part.
+/// This node's progress in leaving the group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Stage {
     Member,
-    /// It leaves when everybody has what it said.
+    /// The node leaves once all members have its messages.
     Leaving,
     Left,
 }
@@ -117,7 +118,7 @@ impl<R: Rules> Engine for Multicast<R> {
             Input::Start => self.start(context),
             Input::Message { from, message } => self.hear(context, from, message),
             Input::Timer(Timer::Heartbeat) => self.beat(context),
-            // The flush looks for what is missing.
+            // `Input::Flush` follows and requests the missing packets.
             Input::Timer(Timer::Repair) => {}
             Input::Timer(Timer::Quiet) => self.insist(context),
             Input::Request { request: Request::Leave, .. } => self.stage = Stage::Leaving,
@@ -149,14 +150,14 @@ impl<R: Rules> Engine for Multicast<R> {
 }
 
 impl<R: Rules> Multicast<R> {
-    /// Whether a payload of usual size would be taken now: ask before [`Request::Cast`], and let the rest wait where it
-    /// comes from.
+    /// Whether the backlog has room for a payload of usual size. Check this before
+    /// [`Request::Cast`] to apply backpressure.
     #[must_use]
     pub fn has_room(&self) -> bool {
         self.backlog.size_bytes() <= self.config.max_backlog_bytes / 2
     }
 
-    /// What this node has sent, heard and asked for since it started.
+    /// This node's message and packet counters since it started.
     #[must_use]
     pub fn counts(&self) -> Counts {
         self.counts
@@ -174,25 +175,25 @@ impl<R: Rules> Multicast<R> {
         self.min_silent_heartbeats = heartbeats;
     }
 
-    /// The members of the present view, this node among them, in the order of their ids.
+    /// The members of the current view, including this node, sorted by id.
     #[must_use]
     pub fn members(&self) -> &[Member] {
         &self.group.members
     }
 
-    /// How many packets are remembered here: those that somebody may still lack.
+    /// The number of packets stored because some member may still lack them.
     #[must_use]
     pub fn remembered(&self) -> usize {
         self.group.streams.iter().map(Stream::len).sum()
     }
 
-    /// Whether all that was cast is sent.
+    /// Whether all accepted messages have been sent.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.backlog.is_empty()
     }
 
-    /// Whether this node was a member, and is none any more.
+    /// Whether this node has left the group.
     #[must_use]
     pub fn has_left(&self) -> bool {
         self.stage == Stage::Left
@@ -254,7 +255,8 @@ impl<R: Rules> Multicast<R> {
         }
     }
 
-    /// The place of a member that says something in this view. If it is the next one, it begins here, too.
+    /// Returns the sender's index if its message belongs to the current view. A message from the
+    /// next view installs that view first.
     fn speaks(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -269,7 +271,7 @@ impl<R: Rules> Multicast<R> {
         Some(place)
     }
 
-    /// No more input is at hand.
+    /// Ends a batch of inputs: sends, delivers, requests repairs and acknowledges.
     fn flush(&mut self, context: &mut Context<'_, Self>) {
         let mut events = core::mem::take(&mut self.events);
         if self.change.is_none() && self.group.members.len() >= self.config.min_members {
@@ -285,7 +287,7 @@ impl<R: Rules> Multicast<R> {
         }
     }
 
-    /// Tells the local user.
+    /// Emits `events` to the local user. Catch-up messages are unpacked first.
     pub(crate) fn tell(&mut self, context: &mut Context<'_, Self>, events: &mut Vec<Event>) {
         let most = self.config.past_messages;
         for event in events.drain(..) {
@@ -313,8 +315,8 @@ impl<R: Rules> Multicast<R> {
         }
     }
 
-    /// Leaves, if everybody has what this node said, and it has delivered it itself. What a view that is too small kept
-    /// waiting is not said any more.
+    /// Completes a requested leave once this node's messages are stable and delivered locally.
+    /// Messages still queued in a view below `min_members` are refused.
     fn leave(&mut self, context: &mut Context<'_, Self>) {
         if self.stage == Stage::Leaving && self.group.members.len() < self.config.min_members {
             for token in self.backlog.give_up() {

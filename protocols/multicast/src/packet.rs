@@ -1,4 +1,4 @@
-//! What travels at once: messages of one kind, or a piece of one; and ranges of the total order.
+//! The packet: messages of one kind or a fragment of one message, and ranges of the total order.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -8,57 +8,60 @@ use serde::{Deserialize, Serialize};
 
 use crate::Order;
 
-/// Bytes that a message among several takes beyond its payload: the payload's length.
+/// Size of the length prefix of each message in a packet with several messages.
 pub(crate) const LENGTH_BYTES: usize = 2;
 
-/// Some messages of one sender, numbered among all of its packets in a view.
+/// A numbered batch of messages from one sender.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Packet {
-    /// From 1 in each view.
+    /// The sequence number among the sender's packets, from 1 in each view.
     pub number: u64,
     /// All members have the sender's packets up to this one.
     pub stable: u64,
-    /// The number of the first message in it.
+    /// The number of the first message in the packet.
     pub first: u64,
     /// The order of its messages.
     pub order: Order,
-    /// Whether everybody must have it before anybody delivers it. It is acknowledged at once.
+    /// Whether all members must have the packet before any delivers it. Such a packet is
+    /// acknowledged at once.
     pub uniform: bool,
-    /// What is in `content`.
+    /// The layout of `content`.
     pub part: Part,
-    /// Of causal messages: by place, the last causal packet of that member which the sender had delivered, if it
-    /// has delivered one since its last causal packet. Of total-order messages: one entry, with the number of
-    /// total-order packets that the sender had delivered in this view.
+    /// The causal dependencies. For causal messages: a member's index and its last causal packet
+    /// that the sender had delivered, for each member where this changed since the sender's last
+    /// causal packet. For total-order messages: one entry, with the number of total-order packets
+    /// that the sender had delivered in this view.
     pub causes: Vec<(u8, u64)>,
-    /// Of the sequencer: the packets of these members up to these numbers are next in total order, as far as they
-    /// ask for it; then its own, if they do.
+    /// Set by the sequencer: pairs of member index and packet number. These members' total-order
+    /// packets up to these numbers come next in the total order, followed by this packet if it
+    /// requests total order.
     pub ranges: Vec<(u8, u64)>,
     /// The messages.
     pub content: Bytes,
 }
 
-/// What the content of a packet is.
+/// The layout of a packet's content.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Part {
-    /// Messages, each behind its length in two bytes, the lower one first.
+    /// Several messages, each prefixed with its length in two little-endian bytes.
     Several,
-    /// One message.
+    /// A single whole message.
     One,
-    /// A piece of a message, whose next one is in the next packet.
+    /// A fragment of a message that continues in the next packet.
     Piece,
-    /// The last piece of a message.
+    /// The last fragment of a message.
     Last,
 }
 
 impl Packet {
-    /// Whether its messages are delivered when they come, whatever else is missing.
+    /// Whether the packet is delivered on arrival, even if earlier packets are missing.
     pub(crate) fn goes_ahead(&self) -> bool {
         let is_whole = matches!(self.part, Part::Several | Part::One);
         self.order == Order::Unordered && is_whole && !self.uniform
     }
 }
 
-/// Payloads as one content, each behind its length.
+/// Concatenates payloads, each prefixed with its length.
 pub(crate) fn join<'a>(payloads: impl Iterator<Item = &'a Bytes>, size_bytes: usize) -> Bytes {
     let mut content = BytesMut::with_capacity(size_bytes);
     for payload in payloads {
@@ -68,7 +71,7 @@ pub(crate) fn join<'a>(payloads: impl Iterator<Item = &'a Bytes>, size_bytes: us
     content.freeze()
 }
 
-/// The payloads of a content. What a broken peer left at its end is no payload.
+/// Splits a packet's content into payloads. A truncated payload at the end is ignored.
 pub(crate) fn split(mut content: Bytes) -> impl Iterator<Item = Bytes> {
     core::iter::from_fn(move || {
         let length = content.first_chunk::<LENGTH_BYTES>()?;

@@ -1,8 +1,10 @@
-//! Parity packets: where much is lost, a member rebuilds a missing packet instead of waiting a round trip for it.
+//! Parity packets: under high loss, a member rebuilds a missing packet instead of waiting a round
+//! trip for it.
 //!
-//! Each member measures what it loses and reports that in its status. While somebody loses much, a sender follows each
-//! block of packets with their exclusive or. One such packet repairs a different loss at each member. Whoever lacks two
-//! of a block asks as usual, so nothing depends on parity, and none is kept.
+//! Each member measures its loss and reports it in its status. While some member's loss is high, a
+//! sender follows each block of packets with their XOR. One parity packet can repair a different
+//! loss at each member. A member that lacks two packets of a block requests them as usual, so
+//! correctness does not depend on parity, and parity packets are not stored.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -18,10 +20,10 @@ const MIN_BLOCK_PACKETS: u8 = 2;
 
 const MAX_BLOCK_PACKETS: u8 = 16;
 
-/// The loss is that of about so many recent packets.
+/// Approximate number of recent packets over which loss is measured.
 const SAMPLE_PACKETS: u32 = 256;
 
-/// How many of the packets that others send do not arrive here.
+/// An estimate of the share of incoming packets that are lost.
 #[derive(Clone, Copy, Default, Hash, Debug)]
 pub(crate) struct Loss {
     needed: u32,
@@ -45,8 +47,8 @@ impl Loss {
 }
 
 impl<R: Rules> Multicast<R> {
-    /// How many packets share a parity packet, if the loss calls for any: the member with the worst network is to lose
-    /// one packet in every other block.
+    /// The number of packets per parity packet, or `None` if loss is low. Chosen so that the member
+    /// with the highest loss loses one packet in every second block.
     pub(crate) fn block_packets(&self) -> Option<u64> {
         let worst = self.group.loss_percent.iter().copied().max()?;
         let is_high = worst.min(100) > self.config.parity_above_percent;
@@ -65,7 +67,7 @@ impl<R: Rules> Multicast<R> {
         context.send_others_now(Message::Parity { view, first, more, sum: sum.into() });
     }
 
-    /// Rebuilds a packet of a block, if it is the only one that is not here.
+    /// Rebuilds a packet of a block, if it is the only one missing.
     pub(crate) fn rebuild(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -96,7 +98,7 @@ fn add(sum: &mut Vec<u8>, packet: &Packet) {
     sum.iter_mut().zip(bytes).for_each(|(sum, byte)| *sum ^= byte);
 }
 
-/// The packet that is left in a sum.
+/// Decodes the one packet that remains in a sum.
 fn read(sum: &[u8]) -> Option<Packet> {
     let (length, rest) = sum.split_first_chunk()?;
     synod_codec::decode(rest.get(..usize::from(u16::from_le_bytes(*length)))?).ok()

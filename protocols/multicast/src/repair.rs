@@ -1,7 +1,7 @@
-//! Packets that are missing: who asks for them, whom, when, and who answers.
+//! Repair of lost packets: retransmission requests and their replies.
 //!
-//! A gap is asked for at once. Only where one datagram reaches all, and many miss the same, they wait for each other: the
-//! answer to one then is the answer to all.
+//! A missing packet is normally requested at once. In a large group on IP multicast, members first
+//! wait a random time, because the reply to one request reaches them all.
 
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -12,27 +12,27 @@ use crate::group::Group;
 use crate::stream::{Again, Bounds, Stream, Taken};
 use crate::{Message, Multicast, Packet, Rules, Runs, Timer};
 
-/// Up to so many members ask without waiting for each other.
+/// Maximum group size at which members request repairs without a random delay.
 const FEW: usize = 8;
 
-/// What an answer is taken to need until the first one came.
+/// The assumed round-trip time before the first measurement.
 const FIRST_GUESS: Duration = Duration::from_millis(5);
 
-/// An answer that takes longer is not waited for.
+/// Upper bound of round-trip samples and of the retry backoff.
 const LONGEST: Duration = Duration::from_secs(2);
 
-/// How a packet came here.
+/// The way a packet arrived.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Source {
-    /// From its sender, unasked.
+    /// The first transmission by its sender.
     Original,
-    /// As the answer to the member at this place, whose clock said this.
+    /// A retransmission for the member at index `asker`, with the timestamp of its request.
     Answer { asker: u8, stamp_us: u32 },
-    /// It was rebuilt here.
+    /// Rebuilt locally from a parity packet.
     Parity,
 }
 
-/// How long an answer usually takes.
+/// The smoothed round-trip time.
 #[derive(Clone, Copy, Default, Hash, Debug)]
 pub(crate) struct RoundTrip(Option<Duration>);
 
@@ -46,16 +46,17 @@ impl RoundTrip {
         self.0 = Some(self.0.map_or(sample, |usual| (usual * 7 + sample) / 8));
     }
 
-    /// How long to wait for an answer after asking so many times. It doubles in case answers take longer than is thought,
-    /// but not beyond [`LONGEST`]: by then the answer is lost, and all that follows the packet waits for it.
+    /// The timeout after `asked` requests. It doubles in case the round-trip estimate is too low,
+    /// but not beyond [`LONGEST`]: by then the reply is lost, and all later packets wait for it.
     pub(crate) fn patience(self, asked: u32) -> Duration {
         let first = self.get() * 2 + Duration::from_micros(200);
         let doubled = first * (1 << asked.saturating_sub(1).min(5));
         doubled.min(LONGEST).max(first)
     }
 
-    /// How long one of many waits before it asks. Most wait long and a few ask early, so that one of them is heard by the
-    /// others: as in NORM (RFC 5401), in whole numbers.
+    /// A random delay before a request in a large group. Most members wait long and a few ask
+    /// early, which suppresses the others' requests. Follows NORM (RFC 5401), in integer
+    /// arithmetic.
     fn back_off(self, members: usize, random: &mut Random) -> Duration {
         let longest = self.get() * 4;
         let draws = (0..members.ilog2()).map(|_| random.duration(Duration::ZERO, longest));
@@ -63,18 +64,18 @@ impl RoundTrip {
     }
 }
 
-/// A clock for the length of one answer.
+/// A wrapping timestamp in microseconds, for measuring one round trip.
 fn micros(now: Instant) -> u32 {
     (now.as_nanos() / 1000) as u32
 }
 
 impl<R: Rules> Multicast<R> {
-    /// Whether the members of a group wait for each other before they ask.
+    /// Whether members delay their repair requests and send them to all.
     fn takes_turns(&self) -> bool {
         self.config.is_shared && self.group.members.len() > FEW && self.change.is_none()
     }
 
-    /// Takes in a packet of the member at the place `of`.
+    /// Handles a packet of the member at index `of`.
     pub(crate) fn take(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -93,7 +94,7 @@ impl<R: Rules> Multicast<R> {
             let took = micros(now).wrapping_sub(stamp_us);
             self.round_trip.heard(Duration::from_micros(took.into()));
         }
-        // All gaps are named in one message when the view ends.
+        // All gaps must fit in one flush when the view ends.
         let gaps: usize = self.group.streams.iter().map(Stream::gaps).sum();
         let gaps = self.config.max_gaps(count).saturating_sub(gaps);
         let bounds = Bounds { window: self.config.window_packets, gaps };
@@ -123,7 +124,7 @@ impl<R: Rules> Multicast<R> {
         self.go_on(context);
     }
 
-    /// Asks for what is missing and due.
+    /// Requests the missing packets that are due.
     pub(crate) fn ask(&mut self, context: &mut Context<'_, Self>) {
         if self.change.as_ref().is_some_and(|change| !change.is_closed) {
             return;
@@ -149,7 +150,7 @@ impl<R: Rules> Multicast<R> {
             }
         }
         if let Some(next) = next {
-            // Not at once: a gap that is too long for one message goes on in the next.
+            // Use a minimum delay: gaps that did not fit in this request are due immediately.
             context.set_timer(Timer::Repair, next.since(now).max(Duration::from_micros(100)));
         }
     }
@@ -178,7 +179,7 @@ impl<R: Rules> Multicast<R> {
         }
     }
 
-    /// Somebody asks for packets: this node, or another.
+    /// Handles a repair request, addressed to this node or to another member.
     pub(crate) fn asked(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -210,7 +211,8 @@ impl<R: Rules> Multicast<R> {
     }
 }
 
-/// Whom to ask: who sent it; and if that does not help, in turn with others, to whom the way may be better.
+/// Picks the member to ask for a repair. Retries alternate between the original sender and a random
+/// other member, whose link may be better.
 fn whom(group: &Group, of: usize, turn: u32, random: &mut Random) -> Option<NodeId> {
     let others = (0..group.members.len()).filter(|place| *place != of && *place != group.own);
     let count = others.clone().count() as u64;

@@ -1,4 +1,4 @@
-//! The rules that ordered multicast rests on, by name.
+//! The named safety rules of ordered multicast.
 
 use synod_engine::{Sound, Without};
 
@@ -13,7 +13,7 @@ macro_rules! rules {
         /// The names of the rules, in the order of their numbers.
         pub const RULES: &[&str] = &[$(stringify!($rule)),+];
 
-        /// What each rule says, in the same order.
+        /// The description of each rule, in the same order.
         pub const MEANINGS: &[&str] = &[$($meaning),+];
 
         #[allow(non_camel_case_types)]

@@ -1,27 +1,27 @@
-//! Some numbers in a row with gaps, as few bytes: what a member has, or misses, of another's packets.
+//! Run-length encoded sets of packet numbers, used to list received or missing packets.
 
 use alloc::vec::Vec;
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Numbers above a first one.
+/// A run-length encoded set of numbers.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Runs {
-    /// All of them are above this.
+    /// All numbers in the set are greater than this.
     pub after: u64,
-    /// How many to leave out, and how many to take then, again and again.
+    /// The runs: a count of numbers to skip, then a count of numbers to include.
     pub runs: Vec<(u32, u32)>,
 }
 
 impl Runs {
-    /// No number yet; all that come are above this one.
+    /// Creates an empty set for numbers greater than `after`.
     #[must_use]
     pub fn after(after: u64) -> Self {
         Self { after, runs: Vec::new() }
     }
 
-    /// These numbers, which rise.
+    /// Creates a set from ascending numbers.
     #[must_use]
     pub fn of(numbers: impl IntoIterator<Item = u64>) -> Self {
         let mut numbers = numbers.into_iter().peekable();
@@ -39,7 +39,7 @@ impl Runs {
         }
     }
 
-    /// The highest, or what all are above.
+    /// The highest number, or `after` if the set is empty.
     #[must_use]
     pub fn last(&self) -> u64 {
         let lengths =
@@ -47,7 +47,7 @@ impl Runs {
         lengths.fold(self.after, u64::saturating_add)
     }
 
-    /// Whether this number is among them.
+    /// Whether the set contains `number`.
     #[must_use]
     pub fn contains(&self, number: u64) -> bool {
         let mut end = self.after;
@@ -58,7 +58,7 @@ impl Runs {
         })
     }
 
-    /// All of them, the lowest first. Who did not make them takes no more than it can use.
+    /// Iterates in ascending order. A set received from a peer can be huge, so limit the iteration.
     pub fn iter(&self) -> impl Iterator<Item = u64> {
         let mut end = self.after;
         self.runs.iter().flat_map(move |(left_out, taken)| {

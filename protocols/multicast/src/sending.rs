@@ -1,4 +1,4 @@
-//! What a member says unasked: its packets, and what it has of those of others.
+//! Sending of packets, status messages and acknowledgements.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -11,11 +11,11 @@ use crate::backlog::Content;
 use crate::config::{ENTRY_BYTES, HEADER_BYTES};
 use crate::{Event, Message, Multicast, Order, Packet, Part, Rules, Slow, Timer};
 
-/// An acknowledgement is sent for each of so many parts of the window.
+/// Number of acknowledgements sent per window of received packets.
 const ACKS_PER_WINDOW: u64 = 4;
 
 impl<R: Rules> Multicast<R> {
-    /// Sends what waits, as far as the window allows, and what the sequencer has put in order.
+    /// Sends queued messages and the sequencer's new ranges, as far as the window allows.
     pub(crate) fn send(&mut self, context: &mut Context<'_, Self>, out: &mut Vec<Event>) {
         let is_alone = self.group.members.len() == 1;
         let before = self.group.sent();
@@ -47,18 +47,19 @@ impl<R: Rules> Multicast<R> {
         }
     }
 
-    /// Whether another packet may be under way. What this node has said and not delivered itself counts, too: others may
-    /// have to keep it as long.
+    /// Whether the window allows another packet. Own packets not yet delivered locally count too,
+    /// because other members may have to store them as long.
     fn has_window(&mut self) -> bool {
         let (window, sent) = (self.config.window_packets, self.group.sent());
         let mine = self.group.mine();
         sent < mine.stable + window && (mine.len() as u64) < 2 * window
     }
 
-    /// The next packet, if there is anything to say.
+    /// Builds the next packet, if there is anything to send.
     fn pack(&mut self, out: &mut Vec<Event>) -> Option<Arc<Packet>> {
         let (ranges, is_urgent) = self.group.put_in_order();
-        // An order that a uniform message waits for is uniform itself, and does not make others wait.
+        // A range that orders a uniform message is sent as uniform. Non-uniform messages stay out
+        // of that packet, so that it does not delay them.
         let kind = self.backlog.kind().filter(|(order, uniform)| match uniform {
             true => *order != Order::Causal || self.group.is_past_stable(),
             false => !is_urgent,
@@ -79,13 +80,14 @@ impl<R: Rules> Multicast<R> {
         Some(Arc::new(packet))
     }
 
-    /// After this long without a packet, it is time to see whether all arrived.
+    /// The idle time after which this node checks that its last packets arrived.
     fn quiet(&self) -> Duration {
         let heartbeat = self.config.heartbeat(self.group.members.len());
         self.round_trip.patience(1).min(heartbeat)
     }
 
-    /// Nothing was sent for a while. Who lacks something hears of it; or gets it right away, until it is acknowledged.
+    /// Handles the idle timer while packets are unacknowledged. Sends a status, which reveals the
+    /// loss, or with `acks_at_once` retransmits until they are acknowledged.
     pub(crate) fn insist(&mut self, context: &mut Context<'_, Self>) {
         let sent = self.group.sent();
         if self.change.is_some() || self.group.mine().stable >= sent {
@@ -94,7 +96,7 @@ impl<R: Rules> Multicast<R> {
         if !self.config.acks_at_once {
             return self.say_status(context, None, false);
         }
-        // What is sent twice does not show how long its way takes.
+        // A retransmitted packet gives no valid round-trip sample.
         self.group.timed = None;
         let (view, of) = (self.group.id, self.group.own);
         for place in self.group.others() {
@@ -107,7 +109,7 @@ impl<R: Rules> Multicast<R> {
         context.set_timer(Timer::Quiet, self.quiet());
     }
 
-    /// Says what this node has sent and heard: to one, or to all.
+    /// Sends this node's status to one member, or to all if `to` is `None`.
     pub(crate) fn say_status(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -137,7 +139,7 @@ impl<R: Rules> Multicast<R> {
         }
     }
 
-    /// A member says what it has sent and heard.
+    /// Handles a member's status.
     pub(crate) fn told(
         &mut self,
         context: &Context<'_, Self>,
@@ -165,14 +167,16 @@ impl<R: Rules> Multicast<R> {
         }
         let (window, now) = (self.config.window_packets, context.now());
         stream.reveal(sent, window, now);
-        // What others have is on its way here, too; unless a link is cut.
+        // Packets that others have are probably in flight to this node, so wait a heartbeat before
+        // requesting them.
         let later = now + self.config.heartbeat(count);
         for place in self.group.others().filter(|place| *place != from) {
             self.group.streams[place].reveal(have[place], window, later);
         }
     }
 
-    /// Acknowledges what others wait for, and tells them what everybody has if that lets them deliver.
+    /// Sends the acknowledgements that are due. Announces the stable packet number if that lets
+    /// others deliver a uniform message.
     pub(crate) fn acknowledge(&mut self, context: &mut Context<'_, Self>) {
         let part = (self.config.window_packets / ACKS_PER_WINDOW).max(1);
         for place in self.group.others() {
@@ -191,7 +195,7 @@ impl<R: Rules> Multicast<R> {
         }
     }
 
-    /// Names who keeps the others waiting, and goes on without it if that is wanted.
+    /// Reports a member that holds up the others, and removes it under `Slow::Leave`.
     pub(crate) fn mind_the_slow(&mut self, context: &mut Context<'_, Self>) {
         let beats = self.config.slow_ms / self.config.heartbeat_ms;
         let Some((place, behind_packets)) = self.group.hold_up(self.config.window_packets, beats)

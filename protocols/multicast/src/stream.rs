@@ -1,4 +1,4 @@
-//! What one member says in a view: its packets, from the first that somebody may still need.
+//! One member's packets in a view, from the oldest that some member may still need.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -11,26 +11,26 @@ use synod_engine::{Instant, NodeId};
 use crate::packet::split;
 use crate::{Event, Order, Packet, Part, Runs};
 
-/// The packets of one member, as far as they are known here.
+/// The packets of one member, as far as this node knows them.
 #[derive(Clone)]
 pub(crate) struct Stream {
     /// The number of the first slot.
     front: u64,
     slots: VecDeque<Slot>,
-    /// All up to this one are here, or were.
+    /// All packets up to this number have been received.
     have: u64,
-    /// How many runs of packets are here beyond a gap.
+    /// Number of runs of received packets beyond a gap.
     islands: usize,
-    /// All members have them up to this one.
+    /// All members have the packets up to this number.
     pub(crate) stable: u64,
-    /// The last one in total order among those up to `have`.
+    /// The last total-order packet up to `have`.
     pub(crate) ordered: u64,
-    /// Whether its sender waits to hear that it is here.
+    /// Whether the sender awaits an immediate acknowledgement.
     pub(crate) is_urgent: bool,
     /// Whether a uniform message waits for its place in the total order.
     pub(crate) awaits_order: bool,
     lanes: [Lane; Order::ALL.len()],
-    /// Those that go ahead and were not delivered yet.
+    /// Undelivered packets that need not wait for earlier ones.
     ahead: Vec<Arc<Packet>>,
     /// The number of the last message that was delivered.
     told: u64,
@@ -38,42 +38,42 @@ pub(crate) struct Stream {
 
 #[derive(Clone)]
 enum Slot {
-    /// Asked for so many times, the last time at this time; if never, it is to be asked for then.
+    /// Requested `asked` times, last at `at`. If `asked` is 0, the first request is due at `at`.
     Missing { at: Instant, asked: u32 },
-    /// It was sent again, the last time at this time, to whose place has a bit.
+    /// Received. Last retransmitted at `at`, to the members whose bits are set in `to`.
     Here { packet: Arc<Packet>, at: Instant, to: u32 },
-    /// Nobody who is left has it.
+    /// Lost for good: no remaining member has the packet.
     Void,
 }
 
-/// How far the messages of one order are delivered.
+/// The delivery progress of one order.
 #[derive(Clone)]
 struct Lane {
     /// The packet to look at next.
     next: u64,
-    /// What is there of a message that travels in pieces.
+    /// The fragments so far of a fragmented message.
     pieces: Vec<u8>,
 }
 
-/// What may be taken in of a stream.
+/// Limits on the packets that a stream accepts.
 #[derive(Clone, Copy)]
 pub(crate) struct Bounds {
-    /// So many packets beyond those that are here without a gap.
+    /// Maximum number of packets beyond those received without a gap.
     pub(crate) window: u64,
-    /// So many more gaps.
+    /// Number of further gaps allowed.
     pub(crate) gaps: usize,
 }
 
-/// What became of a packet.
+/// The outcome of offering a packet to a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Taken {
     New,
     Known,
-    /// There is no room for it yet.
+    /// The stream has no room for the packet yet.
     Refused,
 }
 
-/// To whose places a packet is sent again.
+/// The recipients of a retransmission: one member by index, or all.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Again {
     To(u8),
@@ -81,7 +81,8 @@ pub(crate) enum Again {
 }
 
 impl Stream {
-    /// Of a member whose messages up to this one were delivered in earlier views.
+    /// Creates the stream of a member whose messages up to number `told` were delivered in earlier
+    /// views.
     pub(crate) fn after(told: u64) -> Self {
         Self {
             told,
@@ -103,12 +104,12 @@ impl Stream {
         self.told
     }
 
-    /// All up to this one are here, or were.
+    /// The number up to which all packets have been received.
     pub(crate) fn have(&self) -> u64 {
         self.have
     }
 
-    /// The last one that is known to exist.
+    /// The number of the last packet known to exist.
     pub(crate) fn end(&self) -> u64 {
         self.front + self.slots.len() as u64 - 1
     }
@@ -121,7 +122,7 @@ impl Stream {
         self.slots.get_mut(usize::try_from(number.checked_sub(self.front)?).ok()?)
     }
 
-    /// A packet that is here.
+    /// Returns a stored packet.
     pub(crate) fn get(&self, number: u64) -> Option<&Arc<Packet>> {
         match self.slot(number)? {
             Slot::Here { packet, .. } => Some(packet),
@@ -133,24 +134,25 @@ impl Stream {
         matches!(self.slot(number), Some(Slot::Here { .. }))
     }
 
-    /// Whether it is known to exist and not here.
+    /// Whether a packet is known to exist and has not been received.
     pub(crate) fn misses(&self, number: u64) -> bool {
         matches!(self.slot(number), Some(Slot::Missing { .. }))
     }
 
-    /// Whether nothing is missing that anybody has.
+    /// Whether this node has every packet that can still be obtained.
     pub(crate) fn is_whole(&self) -> bool {
         !(self.have + 1..=self.end()).any(|number| self.misses(number))
     }
 
-    /// There are packets up to this one, as far as they are in the window. What is missing is to be asked for at this
-    /// time.
+    /// Records that packets up to `end` exist, limited to the window. Missing ones are due for a
+    /// request at `at`.
     pub(crate) fn reveal(&mut self, end: u64, window: u64, at: Instant) {
         self.extend(end.min(self.reach(window)), at);
     }
 
-    /// How far it may go: a window beyond what is here without a gap, and two beyond what is forgotten. What others have
-    /// delivered and this node has not is among them; see `send`.
+    /// The highest acceptable packet number: one window beyond those received without a gap, and
+    /// two beyond those discarded. The latter covers packets that others have delivered and this
+    /// node has not; see `send`.
     fn reach(&self, window: u64) -> u64 {
         self.have.saturating_add(window).min(self.front.saturating_add(2 * window - 1))
     }
@@ -161,7 +163,7 @@ impl Stream {
         }
     }
 
-    /// Takes in a packet. Those before it that are missing are to be asked for at this time.
+    /// Stores a packet. Missing packets before it are due for a request at `at`.
     pub(crate) fn take(&mut self, packet: Arc<Packet>, bounds: Bounds, at: Instant) -> Taken {
         let number = packet.number;
         if number < self.front || self.is_here(number) {
@@ -191,7 +193,8 @@ impl Stream {
         Taken::New
     }
 
-    /// What is missing just before this one is lost, and not on its way.
+    /// Moves up the requests for the missing packets just before `number`. They are lost rather
+    /// than in flight.
     fn hurry(&mut self, number: u64, now: Instant) {
         let mut before = number - 1;
         while let Some(Slot::Missing { at, asked: 0 }) = self.slot_mut(before)
@@ -214,7 +217,8 @@ impl Stream {
         }
     }
 
-    /// What is due to be asked for, no more than so many runs; and when to look again.
+    /// Returns the packets due for a request, in at most `most` runs, and the time of the next
+    /// check.
     pub(crate) fn ask(
         &mut self,
         now: Instant,
@@ -239,7 +243,8 @@ impl Stream {
         (runs, soonest)
     }
 
-    /// Somebody else asked all for these: the answer will come here, too.
+    /// Postpones requests for packets that another member requested from all. The reply will reach
+    /// this node too.
     pub(crate) fn others_asked(&mut self, missing: &Runs, now: Instant) {
         for number in self.have + 1..=self.end() {
             if let Some(Slot::Missing { at, asked }) = self.slot_mut(number)
@@ -250,7 +255,8 @@ impl Stream {
         }
     }
 
-    /// The packet, if this member, who asks for it, did not ask before the last answer could reach it.
+    /// Returns a packet to retransmit, unless it was sent to the same recipients within the last
+    /// round trip.
     pub(crate) fn again(
         &mut self,
         number: u64,
@@ -275,7 +281,7 @@ impl Stream {
         Some(packet.clone())
     }
 
-    /// What is here, for the others of a view that ends.
+    /// Lists the received packets, for this node's flush.
     pub(crate) fn report(&self) -> Runs {
         let mut runs = Runs::after(self.have);
         let beyond = self.have + 1..=self.end();
@@ -283,8 +289,8 @@ impl Stream {
         runs
     }
 
-    /// The view ends, and these are all that anybody has: what is missing of it is to be asked for, the rest will
-    /// never come.
+    /// Ends the view, given all members' `reports`. Missing packets that some member has are due
+    /// for a request. The others will never arrive.
     pub(crate) fn close(&mut self, reports: &[&Runs], window: u64, now: Instant) {
         let end = reports.iter().map(|has| has.last()).max().unwrap_or(0);
         self.extend(end.min(self.have.saturating_add(window)), now);
@@ -298,7 +304,7 @@ impl Stream {
         }
     }
 
-    /// The next packet of this order, if all before it are here.
+    /// The next undelivered packet of this order, if all earlier packets have been received.
     pub(crate) fn next(&mut self, order: Order) -> Option<&Arc<Packet>> {
         let mut next = self.lanes[order as usize].next.max(self.front);
         while let Some(Slot::Here { packet, .. }) = self.slot(next)
@@ -338,7 +344,8 @@ impl Stream {
         }
     }
 
-    /// Delivers what goes ahead; and when the view ends, what has waited beyond a gap for everybody to have it.
+    /// Delivers the packets that need not wait for earlier ones. When the view ends, also delivers
+    /// uniform unordered packets beyond a gap.
     pub(crate) fn deliver_ahead(&mut self, is_last: bool, sender: NodeId, out: &mut Vec<Event>) {
         for packet in self.ahead.drain(..) {
             self.told = self.told.max(tell(&packet, sender, out));
@@ -357,7 +364,7 @@ impl Stream {
         }
     }
 
-    /// Forgets what everybody has and is delivered here.
+    /// Discards the packets that are stable and delivered locally.
     pub(crate) fn forget(&mut self) {
         while self.front <= self.stable && self.front <= self.have {
             let is_delivered = Order::ALL.into_iter().all(|order| {
@@ -374,17 +381,17 @@ impl Stream {
         }
     }
 
-    /// How many gaps there are in what is here.
+    /// The number of gaps between received packets.
     pub(crate) fn gaps(&self) -> usize {
         self.islands
     }
 
-    /// How many packets are remembered, or known to be missing.
+    /// The number of packets that are stored or known to be missing.
     pub(crate) fn len(&self) -> usize {
         self.slots.len()
     }
 
-    /// The number of the first message that may never be delivered, if there is one: the view is over.
+    /// At the end of a view, the number of the first message that may never be delivered, if any.
     pub(crate) fn lost_from(&mut self) -> Option<u64> {
         let waits = Order::ALL.into_iter().filter_map(|order| Some(self.next(order)?.first)).min();
         waits.or((self.end() > self.have).then_some(self.told + 1))
@@ -392,7 +399,7 @@ impl Stream {
 }
 
 impl Hash for Stream {
-    /// When it asked and answered is left out: it decides only when it does so again.
+    /// Omits the times of requests and replies, which only affect when they are repeated.
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         (self.front, self.have, self.stable, self.told).hash(hasher);
         self.report().hash(hasher);
@@ -400,7 +407,7 @@ impl Hash for Stream {
     }
 }
 
-/// Tells of the messages in a packet; gives the number of the last.
+/// Adds a `Delivered` event for each message in a packet. Returns the number of the last message.
 fn tell(packet: &Packet, sender: NodeId, out: &mut Vec<Event>) -> u64 {
     let Packet { first, order, content, .. } = packet;
     if packet.part == Part::One {

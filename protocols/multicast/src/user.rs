@@ -1,4 +1,4 @@
-//! What the local user may ask of a member, what it is told, and the member's timers.
+//! The requests, events and timers of a member.
 
 use alloc::sync::Arc;
 use core::fmt;
@@ -9,134 +9,138 @@ use synod_engine::{NodeId, Token};
 
 use crate::{Member, ViewId};
 
-/// In which order a message is delivered. Each order is kept among the messages that ask for it.
+/// The delivery order of a message. Each order holds among the messages that request it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Order {
-    /// As soon as it arrives.
+    /// Delivered on arrival.
     Unordered,
-    /// After all that its sender sent before.
+    /// Delivered after all earlier messages of the same sender.
     Fifo,
-    /// After all that its sender had sent or delivered before it sent this.
+    /// Delivered after all messages that the sender had sent or delivered before.
     Causal,
-    /// In the same order everywhere; which is causal too.
+    /// Delivered in the same order at all members. This order is also causal.
     Total,
 }
 
 impl Order {
-    /// All of them, the weakest first.
+    /// All orders, weakest first.
     pub const ALL: [Self; 4] = [Self::Unordered, Self::Fifo, Self::Causal, Self::Total];
 }
 
-/// What the local user may ask.
+/// A request from the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Request {
-    /// Say this to all members, this one among them. Ends in [`Event::Sent`] or [`Event::Refused`].
+    /// Sends a message to all members, including this one. Ends in [`Event::Sent`] or
+    /// [`Event::Refused`].
     Cast {
-        /// In which order it is delivered.
+        /// The delivery order.
         order: Order,
-        /// Whether nobody may deliver it before everybody has it, so that what a member has delivered is not
-        /// lost with it. Takes two more hops.
+        /// Whether all members must have the message before any delivers it, so that it survives
+        /// the crash of a member that delivered it. Takes two more hops.
         uniform: bool,
-        /// What to say.
+        /// The message.
         payload: Bytes,
     },
-    /// Leave the group, once everybody has what this member said. Ends in [`Event::Left`].
+    /// Leaves the group once all members have this member's messages. Ends in [`Event::Left`].
     Leave,
 }
 
-/// What the local user is told.
+/// An event for the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
-    /// A view begins: from here on these are the members, until the next one. The first comes when the node starts,
-    /// and has no other member. All that go from one view to the next together have delivered the same in it.
+    /// A view begins, and fixes the membership until the next one. The first view comes at startup
+    /// and contains only this node. Members that move from one view to the next together have
+    /// delivered the same messages in it.
     ///
-    /// A member of this view may reach the next one by way of another view, with other messages. A transitional view
-    /// without that member then comes first. It has the number of the view that ends, and carries no messages.
+    /// A member of this view may reach the next one by way of another view, with other messages. A
+    /// transitional view without that member then comes first. It has the number of the view that
+    /// ends, and carries no messages.
     View {
-        /// Its name.
+        /// The view's id.
         id: ViewId,
-        /// Who takes part, in the order of their ids. The first is the sequencer.
+        /// The members, sorted by id. The first is the sequencer.
         members: Arc<[Member]>,
     },
-    /// A message is on its way to the members of the present view.
+    /// A message was sent to the members of the current view.
     Sent {
         /// The request.
         token: Token,
         /// The message's number among those of this member, from 1.
         number: u64,
     },
-    /// A message was not taken. Nothing was changed.
+    /// A message was refused. No state changed.
     Refused {
         /// The request.
         token: Token,
-        /// Why.
+        /// The reason.
         refusal: Refusal,
     },
-    /// Somebody said this, or this member itself.
+    /// A message from any member, including this one, is delivered.
     Delivered {
-        /// Who.
+        /// The member that sent the message.
         sender: NodeId,
         /// The message's number among those that the sender sent since it started, from 1.
         number: u64,
-        /// The order that it asked for.
+        /// The order that the sender requested.
         order: Order,
-        /// What was said.
+        /// The message.
         payload: Bytes,
     },
-    /// Somebody said this in a view in which this member was not. Told once, right after the view begins in which they
-    /// meet, in the order in which it was delivered there.
+    /// A message from a view that did not include this member. Reported once, right after the
+    /// merged view begins, in the original delivery order.
     Earlier {
-        /// Who.
+        /// The member that sent the message.
         sender: NodeId,
         /// The message's number among those that the sender sent since it started, from 1.
         number: u64,
-        /// What was said.
+        /// The message.
         payload: Bytes,
     },
-    /// The others wait for this member.
+    /// A member is holding up the others.
     Slow {
-        /// Which.
+        /// The slow member.
         member: NodeId,
-        /// So many packets of this node are under way to it.
+        /// The number of this node's packets that the slow member has not acknowledged.
         behind_packets: u64,
     },
-    /// A member is gone, and of what it said from this message on something is lost with it: nobody who is left has
-    /// all of it. Also follows a catch-up that could not bring all messages of a sender; see
+    /// A member is gone, and some of its messages are lost because no remaining member has them.
+    /// Also follows a catch-up that could not bring all messages of a sender; see
     /// [`Multicast::missed`](crate::Multicast::missed).
     Lost {
-        /// Who said it.
+        /// The member that sent the lost messages.
         sender: NodeId,
         /// The number of the first message that may be lost.
         from: u64,
     },
-    /// Two processes run under this id, and keep each other out. The one that started later is the member.
+    /// Two processes run under this id and exclude each other. The one that started later is the
+    /// member.
     Twins(NodeId),
-    /// This node is no member any more, and does nothing from here on. Everybody who was there has all that it said.
+    /// This node has left the group and stops. All members of its last view have all its messages.
     Left,
 }
 
-/// Why a message was not taken.
+/// The reason why a message was refused.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Refusal {
-    /// Too much waits to be sent; ask again later.
+    /// The backlog is full. Retry later.
     Busy,
-    /// It exceeds this many bytes and will never be sent.
+    /// The payload is too large and will never be sent.
     TooLarge {
-        /// The bound.
+        /// The maximum payload size.
         max_bytes: usize,
     },
-    /// This node leaves, or has left.
+    /// This node is leaving, or has left.
     Leaving,
 }
 
 /// The timers of a member.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
-    /// Show that this node is there, and look who else is.
+    /// Sends a heartbeat and checks for failed members.
     Heartbeat,
-    /// Ask again for what is missing.
+    /// Requests missing packets again.
     Repair,
-    /// Nothing was sent for a while: see whether all of it arrived.
+    /// Checks, after a pause in sending, that the last packets arrived.
     Quiet,
 }
 

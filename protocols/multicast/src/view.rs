@@ -7,37 +7,37 @@ use synod_engine::NodeId;
 
 use crate::ViewId;
 
-/// Who is with a member, and what it has done.
+/// A member's current view and counters.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct View {
-    /// The present view.
+    /// The id of the current view.
     pub id: ViewId,
-    /// Its members, in the order of their ids.
+    /// The members of the view, sorted by id.
     pub members: Vec<NodeId>,
-    /// Whether the next one is being agreed upon.
+    /// Whether a view change is in progress.
     pub is_changing: bool,
-    /// What the member has done since it started.
+    /// The member's counters.
     pub counts: Counts,
 }
 
-/// What a member has done since it started.
+/// A member's counters since it started.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Counts {
-    /// Messages of this node that were sent.
+    /// Messages sent.
     pub sent: u64,
-    /// Messages that were delivered here, its own among them.
+    /// Messages delivered, including the member's own.
     pub delivered: u64,
-    /// Packets in which it sent them.
+    /// Packets sent, without retransmissions.
     pub packets: u64,
-    /// Packets that it sent again for others.
+    /// Packets retransmitted on request.
     pub repairs: u64,
-    /// Parity packets that it sent.
+    /// Parity packets sent.
     pub parities: u64,
-    /// Packets that it lacked, and got by asking or from parity.
+    /// Missing packets recovered by retransmission or from parity.
     pub repaired: u64,
-    /// How often it asked.
+    /// Repair requests sent.
     pub nacks: u64,
-    /// Packets that came once more than needed.
+    /// Duplicate packets received.
     pub duplicates: u64,
     /// Packets for which there was no room.
     pub refused: u64,

@@ -8,7 +8,7 @@ use synod_multicast::{Message, Order};
 
 use crate::table::{Fate, Table};
 
-/// Five members, who bear the silences of a bad network.
+/// Five members with a timeout long enough for a lossy network.
 fn five(parity_above_percent: u8) -> Table {
     Table::new(5, |config| {
         config.parity_above_percent = parity_above_percent;

@@ -1,4 +1,4 @@
-//! What a user chooses: who is waited for, which side of a partition goes on, how fast a loss is found.
+//! Tests of the settings: slow members, partitions, and the speed of loss detection.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use synod_multicast::{Event, Hello, Message, Order, Refusal, Slow, ViewId};
 
 use crate::table::{Fate, HOP, Table};
 
-/// The members of the last view that a member was told of, and all else that it was told.
+/// The members of the last view in `events`.
 fn last_view(events: &[Event]) -> Option<Vec<u64>> {
     events.iter().rev().find_map(|event| match event {
         Event::View { members, .. } => Some(members.iter().map(|member| member.node.0).collect()),
@@ -16,7 +16,7 @@ fn last_view(events: &[Event]) -> Option<Vec<u64>> {
     })
 }
 
-/// Nobody hears who is on the other side.
+/// Partitions the network between `side` and the other members.
 fn part(table: &mut Table, side: &'static [u64]) {
     let is_here = |node: NodeId| side.contains(&node.0);
     table.network(move |from, to, _| match is_here(from) == is_here(to) {
@@ -32,7 +32,7 @@ fn a_slow_member_has_a_name_and_is_waited_for_or_left_behind() {
             (config.slow, config.slow_ms, config.window_packets) = (slow, 200, 8);
         });
         (1..=3).for_each(|id| drop(table.events(id)));
-        // It shows that it is there, and takes nothing in.
+        // Member 3 sends heartbeats but receives no data.
         table.network(|_, to, message| match message {
             Message::Data { .. } if to == NodeId(3) => Fate::Lost,
             _ => Fate::Arrives,
@@ -150,7 +150,7 @@ fn who_starts_again_is_a_member_again_at_once_and_one_that_runs_twice_is_named()
     let members = table.engine(1).members();
     assert!(members.len() == 3 && members[2] != before, "before its silence would be noticed");
     drop(table.events(1));
-    // The one before it lives, and has heard of the group.
+    // The earlier incarnation is still running and knows the group's view.
     let view = ViewId { number: 1, nonce: 7 };
     let answers = Some(table.engine(1).view().id);
     let hello = Hello { view, members: [before].into(), answers };

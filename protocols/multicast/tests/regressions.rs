@@ -1,4 +1,4 @@
-//! What reliable multicasts of others get wrong, one test for each.
+//! Mistakes of other reliable multicast implementations, one test for each.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use synod_multicast::{Event, Message, Order, Runs};
 
 use crate::table::{Fate, Table};
 
-/// Loses the first packets for which this holds, each on its way to each member once.
+/// Drops the packets that match `is_lost`, once per sender and receiver.
 fn loses_once(
     is_lost: impl Fn(NodeId, NodeId, u64) -> bool,
 ) -> impl FnMut(NodeId, NodeId, &Message) -> Fate {
@@ -105,7 +105,7 @@ fn a_packet_of_the_sequencer_has_both_a_text_and_the_order_of_others() {
         }
         Fate::Arrives
     });
-    // What is said now leaves with the order of what arrives.
+    // The sequencer's message shares a packet with the range for the arriving one.
     let data = table.flying_to(1);
     table.hear_and_cast(1, data, Order::Total, "mine");
     table.run(100);
@@ -116,7 +116,7 @@ fn a_packet_of_the_sequencer_has_both_a_text_and_the_order_of_others() {
 #[test]
 fn a_message_names_just_the_causes_that_were_delivered_when_it_was_sent() {
     let mut table = Table::new(3, |_| {});
-    // The third member hears the question late, and the answer at once.
+    // The third member receives the question late, and the answer at once.
     table.network(|from, to, message| match message {
         Message::Data { .. } if (from, to) == (NodeId(1), NodeId(3)) => {
             Fate::Late(Duration::from_millis(30))
@@ -140,7 +140,7 @@ fn the_sequencer_is_killed_between_a_message_and_its_order() {
     let mut table = Table::new(4, |_| {});
     table.cast(1, Order::Total, &["first"]);
     table.run(50);
-    // Only the second member hears in which order these come.
+    // Only the second member receives the order of these messages.
     table.network(|from, to, message| match message {
         Message::Data { .. } if from == NodeId(1) && to != NodeId(2) => Fate::Lost,
         _ => Fate::Arrives,
@@ -263,7 +263,8 @@ fn memory_is_flat_over_a_million_messages() {
     assert_eq!(table.engine(3).remembered(), 0);
 }
 
-/// Data and `Nack` of place 0's packet 1 in the view of a table, by a member of this place.
+/// A `Nack` for packet 1 of the member at index 0 from each index in `places`, with the sender's
+/// id.
 fn nacks(table: &Table, places: impl Iterator<Item = u8>) -> Vec<(u64, Message)> {
     let view = table.engine(1).view().id;
     let nack = |place: u8| Message::Nack {
@@ -331,12 +332,12 @@ fn on_a_slow_network_a_packet_that_was_often_lost_is_asked_for_again_within_two_
         }
     };
     let mut table = Table::new(2, |config| config.silent_heartbeats = 75);
-    // Who has not had an answer yet expects one within milliseconds, and asks many times.
+    // Before its first reply, a member assumes a round trip of milliseconds and retries often.
     table.network(loses_up_to(2));
     table.cast(1, Order::Fifo, &["one"]);
     table.cast(1, Order::Fifo, &["two"]);
     table.run(1000);
-    // The second packet shows how long an answer takes.
+    // The second packet gives a round-trip sample.
     table.network(loses_up_to(1));
     table.run(1000);
     assert_eq!(table.engine(2).counts().repaired, 1);

@@ -1,5 +1,5 @@
-//! Ordered multicast under every fault: what all members deliver is what was promised, and each rule that is taken out is
-//! missed. What a run is, is in `synod-trials`.
+//! Simulation of ordered multicast under all faults: the delivery guarantees hold, and the removal
+//! of each rule is detected. `synod-trials` defines the runs.
 
 use synod_engine::Without;
 use synod_multicast::RULES;
@@ -19,7 +19,7 @@ fn all_orders_are_kept_whatever_the_faults() {
     assert_eq!(summary.missed(trial.points), [""; 0]);
 }
 
-/// Each rule, and a number of seeds that is enough to miss it.
+/// Each rule, and a number of seeds that is enough to detect its removal.
 const MISSED: [(&str, u64); 10] = [
     ("flush_before_view", 100),
     ("asked_again_answered_again", 100),

@@ -1,4 +1,5 @@
-//! Members around a table: each message takes the same time, unless a test loses it, holds it back or makes it up.
+//! A test cluster, `Table`. Every message has the same latency, unless a test drops, delays or
+//! injects it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -7,15 +8,15 @@ use bytes::Bytes;
 use synod_engine::{Context, Effect, Engine, Input, Instant, NodeId, Random, To, Token};
 use synod_multicast::{Config, Event, Message, Multicast, Order, Request, Timer};
 
-/// How long a message takes.
+/// The one-way latency of a message.
 pub(crate) const HOP: Duration = Duration::from_micros(100);
 
-/// What becomes of a message.
+/// The network's treatment of a message.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fate {
     Arrives,
     Lost,
-    /// Comes this much later.
+    /// Arrives with this extra delay.
     Late(Duration),
 }
 
@@ -26,7 +27,7 @@ pub(crate) struct Table {
     now: Instant,
     flying: VecDeque<(Instant, NodeId, NodeId, Message)>,
     network: Network,
-    /// How many datagrams were sent, where each member gets its own.
+    /// Number of datagrams sent, counting one per receiver.
     pub(crate) datagrams: u64,
     tokens: u64,
 }
@@ -38,12 +39,12 @@ struct Seat {
     others: Vec<NodeId>,
     events: Vec<Event>,
     is_up: bool,
-    /// It does nothing until then.
+    /// The member is paused until this time.
     paused: Instant,
 }
 
 impl Table {
-    /// So many members, numbered from 1, who are in one view.
+    /// Starts `count` members, numbered from 1, and runs until they share a view.
     pub(crate) fn new(count: u64, adjust: impl Fn(&mut Config)) -> Self {
         let mut table = Self::empty(count, adjust);
         (1..=count).for_each(|id| table.start(id));
@@ -53,7 +54,7 @@ impl Table {
         table
     }
 
-    /// So many members who have not started.
+    /// Creates `count` members without starting them.
     pub(crate) fn empty(count: u64, adjust: impl Fn(&mut Config)) -> Self {
         let seats = (1..=count).map(|id| {
             let mut config = Config::new(NodeId(id), (1..=count).map(NodeId));
@@ -84,12 +85,12 @@ impl Table {
         self.input(id, [Input::Start]);
     }
 
-    /// A member does nothing for so many milliseconds, and takes in all at once then.
+    /// Pauses a member for `millis`. It then handles all pending inputs in one batch.
     pub(crate) fn pause(&mut self, id: u64, millis: u64) {
         self.seat(id).paused = self.now + Duration::from_millis(millis);
     }
 
-    /// A member dies, and starts again with nothing.
+    /// Crashes a member and restarts it with no state.
     pub(crate) fn restart(&mut self, id: u64, adjust: impl Fn(&mut Config)) {
         let mut fresh = Self::empty(self.seats.len() as u64, adjust);
         let random = Random::new(1000 + id + self.now.as_nanos());
@@ -101,7 +102,7 @@ impl Table {
         self.seat(id).is_up = false;
     }
 
-    /// From here on this decides what becomes of messages.
+    /// Sets the function that drops or delays messages from now on.
     pub(crate) fn network(&mut self, fate: impl FnMut(NodeId, NodeId, &Message) -> Fate + 'static) {
         self.network = Box::new(fate);
     }
@@ -118,7 +119,7 @@ impl Table {
         &self.seats[id as usize - 1].engine
     }
 
-    /// Says each of these, in one batch.
+    /// Multicasts each text, in one batch.
     pub(crate) fn cast(&mut self, id: u64, order: Order, texts: &[&str]) {
         let payloads = texts.iter().map(|text| Bytes::copy_from_slice(text.as_bytes()));
         self.cast_bytes(id, order, false, payloads.collect());
@@ -140,13 +141,13 @@ impl Table {
         self.input(id, [Input::Request { token: Token(0), request: Request::Leave }]);
     }
 
-    /// A member hears this, as if another had said it.
+    /// Injects messages into member `id` as if `from` had sent them.
     pub(crate) fn hear(&mut self, id: u64, from: u64, messages: Vec<Message>) {
         let from = NodeId(from);
         self.input(id, messages.into_iter().map(|message| Input::Message { from, message }));
     }
 
-    /// Takes what is on its way to a member out of the network.
+    /// Removes and returns the messages in flight to a member.
     pub(crate) fn flying_to(&mut self, id: u64) -> Vec<(NodeId, Message)> {
         let (taken, rest) = self.flying.drain(..).partition(|(_, _, to, _)| *to == NodeId(id));
         self.flying = rest;
@@ -154,7 +155,7 @@ impl Table {
         taken.into_iter().map(|(_, from, _, message)| (from, message)).collect()
     }
 
-    /// A member hears these and is asked to say something, in one batch.
+    /// Gives a member incoming messages and a cast request in one batch.
     pub(crate) fn hear_and_cast(
         &mut self,
         id: u64,
@@ -169,7 +170,7 @@ impl Table {
         self.input(id, heard.chain([cast]).collect::<Vec<_>>());
     }
 
-    /// One batch of inputs.
+    /// Runs one batch of inputs and carries out its effects.
     fn input(&mut self, id: u64, inputs: impl IntoIterator<Item = Input<Multicast>>) {
         let now = self.now;
         let seat = &mut self.seats[id as usize - 1];
@@ -215,7 +216,7 @@ impl Table {
         self.flying.insert(place, (at, NodeId(from), to, message));
     }
 
-    /// Lets so many milliseconds pass.
+    /// Advances time by `millis`.
     pub(crate) fn run(&mut self, millis: u64) {
         let end = self.now + Duration::from_millis(millis);
         loop {
@@ -233,7 +234,7 @@ impl Table {
         self.now = end;
     }
 
-    /// A member takes in what is due.
+    /// Gives a member its due messages and timers.
     fn turn(&mut self, id: u64) {
         let now = self.now;
         if self.seat(id).paused > now {
@@ -260,12 +261,12 @@ impl Table {
         }
     }
 
-    /// What a member was told since this was last asked.
+    /// Takes a member's events since the last call.
     pub(crate) fn events(&mut self, id: u64) -> Vec<Event> {
         std::mem::take(&mut self.seat(id).events)
     }
 
-    /// What was delivered to a member since this was last asked, as "sender: text".
+    /// Takes the messages delivered to a member since the last call, as "sender: text".
     pub(crate) fn heard(&mut self, id: u64) -> Vec<String> {
         let events = self.events(id).into_iter();
         let texts = events.filter_map(|event| match event {
