@@ -1,4 +1,4 @@
-//! Every knob of a gossiping node.
+//! The settings of a gossiping node.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -9,61 +9,65 @@ use synod_engine::{ConfigError, NodeId, Random, Sound};
 
 use crate::rumors::RUMOR_OVERHEAD_BYTES;
 
-/// Who gossips, and how. Direction, judgement and stop must be the same on all nodes.
+/// The settings of a gossiping node. `direction`, `judgement` and `stop` must be equal on all
+/// nodes.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
     /// This node.
     pub node: NodeId,
-    /// Everybody, this node among them, in order of their ids. Shared by all nodes of a process.
+    /// All nodes, including this one, sorted by id. Shared by all nodes of a process.
     pub members: Arc<[NodeId]>,
-    /// Who tells whom in a call.
+    /// The direction in which rumors move in a call.
     pub direction: Direction,
-    /// How a node learns whether telling was useful.
+    /// The way a node decides whether sending a rumor was useful.
     pub judgement: Judgement,
-    /// When a node loses interest.
+    /// The condition for no longer spreading a rumor.
     pub stop: Stop,
-    /// A node calls this often. News takes about log n rounds, and half of that in messages.
+    /// Interval between a node's calls. A rumor takes about log n rounds to spread.
     pub round_ms: u64,
     /// Whether a node's first round begins at random within `round_ms`, so that calls are spread over
     /// time; otherwise all nodes that start together call together.
     pub staggered: bool,
-    /// A larger rumor is refused. A few must fit in one packet.
+    /// Maximum size of a rumor; a larger one is refused. A few rumors must fit in one packet.
     pub max_rumor_bytes: usize,
-    /// The rumors in one message, with their bookkeeping; below the 1200 bytes that pass everywhere.
+    /// Maximum size of the rumors in one message, with their overhead. The default is below the
+    /// 1200 bytes that pass any network unfragmented.
     pub max_packet_bytes: usize,
-    /// A node remembers this many rumors, hot and cold. Beyond it forgets the oldest cold one, which
-    /// may then be news again; with hot ones alone it takes up no other.
+    /// Maximum number of rumors stored, hot and cold. A full node forgets the oldest cold rumor,
+    /// which may then count as new again. If all are hot, it accepts no new one.
     pub max_rumors: usize,
-    /// The rules it keeps.
+    /// The safety rules in force.
     pub rules: R,
 }
 
-/// Who tells whom in a call.
+/// The direction in which rumors move in a call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Direction {
-    /// The caller tells; a node without hot rumors calls nobody. Quiet when there is no news.
+    /// The caller sends its hot rumors. A node without any makes no call, so an idle group is
+    /// silent.
     Push,
-    /// The callee tells. Finds the last susceptible nodes sooner, where there is always some news.
+    /// The callee sends its hot rumors. Reaches the last susceptible nodes sooner, and suits groups
+    /// that always have new rumors.
     Pull,
-    /// Both tell.
+    /// Both nodes send their hot rumors.
     PushPull,
 }
 
-/// How a node learns whether telling was useful.
+/// The way a node decides whether sending a rumor was useful.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Judgement {
-    /// It does not: every telling counts as useless.
+    /// No feedback: every send counts as useless.
     Blind,
-    /// The listener says whether it was news.
+    /// The receiver reports whether the rumor was new.
     Feedback,
 }
 
-/// When a node loses interest in a rumor.
+/// The condition for no longer spreading a rumor.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Stop {
-    /// After a round of useless telling, with probability one in this many.
+    /// After each round of useless sends, with probability one in this number.
     Coin(u32),
-    /// After this many rounds of useless telling in a row.
+    /// After this many consecutive rounds of useless sends.
     Counter(u32),
 }
 
@@ -76,7 +80,7 @@ impl Config<Sound> {
 }
 
 impl<R> Config<R> {
-    /// The defaults for `node` among `members`, keeping `rules`.
+    /// The defaults for `node` among `members`, with the given safety `rules`.
     pub fn with_rules(node: NodeId, members: impl IntoIterator<Item = NodeId>, rules: R) -> Self {
         let mut members: Vec<_> = members.into_iter().collect();
         members.sort_unstable();
@@ -96,10 +100,10 @@ impl<R> Config<R> {
         }
     }
 
-    /// Checks the knobs against each other.
+    /// Checks that the settings are consistent.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         let (Stop::Coin(k) | Stop::Counter(k)) = self.stop;
         ConfigError::among([
@@ -119,7 +123,7 @@ impl<R> Config<R> {
         Duration::from_millis(self.round_ms)
     }
 
-    /// One of the others, uniformly; `None` if there are none.
+    /// Picks another node uniformly at random. `None` if there is none.
     pub(crate) fn partner(&self, random: &mut Random) -> Option<NodeId> {
         let others = self.members.len().checked_sub(1).filter(|others| *others > 0)?;
         let own = self.members.binary_search(&self.node).ok()?;

@@ -1,4 +1,4 @@
-//! What must always hold, numbered as in the guide.
+//! The invariant checker for rumor mongering.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -8,18 +8,18 @@ use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, Violation};
 
 use crate::{Event, Gossip, Message, Rules, Rumor, RumorId};
 
-/// The three invariants of the guide.
+/// Checks the three invariants listed in the crate documentation.
 #[derive(Clone, Debug)]
 pub struct Sanity {
     max_rumors: usize,
     max_packet_bytes: usize,
     started: BTreeMap<RumorId, Bytes>,
-    /// What each node has heard in its present life and has not had to forget.
+    /// The rumors that each node has received since its last restart and has not evicted.
     heard: BTreeMap<NodeId, BTreeSet<RumorId>>,
 }
 
 impl Sanity {
-    /// Of nodes with these bounds.
+    /// Creates a checker for nodes with these limits.
     #[must_use]
     pub fn new(max_rumors: usize, max_packet_bytes: usize) -> Self {
         Self { max_rumors, max_packet_bytes, started: BTreeMap::new(), heard: BTreeMap::new() }

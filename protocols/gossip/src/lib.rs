@@ -1,46 +1,46 @@
-//! Rumor mongering: news that spreads like an epidemic.
+//! Rumor mongering: updates that spread like an epidemic.
 //!
-//! A node that hears a rumor tells it to others, one at random in each round, until that has become
-//! useless too often; then it loses interest. Nearly everybody hears nearly every rumor, within about
-//! log n rounds, at a few messages per node, and no node does more than the others. *Nearly*: a share
-//! of the nodes, the *residue*, may never hear it. Which is why rumors suit news that is repaired by
-//! other means when it is missed. Those are here too: [`anti_entropy`] keeps a small table equal on all
-//! nodes, and [`tree`] finds the differences between two large ones.
+//! A node that receives a rumor sends it to one random node per round, and stops when that has been
+//! useless too often. Nearly all nodes receive nearly every rumor within about log n rounds, at a
+//! few messages per node and with even load. A share of the nodes, the *residue*, may never receive
+//! it, so rumors suit updates that are repaired by other means when missed. This crate has those
+//! too: [`anti_entropy`] keeps a small table equal on all nodes, and [`tree`] finds the differences
+//! between two large ones.
 //!
 //! # Roles
 //!
-//! All nodes are alike. In each round a node *calls* one other, drawn uniformly; to a rumor a node is
-//! *susceptible* (has not heard it), *infective* (tells it: the rumor is *hot*) or *removed* (lost
-//! interest: the rumor is *cold*).
+//! All nodes are equal. In each round a node *calls* one other, chosen uniformly at random. For
+//! each rumor, a node is *susceptible* (has not received it), *infective* (spreads it: the rumor is
+//! *hot*) or *removed* (has stopped spreading it: the rumor is *cold*).
 //!
 //! | choice | variants |
 //! |---|---|
-//! | [`Direction`] | push: the caller tells; pull: the callee tells; push-pull: both |
-//! | [`Judgement`] | blind: every telling counts as useless; feedback: the listener says whether it was |
-//! | [`Stop`] | coin: after a useless round, lose interest with probability 1/k; counter: after k in a row |
+//! | [`Direction`] | push: the caller sends; pull: the callee sends; push-pull: both |
+//! | [`Judgement`] | blind: every send counts as useless; feedback: the receiver reports whether it was |
+//! | [`Stop`] | coin: after a useless round, stop with probability 1/k; counter: after k in a row |
 //!
 //! # Messages
 //!
 //! | message | from | to | meaning |
 //! |---|---|---|---|
-//! | `Call` | a node | one other, at random | these rumors are hot here; tell me yours (pull) |
-//! | `Answer` | callee | caller | these rumors are hot here |
-//! | `Feedback` | listener | teller | this was news to me, this was not |
+//! | `Call` | a node | one other, at random | the caller's hot rumors (push); a request for the callee's (pull) |
+//! | `Answer` | callee | caller | the callee's hot rumors |
+//! | `Feedback` | receiver | sender | which rumors were new |
 //!
-//! All are datagrams: what is lost was not told. Nothing is durable: a node that restarts has heard
-//! nothing yet, and may hear again what it knew.
+//! All messages are datagrams, and a lost one is not retransmitted. No state is durable: a
+//! restarted node knows no rumors, and may receive old ones as new.
 //!
 //! # Rounds
 //!
-//! What a node hears counts as news for the rest of its round, and is told from the next round on.
-//! With all rounds aligned this is the synchronous model of the paper, cycle for cycle: whether a call
-//! was useful is judged by what the callee knew when the cycle began.
+//! A received rumor counts as new for the rest of the round, and is spread from the next round on.
+//! With all rounds aligned, this is exactly the paper's synchronous model: a call's usefulness
+//! depends on what the callee knew when the cycle began.
 //!
 //! # Invariants
 //!
-//! 1. **Nothing is made up**: what a node hears was started by its origin, with these very bytes.
-//! 2. **Heard once**: a node hears a rumor as news once in its life, unless it had to forget it.
-//! 3. **Bounded**: a node remembers no more than its bound, and every message fits a packet.
+//! 1. **Nothing is made up**: every received rumor was started by its origin, with the same bytes.
+//! 2. **Heard once**: a node reports a rumor as new once per incarnation, unless it evicted it.
+//! 3. **Bounded**: a node stores no more rumors than its limit, and every message fits a packet.
 //!
 //! # Example
 //!
@@ -64,7 +64,7 @@
 //! assert!(heard >= 99, "{heard} of 100 have heard it");
 //! ```
 //!
-//! # What is left out
+//! # Not implemented
 //!
 //! Connection limits and hunting, spatial distributions, counters kept low by minimization.
 //!

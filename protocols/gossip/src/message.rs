@@ -1,7 +1,7 @@
-//! What gossiping nodes say to each other.
+//! The messages between gossiping nodes.
 //!
-//! All messages are datagrams. Nothing is durable, so there is nothing that a message could wait for:
-//! held or now makes no difference here.
+//! All messages are datagrams. No state is durable, so sending them *held* or *now* makes no
+//! difference.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -11,34 +11,34 @@ use synod_engine::Class;
 
 use crate::{Rumor, RumorId};
 
-/// A message.
+/// A message between gossiping nodes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
     /// The call of a round (section 1.4): to one other node.
     Call {
-        /// What is hot at the caller, if it pushes.
+        /// The caller's hot rumors, if it pushes.
         rumors: Vec<Rumor>,
-        /// Whether the callee is to tell what is hot there.
+        /// Whether the callee should reply with its hot rumors.
         pull: bool,
     },
-    /// To a caller that pulls: what is hot at the callee, and not in the call.
+    /// The reply to a pull: the callee's hot rumors that were not in the call.
     Answer {
         /// The rumors; at least one.
         rumors: Vec<Rumor>,
     },
-    /// To whoever told something, if feedback is wanted.
+    /// The reply to received rumors, if feedback is enabled.
     Feedback {
-        /// One for each rumor told.
+        /// A verdict for each accepted or known rumor.
         verdicts: Vec<Verdict>,
     },
 }
 
-/// What a listener says of a rumor that it was told.
+/// A receiver's feedback on one rumor.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Verdict {
-    /// Which rumor.
+    /// The rumor's id.
     pub id: RumorId,
-    /// Whether it was news in the present round.
+    /// Whether the rumor was new to the receiver in the current round.
     pub news: bool,
 }
 

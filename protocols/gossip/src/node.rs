@@ -1,4 +1,4 @@
-//! The node: calls once a round, listens, tells, and judges.
+//! The rumor engine: makes one call per round, and handles calls, answers and feedback.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -70,7 +70,7 @@ impl<R: Rules> Engine for Gossip<R> {
 }
 
 impl<R: Rules> Gossip<R> {
-    /// Whether this node remembers having heard the rumor.
+    /// Whether this node has received the rumor and still remembers it.
     #[must_use]
     pub fn knows(&self, id: RumorId) -> bool {
         self.rumors.knows(id)
@@ -122,8 +122,8 @@ impl<R: Rules> Gossip<R> {
         }
     }
 
-    /// A call: listens and, if asked, tells. What the caller told, it need not be told: telling it
-    /// would have been useless.
+    /// Handles a call, and answers a pull. Rumors that the caller sent are left out of the answer
+    /// and count as useless sends.
     fn called(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -141,7 +141,7 @@ impl<R: Rules> Gossip<R> {
         self.listen(context, from, rumors);
     }
 
-    /// Takes in what it was told, and says what of it was news.
+    /// Stores received rumors and, if feedback is enabled, reports which were new.
     fn listen(&mut self, context: &mut Context<'_, Self>, from: NodeId, rumors: Vec<Rumor>) {
         let mut verdicts = Vec::new();
         for rumor in rumors {

@@ -1,4 +1,4 @@
-//! The rules that rumor mongering rests on, by name.
+//! The named safety rules of rumor mongering.
 
 synod_engine::rules! {
     /// What would break without them. Each is cited where it is applied.

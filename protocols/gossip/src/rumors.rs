@@ -1,4 +1,4 @@
-//! The rumors that a node knows: hot, cold, and what happens to them at the end of a round.
+//! A node's hot and cold rumors, and their transitions at the end of a round.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -10,30 +10,29 @@ use synod_engine::{NodeId, Random};
 
 use crate::{Config, Judgement, Rules, Stop};
 
-/// Bytes that a rumor takes in a packet beyond what it says: its name, its length, and its verdict in
-/// the feedback, rounded up.
+/// A rumor's overhead in a packet: its id, its length and its verdict in the feedback, rounded up.
 pub(crate) const RUMOR_OVERHEAD_BYTES: usize = 32;
 
-/// The name of a rumor.
+/// The id of a rumor.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct RumorId {
-    /// Who started it.
+    /// The node that started the rumor.
     pub origin: NodeId,
-    /// Drawn at random: the origin remembers nothing of its earlier lives.
+    /// A random number, because a counter would not survive a restart of the origin.
     pub number: u64,
 }
 
 /// A rumor. Reference-counted; never copied inside a node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Rumor {
-    /// Its name.
+    /// The rumor's id.
     pub id: RumorId,
-    /// What it says.
+    /// The payload.
     pub content: Bytes,
 }
 
 impl Rumor {
-    /// Bytes that it takes in a packet, with its bookkeeping.
+    /// The rumor's size in a packet, including overhead.
     #[must_use]
     pub fn size_bytes(&self) -> usize {
         self.content.len() + RUMOR_OVERHEAD_BYTES
@@ -46,51 +45,52 @@ impl fmt::Display for RumorId {
     }
 }
 
-/// What a node knows.
+/// The rumors that a node knows.
 #[derive(Clone, Default, Hash)]
 pub(crate) struct Rumors {
     hot: BTreeMap<RumorId, Hot>,
     cold: BTreeSet<RumorId>,
-    /// The cold ones, in the order in which they became so.
+    /// The cold rumors, in the order in which they became cold.
     oldest: VecDeque<RumorId>,
 }
 
 #[derive(Clone, Hash)]
 struct Hot {
     rumor: Rumor,
-    /// Heard in the present round: still news, and not told before the next.
+    /// Whether the rumor arrived in the current round. It then still counts as new and is not
+    /// spread yet.
     fresh: bool,
-    /// Rounds of useless telling; with a counter, in a row.
+    /// Consecutive rounds of useless sends.
     useless: u32,
     told: Told,
 }
 
-/// What telling it has brought in the present round.
+/// The outcome of sending a rumor in the current round.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Told {
-    /// It was told to nobody, or nobody has judged.
+    /// Not sent, or no feedback received.
     Nobody,
-    /// To nodes that knew it, or that do not judge.
+    /// Sent only to nodes that knew it, or sent blindly.
     Useless,
-    /// To at least one node that did not know it.
+    /// Sent to at least one node that did not know it.
     Useful,
 }
 
-/// What became of a rumor that a node was told.
+/// The outcome of receiving a rumor.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hearing {
-    /// It did not know it, and forgot this one for lack of room.
+    /// The rumor is new. `forgot` is the rumor evicted to make room, if any.
     First { forgot: Option<RumorId> },
-    /// It has heard it before, but in this very round.
+    /// The rumor first arrived earlier in the current round.
     Again,
-    /// It knew it.
+    /// The rumor is known from an earlier round.
     Known,
-    /// There is no room for it, or it is larger than a rumor may be.
+    /// The node is full, or the rumor is too large.
     NoRoom,
 }
 
 impl Rumors {
-    /// Takes in a rumor, if there is room.
+    /// Stores a rumor, if there is room.
     pub(crate) fn hear<R: Rules>(&mut self, config: &Config<R>, rumor: Rumor) -> Hearing {
         if let Some(hot) = self.hot.get(&rumor.id) {
             return if hot.fresh { Hearing::Again } else { Hearing::Known };
@@ -114,8 +114,8 @@ impl Rumors {
         Hearing::First { forgot }
     }
 
-    /// The rumors to tell in one message, least useless first: those heard before this round, but
-    /// `except` these, as far as they fit.
+    /// Selects the rumors for one message, fewest useless rounds first, as many as fit. Skips those
+    /// in `except` and those received in this round.
     pub(crate) fn tell<R: Rules>(&mut self, config: &Config<R>, except: &[Rumor]) -> Vec<Rumor> {
         let is_told = |hot: &Hot| !hot.fresh && !except.iter().any(|told| told.id == hot.rumor.id);
         let mut ready: Vec<_> = self.hot.values_mut().filter(|hot| is_told(hot)).collect();
@@ -135,15 +135,15 @@ impl Rumors {
         told.collect()
     }
 
-    /// A listener has judged, or showed that it knows the rumor.
+    /// Records whether a rumor was new to a peer.
     pub(crate) fn judged(&mut self, id: RumorId, news: bool) {
         if let Some(hot) = self.hot.get_mut(&id).filter(|hot| !hot.fresh) {
             hot.told = if news || hot.told == Told::Useful { Told::Useful } else { Told::Useless };
         }
     }
 
-    /// The round ends: what was fresh is told from now on, and interest is lost in what was told in
-    /// vain.
+    /// Ends the round: fresh rumors become ready to send, and rumors that meet the stop condition
+    /// become cold.
     pub(crate) fn end_round<R: Rules>(&mut self, config: &Config<R>, random: &mut Random) {
         let Self { hot, cold, oldest, .. } = self;
         hot.retain(|id, hot| {
@@ -174,7 +174,7 @@ impl Rumors {
 }
 
 impl Hot {
-    /// Whether the node goes on telling it in the next round.
+    /// Applies the round's outcome. Returns whether the rumor stays hot.
     fn stays_hot(&mut self, stop: Stop, random: &mut Random) -> bool {
         match (core::mem::replace(&mut self.told, Told::Nobody), stop) {
             (Told::Nobody, _) => true,

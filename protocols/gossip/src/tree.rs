@@ -1,12 +1,13 @@
-//! What a node remembers of its rows, so that two nodes find out which of them differ.
+//! A checksum tree over a node's rows, with which two nodes find the rows that differ.
 //!
-//! A [`Tree`] stands over the hashes of all keys, like a Merkle tree. Its nodes are not hashes of hashes but
-//! [sums](Sum): each row adds to the sums above it, and takes away from them again when it goes. That buys three
-//! things. A write needs no other row than the one that it replaces. A row that is deleted or expires leaves nothing
-//! behind. And where a single row differs below a node, however many lie there, the difference of the two sums
-//! says which one: whole leaves never travel.
+//! A [`Tree`] covers the hashes of all keys, like a Merkle tree. Its nodes are [sums](Sum) instead
+//! of hashes of hashes: a row is added to the sums above it, and subtracted when it is removed.
+//! This has three benefits. A write needs only the row that it replaces. A deleted or expired row
+//! leaves no trace. And if a single row differs below a tree node, the difference of the two sums
+//! identifies it, so whole leaves need not be sent.
 //!
-//! Two nodes compare by sending each other [sums of spans](Digest), and keep nothing between messages:
+//! Two nodes compare by sending each other [sums of spans](Digest), and keep no state between
+//! messages:
 //!
 //! ```
 //! use synod_gossip::tree::{Place, Span, Tree};
@@ -24,31 +25,33 @@
 //! assert_eq!(there.compare(&message, 100).rows, [place]);
 //! ```
 //!
-//! With more differences a few more messages find them all: see [`Comparison`]. It takes about three sums for each
-//! row that differs, and one message more whenever their number doubles.
+//! More differences take a few more messages: see [`Comparison`]. The cost is about three sums for
+//! each row that differs, and one more message each time their number doubles.
 //!
 //! | rows that differ | messages | bytes of sums |
 //! |---|---|---|
 //! | 0 or 1 | 1 | 30 |
 //! | 100 | 7 | 9,000 |
 //!
-//! # Memory, and what becomes of it
+//! # Memory and restarts
 //!
-//! A tree takes 24 bytes for each leaf, whatever lies below: [`Tree::new`]`(16)` has 65,536 leaves in 1.5 MiB. More
-//! leaves tell more differences apart: those of d rows need rows to be listed in about d²/2 of so many leaves.
+//! A tree takes 24 bytes per leaf, regardless of the number of rows: [`Tree::new`]`(16)` has 65,536
+//! leaves in 1.5 MiB. More leaves separate more differences. With d differing rows and n leaves,
+//! the rows of about d²/2n leaves must be listed.
 //!
-//! After a restart a tree is built anew by [`change`](Tree::change), in one pass over all rows in the order of their
-//! places. Writes may go on: those before the row that the pass has reached are for the tree, the others the pass
-//! will see. Or leaves are kept on disk beside their rows ([`Tree::leaf`], [`Tree::set_leaf`]).
+//! After a restart, rebuild the tree with [`change`](Tree::change) in one pass over all rows in
+//! hash order. Writes may continue: apply those before the pass's position to the tree, and leave
+//! the others to the pass. Alternatively, store the leaves on disk beside their rows
+//! ([`Tree::leaf`], [`Tree::set_leaf`]).
 //!
-//! # What it promises
+//! # Guarantees
 //!
-//! A sum is a polynomial hash of the rows modulo 2⁶¹ - 1, three values of it. Two sets of rows that differ have equal
-//! sums with a probability of about 2⁻¹⁸⁰, as long as nobody chooses keys and values for that purpose: these sums are
-//! no cryptography.
+//! A sum is three values of a polynomial hash of the rows modulo 2⁶¹ - 1. Two different sets of
+//! rows have equal sums with a probability of about 2⁻¹⁸⁰, unless an adversary chooses the keys and
+//! values: the sums are not cryptographic.
 //!
-//! Related work: range-based set reconciliation (Meyer, 2022), whose fingerprints say whether ranges differ; the power
-//! sums of Minsky, Trachtenberg and Zippel (2003), which say how.
+//! Related work: range-based set reconciliation (Meyer, 2022), whose fingerprints show whether
+//! ranges differ; the power sums of Minsky, Trachtenberg and Zippel (2003), which show how.
 
 mod compare;
 mod span;
@@ -63,8 +66,8 @@ pub use sum::Sum;
 
 /// The sums of all rows of a node, by the hashes of their keys.
 ///
-/// Inside it is a Fenwick tree: each cell is the sum of the leaves from one place to another, so that a write changes
-/// a few cells and any span is the difference of two short walks.
+/// Implemented as a Fenwick tree: each cell is the sum of a range of leaves, so a write changes few
+/// cells and any span's sum is the difference of two prefix sums.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Tree {
     depth: u8,
@@ -72,10 +75,10 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// The most levels that a tree may have: 384 MiB.
+    /// Maximum depth of a tree. A tree of this depth takes 384 MiB.
     pub const MAX_DEPTH: u8 = 24;
 
-    /// Of no rows, with 2^`depth` leaves of 24 bytes.
+    /// Creates an empty tree with 2^`depth` leaves of 24 bytes.
     ///
     /// # Panics
     /// If `depth` exceeds [`MAX_DEPTH`](Self::MAX_DEPTH).
@@ -85,8 +88,9 @@ impl Tree {
         Self { depth, cells: vec![Sum::ZERO; 1 << depth].into() }
     }
 
-    /// The row at `place` was `old` and becomes `new`: hashes of all that must be equal on both nodes, such as its
-    /// value, its stamp, and whether it is deleted. `None` is no row.
+    /// Records that the row at `place` changes from `old` to `new`. Both are hashes of everything
+    /// that must be equal on both nodes, such as the value, stamp and deletion flag. `None` means
+    /// no row.
     pub fn change(&mut self, place: Place, old: Option<u64>, new: Option<u64>) {
         let row = |version: Option<u64>| version.map_or(Sum::ZERO, |hash| Sum::of(place, hash));
         self.add(self.leaf(place), row(new).minus(row(old)));
@@ -100,7 +104,8 @@ impl Tree {
         Some(self.before(first + (1 << width)).minus(self.before(first)))
     }
 
-    /// What to send to another node, so that it compares all rows in `span`. Nothing if that is finer than a leaf.
+    /// The digest with which another node compares all rows in `span`. Empty if `span` is finer
+    /// than a leaf.
     #[must_use]
     pub fn digest(&self, span: Span) -> Digest {
         self.sum(span).map(|sum| (span, sum)).into_iter().collect()
@@ -112,18 +117,20 @@ impl Tree {
         Span::around(place, self.depth)
     }
 
-    /// Corrects a leaf: these are its rows. Gives whether it was wrong, which is a mistake of who called
-    /// [`change`](Self::change) before, and shows by nodes that find a difference where their rows are equal.
+    /// Recomputes a leaf from its `rows`. Returns whether it was wrong, which means that an earlier
+    /// call to [`change`](Self::change) was wrong or missing. A wrong leaf makes nodes find
+    /// differences between equal rows.
     pub fn set_leaf(&mut self, leaf: Span, rows: impl IntoIterator<Item = (Place, u64)>) -> bool {
         let sum =
             rows.into_iter().fold(Sum::ZERO, |sum, (place, hash)| sum.plus(Sum::of(place, hash)));
         self.restore_leaf(leaf, sum)
     }
 
-    /// Sets a leaf to what [`sum`](Self::sum) said of it in an earlier life. Gives whether that changed anything.
+    /// Sets a leaf to a value saved from [`sum`](Self::sum) before a restart. Returns whether the
+    /// leaf changed.
     ///
     /// # Panics
-    /// If `leaf` is no leaf of this tree.
+    /// If `leaf` is not a leaf of this tree.
     pub fn restore_leaf(&mut self, leaf: Span, sum: Sum) -> bool {
         assert_eq!(
             leaf.level(),
@@ -145,7 +152,7 @@ impl Tree {
         }
     }
 
-    /// The sum of so many leaves from the first on.
+    /// The sum of the first `leaves` leaves.
     fn before(&self, leaves: usize) -> Sum {
         let (mut cell, mut sum) = (leaves, Sum::ZERO);
         while cell > 0 {

@@ -1,4 +1,4 @@
-//! What the local user may ask of a node, what it is told, and the node's timer.
+//! The requests, events and timer of a gossiping node.
 
 use core::fmt;
 
@@ -7,44 +7,44 @@ use synod_engine::Token;
 
 use crate::{Rumor, RumorId};
 
-/// What the local user may ask.
+/// A request from the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Request {
-    /// Start a rumor that says this. Ends in [`Event::Started`] or [`Event::Refused`].
+    /// Starts a rumor with this payload. Ends in [`Event::Started`] or [`Event::Refused`].
     Start(Bytes),
 }
 
-/// What the local user is told.
+/// An event for the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
-    /// The rumor is hot here and will be told from the next round on.
+    /// The rumor was started, and spreads from the next round on.
     Started {
         /// The request.
         token: Token,
-        /// The rumor, with its new name.
+        /// The rumor, with its new id.
         rumor: Rumor,
     },
-    /// The rumor was not started. Nothing was changed.
+    /// The rumor was not started. No state changed.
     Refused {
         /// The request.
         token: Token,
-        /// Why.
+        /// The reason.
         refusal: Refusal,
     },
-    /// Somebody told this node a rumor that it did not know.
+    /// A new rumor arrived from a peer.
     Heard(Rumor),
-    /// There was no room to remember this rumor any longer; it may be heard again.
+    /// This rumor was evicted to make room. It may be reported as new again.
     Forgot(RumorId),
 }
 
-/// Why a rumor was not started.
+/// The reason why a rumor was not started.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Refusal {
-    /// All rumors that this node has room for are hot; ask again later.
+    /// The node is full of hot rumors. Retry later.
     Busy,
-    /// It exceeds this many bytes and will never be started.
+    /// The rumor is too large and will never be started.
     TooLarge {
-        /// The bound.
+        /// The maximum size of a rumor.
         max_bytes: usize,
     },
 }

@@ -2,12 +2,12 @@
 
 use core::fmt;
 
-/// What a node knows.
+/// The numbers of rumors that a node knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct View {
-    /// Rumors that it tells.
+    /// Rumors that the node is spreading.
     pub hot: usize,
-    /// Rumors that it lost interest in.
+    /// Rumors that the node no longer spreads.
     pub cold: usize,
 }
 

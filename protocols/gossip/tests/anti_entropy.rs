@@ -103,7 +103,7 @@ fn checksums_make_agreement_cheap_and_a_tree_makes_small_differences_cheap() {
     assert!(tree.1 < 3000 && checksum.1 > 30 * tree.1);
 }
 
-/// Node 5 sleeps through a deletion and its active time.
+/// Node 5 is isolated during a deletion and until its certificate is no longer active.
 fn deleted_behind_the_back_of_one() -> Group {
     let mut group = group(5, |config| Config {
         active_rounds: 20,

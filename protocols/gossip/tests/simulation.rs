@@ -1,5 +1,5 @@
-//! Rumors under every fault: nothing is made up, nothing is heard twice, nothing outgrows its bound,
-//! and each rule that is taken out is missed. What a run is, is in `synod-trials`.
+//! Simulation of rumors under all faults: the invariants hold, and the removal of each rule is
+//! detected. `synod-trials` defines the runs.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ fn every_invariant_holds_whatever_the_faults() {
     }
 }
 
-/// Each rule, and a number of seeds that is enough to miss it.
+/// Each rule, and a number of seeds that is enough to detect its removal.
 const MISSED: [(&str, u64); 3] =
     [("cold_is_remembered", 5), ("packets_are_bounded", 20), ("memory_is_bounded", 5)];
 

@@ -34,8 +34,8 @@ fn table_3_pull_with_feedback_and_a_counter() {
     check(&TABLES[2]);
 }
 
-/// How long it takes where nobody ever loses interest: the speed of anti-entropy, by a simulator of
-/// its own with the paper's step rules.
+/// Measures the spreading time when nodes never stop, which is the speed of anti-entropy. The
+/// expected values come from a separate simulator with the paper's step rules.
 #[test]
 fn pull_ends_sooner_than_push_and_both_together_much_sooner() {
     for (direction, average, last) in [

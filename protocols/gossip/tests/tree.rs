@@ -1,4 +1,4 @@
-//! Trees of two nodes: whatever differs is found, cheaply, and nothing else.
+//! Comparison of two nodes' trees: exactly the differing rows are found, at low cost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ impl Rows {
     }
 }
 
-/// What it took to find out.
+/// The cost of a comparison.
 #[derive(Default, Debug)]
 struct Cost {
     messages: usize,
@@ -67,14 +67,14 @@ fn find(here: &Rows, there: &Rows, max_sums: usize) -> (BTreeSet<Place>, Cost) {
     (found, cost)
 }
 
-/// Two nodes with so many equal rows.
+/// Two nodes with the same `rows` random rows.
 fn equal(random: &mut Random, depth: u8, rows: usize) -> [Rows; 2] {
     let mut here = Rows::new(depth);
     (0..rows).for_each(|_| here.set(Place::of(random.bits()), Some(random.bits())));
     [here.clone(), here]
 }
 
-/// Writes, deletes or adds so many rows on one of the nodes.
+/// Overwrites, deletes or adds `changes` rows, each on one of the nodes.
 fn part(random: &mut Random, nodes: &mut [Rows; 2], changes: usize) -> BTreeSet<Place> {
     let places: Vec<Place> = nodes[0].rows.keys().copied().collect();
     let mut changed = BTreeSet::new();

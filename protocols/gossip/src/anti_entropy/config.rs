@@ -1,4 +1,4 @@
-//! Every knob of a replica.
+//! The settings of a replica.
 
 use alloc::vec::Vec;
 
@@ -7,44 +7,51 @@ use synod_engine::{ConfigError, NodeId, Random, Sound};
 use crate::Direction;
 use crate::tree::Tree;
 
-/// Who holds the table, and how it is kept equal. The limits must be the same on all nodes.
+/// The settings of a replica. The limits must be equal on all nodes.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
     /// This node.
     pub node: NodeId,
-    /// The other nodes at the start. This node is ignored among them.
+    /// The initial peers. This node's own id is ignored.
     pub peers: Vec<NodeId>,
-    /// Which way entries travel in an exchange that this node begins.
+    /// The direction in which entries move in an exchange that this node begins.
     pub direction: Direction,
-    /// With whom it begins one.
+    /// The strategy for choosing each round's partner.
     pub partner: Partner,
-    /// How differences are found.
+    /// The method for finding differences.
     pub compare: Compare,
-    /// An exchange begins, and mail is sent again, this often.
+    /// Interval between exchanges, and between mail retransmissions.
     pub round_ms: u64,
-    /// How often a write is mailed to a peer that does not acknowledge it. 0 turns direct mail off.
+    /// Maximum number of times that a write is mailed to a peer without an acknowledgement. 0 turns
+    /// direct mail off.
     pub mail_attempts: u32,
-    /// Unacknowledged letters. Beyond it nothing is mailed, and anti-entropy delivers the write.
+    /// Maximum number of unacknowledged mail messages. Further writes are not mailed, and spread by
+    /// anti-entropy.
     pub max_mail: usize,
-    /// How long all nodes keep a death certificate. Far above the log n rounds that it needs to spread.
+    /// Rounds for which all nodes keep a death certificate. Far above the log n rounds that it
+    /// needs to spread.
     pub active_rounds: u32,
-    /// How much longer its retention sites keep it. A node that is cut off for longer brings the value back.
+    /// Further rounds for which the retention sites keep a certificate. A node that is cut off for
+    /// longer brings the deleted value back.
     pub dormant_rounds: u32,
-    /// How many retention sites are drawn for a certificate, the deleting node first.
+    /// Number of retention sites per certificate. The deleting node is the first.
     pub retention_sites: usize,
-    /// Key and value together.
+    /// Maximum size of a key and its value together.
     pub max_entry_bytes: usize,
-    /// Values and certificates together. Beyond it new keys are refused, from peers too.
+    /// Maximum number of values and certificates together. Further keys are refused, also from
+    /// peers.
     pub max_entries: usize,
-    /// The size of an encoded message; below the 1200 bytes that pass everywhere.
+    /// Maximum size of an encoded message. The default is below the 1200 bytes that pass any
+    /// network unfragmented.
     pub max_packet_bytes: usize,
-    /// Packets of stamps or entries in answer to one message. The rest waits for a later round.
+    /// Maximum number of packets of stamps or entries in reply to one message. The rest waits for a
+    /// later round.
     pub max_burst: usize,
-    /// The rules it keeps.
+    /// The safety rules in force.
     pub rules: R,
 }
 
-/// How the partner of a round is chosen.
+/// The strategy for choosing a round's partner.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Partner {
     /// Uniformly at random.
@@ -55,14 +62,14 @@ pub enum Partner {
     Doubling,
 }
 
-/// How two nodes find out where their tables differ.
+/// The method by which two nodes find where their tables differ.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Compare {
-    /// They send all stamps in every round.
+    /// Send all stamps in every round.
     Stamps,
-    /// They send one checksum, and all stamps if more than one entry differs.
+    /// Send one checksum, and all stamps if more than one entry differs.
     Checksum,
-    /// They descend a tree of checksums of this depth, and send only the stamps of leaves that differ.
+    /// Descend a checksum tree of this depth, and send only the stamps of leaves that differ.
     Tree(u8),
 }
 
@@ -75,7 +82,7 @@ impl Config<Sound> {
 }
 
 impl<R> Config<R> {
-    /// The same, keeping `rules`.
+    /// The default settings, with the given safety `rules`.
     pub fn with_rules(node: NodeId, peers: impl IntoIterator<Item = NodeId>, rules: R) -> Self {
         Self {
             node,
@@ -97,10 +104,10 @@ impl<R> Config<R> {
         }
     }
 
-    /// Checks the knobs against each other.
+    /// Checks that the settings are consistent.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         ConfigError::among([
             (self.compare.depth() > Tree::MAX_DEPTH, "compare must have a depth of at most 24"),

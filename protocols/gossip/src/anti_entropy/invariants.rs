@@ -1,4 +1,4 @@
-//! What must always hold, numbered as on the module's page.
+//! The invariant checker for anti-entropy.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -9,11 +9,11 @@ use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, Viola
 use super::message::size_bytes;
 use super::{Entry, Event, Replica, Rules, Stamp};
 
-/// The three invariants of the module's page.
+/// Checks the three invariants listed in the module documentation.
 #[derive(Clone, Debug, Default)]
 pub struct Sanity {
     written: BTreeMap<Stamp, Entry>,
-    /// The stamp of each key at each node, in its present life.
+    /// The stamp of each key at each node, since that node's last restart.
     held: BTreeMap<NodeId, BTreeMap<Bytes, Stamp>>,
     sent_bytes: usize,
 }

@@ -1,6 +1,7 @@
-//! What replicas say to each other, and how it is cut into packets.
+//! The messages between replicas, and their division into packets.
 //!
-//! All messages are datagrams and are held, though nothing durable is there to wait for. Keys are named by their hashes.
+//! All messages are datagrams. They are sent as *held*, although there are no durable writes to
+//! wait for. Keys are identified by their hashes.
 
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
@@ -12,41 +13,43 @@ use synod_engine::Class;
 use super::{Entry, Stamp};
 use crate::{Direction, tree};
 
-/// One datagram. A direction is seen from its sender: push moves entries from the sender to the receiver.
+/// A datagram between replicas. Directions are relative to the sender: push moves entries to the
+/// receiver.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
-    /// Direct mail: the sender has just written this.
+    /// Direct mail: an entry that the sender has just written.
     Mail(Entry),
-    /// The mail for this key with this stamp arrived.
+    /// Acknowledges the mail with this key hash and stamp.
     Receipt(u64, Stamp),
     /// Answered with finer checksums or a digest where they differ, and not at all if they agree.
     Checksums(Direction, tree::Digest),
-    /// The first of the three messages of an exchange: what the sender holds.
+    /// The first of the three messages of an exchange: the sender's stamps.
     Digest(Direction, Vec<Section>),
-    /// The second: how the receiver of the digest differs from it.
+    /// The second message of an exchange: the differences between the digest and its receiver's
+    /// table.
     Difference {
         /// Entries that the digest lacked, or had with a lower stamp.
         newer: Vec<Entry>,
-        /// Keys for which it is the other way round.
+        /// Hashes of the keys for which the digest is newer.
         wanted: Vec<u64>,
     },
-    /// The third: the entries that were wanted.
+    /// The third message of an exchange: the requested entries.
     Update(Vec<Entry>),
 }
 
-/// All that a node holds in one range of keys.
+/// All stamps that a node holds in one range of key hashes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Section {
-    /// The hashes that it covers.
+    /// The range of key hashes.
     pub range: RangeInclusive<u64>,
-    /// In the order of the hashes.
+    /// Key hashes and their stamps, sorted by hash.
     pub stamps: Vec<(u64, Stamp)>,
 }
 
-/// What a message needs besides its items, at most.
+/// Maximum size of a message without its items.
 pub(super) const HEADER_BYTES: usize = 8;
 
-/// A hash with its stamp, a span with its sum, or an empty section, at most.
+/// Maximum size of a hash with its stamp, a span with its sum, or an empty section.
 pub(super) const ITEM_BYTES: usize = 32;
 
 /// The size of a value on the wire.

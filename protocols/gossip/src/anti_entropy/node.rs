@@ -25,7 +25,8 @@ pub struct Replica<R = Sound> {
     /// Sorted, and without this node.
     peers: Vec<NodeId>,
     table: Table,
-    /// Attempts so far, by addressee and key. A newer write of a key replaces the letter.
+    /// Unacknowledged mail: attempts so far, by recipient and key hash. A newer write of a key
+    /// replaces the older one.
     mail: BTreeMap<(NodeId, u64), u32>,
     round: u64,
 }
@@ -176,7 +177,7 @@ impl<R: Rules> Replica<R> {
         Content::Certificate { rounds_left: self.config.active_rounds, retention_sites }
     }
 
-    /// Takes a peer's entry if it is newer.
+    /// Stores a peer's entry if it is newer.
     fn merge(&mut self, context: &mut Context<'_, Self>, mut entry: Entry) {
         let (hash, rules) = (entry.key_hash(), self.config.rules);
         let held = self.table.stamp(hash);
@@ -193,10 +194,12 @@ impl<R: Rules> Replica<R> {
             }
             return;
         }
-        // Each hop costs a round, or nodes whose rounds end in turn could hand a certificate around for ever.
+        // Each hop costs a round. Otherwise nodes with staggered rounds could pass a certificate
+        // around forever.
         let is_over = entry.count_down();
         if held == Some(entry.stamp) {
-            // Another retention site woke it. Staying dormant would keep the checksums apart.
+            // Another retention site reactivated the certificate. Staying dormant would keep the
+            // checksums different.
             if !is_over && self.table.dormant().contains_key(&hash) {
                 self.table.insert(entry);
             }
@@ -214,7 +217,8 @@ impl<R: Rules> Replica<R> {
     }
 }
 
-/// All items, from a random one on. Where only the first few are served, each gets its turn.
+/// Iterates over all items from a random start, so that a caller that takes only the first few is
+/// fair.
 fn rotated<'a, T: Copy>(
     items: &'a [T],
     random: &mut Random,

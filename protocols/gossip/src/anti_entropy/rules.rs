@@ -1,4 +1,4 @@
-//! The rules that a replicated table rests on, by name.
+//! The named safety rules of the replicated table.
 
 synod_engine::rules! {
     /// What would break without them. Each is cited where it is applied.

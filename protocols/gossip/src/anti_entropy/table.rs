@@ -24,30 +24,31 @@ pub struct Stamp {
 /// The last write of a key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Entry {
-    /// Two keys with the same 64-bit hash overwrite each other.
+    /// The key. Two keys with the same 64-bit hash overwrite each other.
     pub key: Bytes,
-    /// When it was written.
+    /// The version of the write.
     pub stamp: Stamp,
-    /// What was written.
+    /// The value or death certificate.
     pub content: Content,
 }
 
-/// What a write left.
+/// The result of a write: a value or a death certificate.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Content {
     /// The key has this value.
     Value(Bytes),
     /// The key was deleted.
     Certificate {
-        /// Until it expires. A countdown stands for the paper's activation timestamp, and needs no common clock.
+        /// Rounds until the certificate expires. The countdown replaces the paper's activation
+        /// timestamp and needs no common clock.
         rounds_left: u32,
-        /// Who keeps it dormant after that.
+        /// The nodes that then keep the certificate dormant.
         retention_sites: Vec<NodeId>,
     },
 }
 
 impl Entry {
-    /// `None` if the key was deleted.
+    /// The value, or `None` if the key was deleted.
     #[must_use]
     pub fn value(&self) -> Option<&Bytes> {
         match &self.content {
@@ -60,7 +61,7 @@ impl Entry {
         synod_codec::hash(&self.key)
     }
 
-    /// Takes a round off a certificate's time; returns whether that is over.
+    /// Subtracts a round from a certificate's lifetime. Returns whether it has expired.
     pub(super) fn count_down(&mut self) -> bool {
         let Content::Certificate { rounds_left, .. } = &mut self.content else { return false };
         *rounds_left = rounds_left.saturating_sub(1);
@@ -79,9 +80,9 @@ impl Entry {
 #[derive(Clone, Hash)]
 pub(super) struct Table {
     active: BTreeMap<u64, Entry>,
-    /// Which of the active entries are certificates, so that a round need not visit the values.
+    /// The hashes of the active certificates, so that a round need not visit the values.
     certificates: BTreeSet<u64>,
-    /// Left out of the checksums, because most nodes do not have them.
+    /// Dormant certificates. Left out of the checksums, because most nodes do not have them.
     dormant: BTreeMap<u64, Entry>,
     tree: Tree,
 }
@@ -149,7 +150,7 @@ impl Table {
         Some(entry.key)
     }
 
-    /// A round has passed. Returns the keys of which nothing is left.
+    /// Ages all certificates by one round. Returns the keys whose certificates were dropped.
     pub(super) fn age<R>(&mut self, config: &Config<R>) -> Vec<Bytes> {
         let dormant = self.dormant.extract_if(.., |_, entry| entry.count_down());
         let mut expired: Vec<_> = dormant.map(|(_, entry)| entry.key).collect();

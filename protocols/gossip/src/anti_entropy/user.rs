@@ -1,4 +1,4 @@
-//! What the local user may ask of a replica, and what it is told and shown.
+//! The requests, events and view of a replica.
 
 use core::fmt;
 
@@ -7,30 +7,30 @@ use synod_engine::{NodeId, Token};
 
 use super::Entry;
 
-/// What the local user may ask.
+/// A request from the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Request {
-    /// Ends at once in [`Event::Written`] or [`Event::Refused`].
+    /// Sets or deletes a key. Ends at once in [`Event::Written`] or [`Event::Refused`].
     Write {
-        /// Which key.
+        /// The key.
         key: Bytes,
-        /// `None` deletes it.
+        /// The new value. `None` deletes the key.
         value: Option<Bytes>,
-        /// The writer's clock, in any unit that all share. It decides between writes that did not see each other.
+        /// The writer's clock, in any unit that all nodes share. It orders concurrent writes.
         time: u64,
     },
-    /// This node holds the table too. Not answered.
+    /// Adds a peer. No event follows.
     AddPeer(NodeId),
-    /// Call this node no more, and drop its mail. Not answered.
+    /// Removes a peer and drops the pending mail to it. No event follows.
     RemovePeer(NodeId),
 }
 
-/// What the local user is told.
+/// An event for the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
     /// The write is in this node's memory, and on its way to the others.
     Written(Token, Entry),
-    /// Nothing was changed.
+    /// The write was refused. No state changed.
     Refused(Token, Refusal),
     /// A peer had a newer entry.
     Learned(Entry),
@@ -38,7 +38,7 @@ pub enum Event {
     Expired(Bytes),
 }
 
-/// Why a write was refused.
+/// The reason why a write was refused.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Refusal {
     /// Key and value together exceed this many bytes.
@@ -54,9 +54,9 @@ pub struct View {
     pub values: usize,
     /// Active death certificates.
     pub certificates: usize,
-    /// Dormant ones.
+    /// Dormant death certificates.
     pub dormant: usize,
-    /// Letters that wait for a receipt.
+    /// Mail messages that await a receipt.
     pub mail: usize,
 }
 

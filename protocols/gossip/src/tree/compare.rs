@@ -1,4 +1,4 @@
-//! What one node finds out from the sums of another.
+//! Comparison of the local tree with another node's sums.
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -8,19 +8,22 @@ use super::{Place, Span, Sum, Tree};
 /// Sums of a node, for another one to compare with its own.
 pub type Digest = Vec<(Span, Sum)>;
 
-/// What came of comparing. Everything that differs is in exactly one of the four, and each of them says what to do.
+/// The result of a comparison. Each difference is in exactly one of the four lists, and each list
+/// needs its own action.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Comparison {
-    /// Here one row differs: it is on one node only, or in another version. Tell the other node what lies here.
+    /// Places where a single row differs: it is on one node only, or has another version. Send the
+    /// local row to the other node.
     pub rows: Vec<Place>,
-    /// The other node has nothing in these: send all that lies here, as to a node that is new.
+    /// Spans in which the other node has no rows. Send all local rows in them.
     pub absent: Vec<Span>,
-    /// More than one row differs in a leaf: send the places and versions of all rows in it, for
+    /// Leaves in which several rows differ. Send the places and versions of all their rows, for
     /// [`differing`] to compare. They are few, unless the tree has too few leaves.
     pub crowded: Vec<Span>,
-    /// More than one row differs in parts of these: send this back, and the other node compares.
+    /// Finer sums for spans in which several rows differ. Send them back for the other node to
+    /// compare.
     pub next: Digest,
-    /// `next` had no room for so many spans that differ: another comparison will find them.
+    /// Number of differing spans that did not fit in `next`. A later comparison will find them.
     pub left_off: usize,
 }
 
@@ -33,8 +36,8 @@ impl Comparison {
 }
 
 impl Tree {
-    /// Compares all rows with those that the other node made a digest of. What goes on is bounded: `next` has at most
-    /// `max_sums` sums, of about 27 bytes each and a few for the span.
+    /// Compares the local rows with another node's digest. The result's `next` has at most
+    /// `max_sums` sums, of about 27 bytes each plus a few for the span.
     #[must_use]
     pub fn compare(&self, theirs: &[(Span, Sum)], max_sums: usize) -> Comparison {
         let mut found = Comparison::default();
@@ -54,7 +57,7 @@ impl Tree {
             } else if !sum.is_zero() && span.level() == self.depth {
                 found.crowded.push(*span);
             } else {
-                // A node that has nothing here says so once, and is not asked about the parts.
+                // An empty span is reported with one zero sum, and is not subdivided.
                 let levels = if sum.is_zero() { 0 } else { LEVELS_AT_ONCE };
                 let parts = span.parts(self.depth.min(span.level() + levels));
                 if found.next.len() + parts.len() <= max_sums {
@@ -68,8 +71,8 @@ impl Tree {
     }
 }
 
-/// A span that differs is divided into four. In two it would take as many sums, and twice the messages; in eight a third
-/// more sums.
+/// A span that differs is divided into four. Two parts would take as many sums and twice the
+/// messages; eight, a third more sums.
 const LEVELS_AT_ONCE: u8 = 2;
 
 /// The places where two lists of rows differ. Both are in order of their places, as [`Span::hashes`] finds them on disk.

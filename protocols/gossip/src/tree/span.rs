@@ -1,27 +1,27 @@
-//! Where rows lie: by a hash of their keys.
+//! Positions and ranges of rows, by the hashes of their keys.
 
 use core::fmt;
 use core::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-/// Where a row lies: the first 60 bits of a hash of its key.
+/// A row's position in the tree: the first 60 bits of its key's hash.
 ///
-/// Two keys of one place are no harm: they are compared as if they were one row.
+/// A collision is harmless: two keys with the same place are compared as one row.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Place(u64);
 
 impl Place {
-    /// How many bits it has.
+    /// Number of bits in a place.
     pub const BITS: u8 = 60;
 
-    /// Of a row whose key has this hash.
+    /// The place of a row whose key has this hash.
     #[must_use]
     pub const fn of(hash: u64) -> Self {
         Self(hash >> (64 - Self::BITS))
     }
 
-    /// The hashes of the keys that lie here.
+    /// The key hashes that map to this place.
     #[must_use]
     pub const fn hashes(self) -> RangeInclusive<u64> {
         Span { level: Self::BITS, index: self.0 }.hashes()
@@ -31,7 +31,7 @@ impl Place {
         self.0
     }
 
-    /// If there is such a place.
+    /// The place with this number, or `None` if the number is out of range.
     pub(super) fn numbered(number: u64) -> Option<Self> {
         (number >> Self::BITS == 0).then_some(Self(number))
     }
@@ -49,7 +49,7 @@ impl Span {
     /// All places.
     pub const ALL: Self = Self { level: 0, index: 0 };
 
-    /// Part number `index` of 2^`level`; `None` if there are fewer.
+    /// Part number `index` of 2^`level`. `None` if either is out of range.
     #[must_use]
     pub fn part(level: u8, index: u64) -> Option<Self> {
         (level <= Place::BITS && index >> level == 0).then_some(Self { level, index })
@@ -65,32 +65,32 @@ impl Span {
         Self { level, index: place.0 >> (Place::BITS - level) }
     }
 
-    /// How many bits its places share.
+    /// Number of leading bits that the span's places share.
     #[must_use]
     pub const fn level(self) -> u8 {
         self.level
     }
 
-    /// Its number among its equals.
+    /// The span's index among the spans of its level.
     #[must_use]
     pub const fn index(self) -> u64 {
         self.index
     }
 
-    /// Whether `place` lies in it.
+    /// Whether the span contains `place`.
     #[must_use]
     pub fn contains(self, place: Place) -> bool {
         Self::around(place, self.level) == self
     }
 
-    /// Its two parts, unless it is a single place.
+    /// The two halves of the span, or `None` if it is a single place.
     #[must_use]
     pub fn halves(self) -> Option<[Self; 2]> {
         let part = |half| Self::part(self.level + 1, self.index << 1 | half);
         Some([part(0)?, part(1)?])
     }
 
-    /// The hashes of the keys that lie in it.
+    /// The key hashes in the span.
     #[must_use]
     pub const fn hashes(self) -> RangeInclusive<u64> {
         if self.level == 0 {
@@ -101,7 +101,7 @@ impl Span {
         first..=(first | ((1 << below) - 1))
     }
 
-    /// Its parts at a finer level.
+    /// The span's parts at a finer level.
     pub(super) fn parts(self, level: u8) -> impl ExactSizeIterator<Item = Self> {
         let finer = level - self.level;
         (0..1_u32 << finer)

@@ -1,8 +1,9 @@
-//! The sum of a set of rows, whose difference from another one names the row that differs.
+//! The sum of a set of rows. The difference of two sums identifies a single differing row.
 //!
-//! A row at place x whose version hashes to h adds h, hx and hx² to three numbers modulo a prime. If two sets differ in
-//! one row, by d, their sums differ by d, dx and dx²: the second by the first is x, and the third confirms it. With two
-//! rows that differ it never does: d₁d₂(x₁ - x₂)² is not zero in a field. With more it does by chance alone.
+//! A row at place x whose version hashes to h adds h, hx and hx² to three numbers modulo a prime.
+//! If two sets differ in one row, by d, their sums differ by d, dx and dx². The second divided by
+//! the first is x, and the third confirms it. With two differing rows this check always fails,
+//! because d₁d₂(x₁ - x₂)² is not zero in a field. With more it passes only by chance.
 
 use core::fmt;
 
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Place;
 
-/// 2⁶¹ - 1, a prime, by which division is a shift.
+/// 2⁶¹ - 1, a Mersenne prime: reduction takes a shift and an addition.
 const PRIME: u64 = (1 << 61) - 1;
 
 /// The sum of a set of rows.
@@ -18,7 +19,7 @@ const PRIME: u64 = (1 << 61) - 1;
 #[serde(from = "[u64; 3]")]
 pub struct Sum([u64; 3]);
 
-/// Other nodes may send any numbers.
+/// Reduces the values, because a peer may send any numbers.
 impl From<[u64; 3]> for Sum {
     fn from(values: [u64; 3]) -> Self {
         Self(values.map(reduce))
@@ -26,23 +27,23 @@ impl From<[u64; 3]> for Sum {
 }
 
 impl Sum {
-    /// Of no rows.
+    /// The sum of the empty set.
     pub const ZERO: Self = Self([0; 3]);
 
-    /// Of one row.
+    /// The sum of a single row.
     pub(super) fn of(place: Place, version: u64) -> Self {
         let hash = reduce(scatter(version ^ scatter(place.number()))).max(1);
         let first = times(hash, place.number());
         Self([hash, first, times(first, place.number())])
     }
 
-    /// Whether it is that of no rows.
+    /// Whether this is the sum of the empty set.
     #[must_use]
     pub fn is_zero(self) -> bool {
         self == Self::ZERO
     }
 
-    /// Of the rows of both.
+    /// The sum of the rows of both sets.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         let [a, b, c] = self.0;
@@ -50,13 +51,13 @@ impl Sum {
         Self([plus(a, d), plus(b, e), plus(c, f)])
     }
 
-    /// Of the rows of this set without those of the other.
+    /// The sum of this set's rows without those of `other`.
     #[must_use]
     pub fn minus(self, other: Self) -> Self {
         self.plus(Self(other.0.map(|value| PRIME - value)))
     }
 
-    /// Where the one row lies in which two sets differ, if this is the difference of their sums and there is only one.
+    /// For a difference of two sums, the place of the differing row, if there is exactly one.
     pub(super) fn single(self) -> Option<Place> {
         let [difference, first, second] = self.0;
         if difference == 0 || times(difference, second) != times(first, first) {
@@ -72,7 +73,7 @@ impl fmt::Display for Sum {
     }
 }
 
-/// Spreads what a poor hash says over all bits (the end of `SplitMix64`).
+/// Mixes the bits of a possibly weak hash (the finalizer of `SplitMix64`).
 fn scatter(mut bits: u64) -> u64 {
     bits = (bits ^ (bits >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     bits = (bits ^ (bits >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
@@ -94,7 +95,7 @@ fn times(a: u64, b: u64) -> u64 {
     plus(product as u64 & PRIME, (product >> 61) as u64)
 }
 
-/// The number whose product with this one is 1: its power of two less than the prime (Fermat).
+/// The multiplicative inverse: `value` to the power of `PRIME - 2` (Fermat).
 fn inverse(value: u64) -> u64 {
     let (mut result, mut power, mut exponent) = (1, value, PRIME - 2);
     while exponent > 0 {

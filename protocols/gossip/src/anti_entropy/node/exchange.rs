@@ -1,4 +1,5 @@
-//! One exchange of anti-entropy: checksums narrow it down, then digest, difference, update.
+//! An anti-entropy exchange: checksums locate the differences, then digest, difference and update
+//! follow.
 
 use alloc::vec::Vec;
 use core::mem;
@@ -68,7 +69,8 @@ impl<R: Rules> Replica<R> {
         let max_stamps = self.items_per_packet() - 1;
         let mut parts = Vec::new();
         for range in ranges {
-            // A long range starts at a random place, or a burst that is too short would never reach its end.
+            // A long range starts at a random hash, or a burst that is too short would never reach
+            // its end.
             if self.table.active().range(range.clone()).nth(max_stamps).is_some() {
                 let pivot = context.random().between(range.start() + 1, *range.end());
                 parts.extend([pivot..=*range.end(), *range.start()..=pivot - 1]);
@@ -94,7 +96,7 @@ impl<R: Rules> Replica<R> {
             .iter()
             .filter(|_| theirs != Direction::Pull)
             .flat_map(|section| &section.stamps);
-        // Dormant certificates are passed over here: the obsolete value must arrive to wake them.
+        // Ignore dormant certificates here: the obsolete value must arrive to reactivate them.
         let held = |hash| self.table.active().get(hash).map(|entry| entry.stamp);
         let mut wanted: Vec<_> = offered
             .filter(|(hash, stamp)| held(hash) < Some(*stamp))

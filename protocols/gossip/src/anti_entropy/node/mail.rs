@@ -31,7 +31,7 @@ impl<R: Rules> Replica<R> {
     }
 
     pub(super) fn delivered(&mut self, peer: NodeId, hash: u64, stamp: Stamp) {
-        // A late receipt for an earlier write says nothing of the letter that waits now.
+        // A late receipt for an earlier write does not acknowledge the pending one.
         if self.table.stamp(hash) == Some(stamp) {
             self.mail.remove(&(peer, hash));
         }
