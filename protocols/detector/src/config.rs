@@ -1,4 +1,4 @@
-//! Every knob of a member.
+//! The settings of a member.
 
 use alloc::collections::BTreeSet;
 
@@ -7,44 +7,46 @@ use synod_engine::{ConfigError, NodeId, Sound};
 
 use crate::Member;
 
-/// Who a node is, whom it asks first, and how patient it is. The defaults suit one data centre.
+/// A node's identity, seeds and timeouts. The defaults suit one data centre.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
     /// This node.
     pub node: NodeId,
-    /// How others reach it: opaque bytes, at most [`Member::MAX_ADDRESS_BYTES`].
+    /// This node's address for its peers: opaque bytes, at most [`Member::MAX_ADDRESS_BYTES`].
     pub address: Bytes,
-    /// Contacted at the start, and again for as long as they are not alive. May include this node.
+    /// Nodes to contact at startup, and again while they are not alive. May include this node.
     pub seeds: BTreeSet<NodeId>,
     /// The protocol period: one member is probed this often.
     pub period_ms: u64,
-    /// How long an answer may take before relays are asked. Above the usual round trip.
+    /// Timeout of a direct probe, after which relays are asked. Should exceed the usual round trip.
     pub timeout_ms: u64,
-    /// How many relays are asked: SWIM's k.
+    /// Number of relays for an indirect probe: SWIM's k.
     pub relays: usize,
     /// A confirmed suspicion lasts this many periods, times log10 of the group's size beyond ten members.
     pub suspicion_periods: u32,
     /// An unconfirmed suspicion lasts this many times longer. 1 turns this part of Lifeguard off.
     pub unconfirmed_factor: u32,
-    /// How many further accusers confirm a suspicion fully: Lifeguard's K.
+    /// Number of further accusers that confirm a suspicion fully: Lifeguard's K.
     pub confirmations: usize,
     /// Bad local health stretches period and timeout by at most this factor. 1 turns this part of Lifeguard off.
     pub max_slowdown: u32,
-    /// While there is news, it is sent this often without waiting for a probe.
+    /// Interval at which pending updates are sent without waiting for a probe.
     pub gossip_ms: u64,
-    /// To how many members each time.
+    /// Number of members that receive each such gossip message.
     pub fanout: usize,
-    /// Each piece of news is sent this many times log2 of the group's size: SWIM's lambda.
+    /// Each update is sent this many times log2 of the group's size: SWIM's lambda.
     pub retransmits: u32,
-    /// Member lists are compared every so many periods, which repairs news that was missed.
+    /// Periods between comparisons of member lists, which repair missed updates.
     pub sync_periods: u32,
-    /// The size of an encoded message; below the 1200 bytes that pass everywhere.
+    /// Maximum size of an encoded message. The default is below the 1200 bytes that pass any
+    /// network unfragmented.
     pub max_packet_bytes: usize,
-    /// With this many other members alive or suspect, new ones are ignored.
+    /// Maximum number of other members that are alive or suspect. Further new members are ignored.
     pub max_members: usize,
-    /// Members that died or left are remembered up to this number. Those that left go first, then the oldest.
+    /// Maximum number of dead or left members that are remembered. Those that left are evicted
+    /// first, then the oldest.
     pub max_departed: usize,
-    /// The rules it keeps.
+    /// The safety rules in force.
     pub rules: R,
 }
 
@@ -56,7 +58,7 @@ impl Config<Sound> {
 }
 
 impl<R> Config<R> {
-    /// The same, keeping `rules`.
+    /// The default settings, with the given safety `rules`.
     pub fn with_rules(node: NodeId, seeds: impl IntoIterator<Item = NodeId>, rules: R) -> Self {
         Self {
             node,
@@ -80,10 +82,10 @@ impl<R> Config<R> {
         }
     }
 
-    /// Checks the knobs against each other.
+    /// Checks that the settings are consistent.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         ConfigError::among([
             (self.address.len() > Member::MAX_ADDRESS_BYTES, "address must have at most 128 bytes"),

@@ -1,4 +1,4 @@
-//! What must always hold, numbered as on the crate's page.
+//! The invariant checker for membership.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -8,12 +8,12 @@ use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, Viola
 use crate::message::size_bytes;
 use crate::{Event, Health, Member, Rules, Swim};
 
-/// The four invariants of the crate's page.
+/// Checks the four invariants listed in the crate documentation.
 #[derive(Clone, Debug, Default)]
 pub struct Sanity {
-    /// The highest incarnation of each node, in any of its lives.
+    /// The highest incarnation that each node has reached, across restarts.
     reached: BTreeMap<NodeId, u64>,
-    /// What each node last reported of each member, in its present life.
+    /// The state of each member that each node last reported since its last restart.
     beliefs: BTreeMap<NodeId, BTreeMap<NodeId, (u64, Health)>>,
 }
 

@@ -1,4 +1,4 @@
-//! The member list: what a node believes of all others.
+//! The member list: a node's record of every other member.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -9,51 +9,51 @@ use serde::{Deserialize, Serialize};
 use synod_codec::hash_chained;
 use synod_engine::{NodeId, Random};
 
-/// How a member is doing. Within one incarnation, a later variant overrides an earlier one.
+/// The state of a member. Within one incarnation, a later variant overrides an earlier one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
-    /// It answers.
+    /// The member answers probes.
     Alive,
-    /// A probe failed, and it still has time to refute that.
+    /// A probe failed, and the member still has time to refute the suspicion.
     Suspect,
-    /// It did not refute a suspicion in time.
+    /// The member did not refute a suspicion in time.
     Dead,
-    /// It announced that it leaves.
+    /// The member announced its departure.
     Left,
 }
 
 impl Health {
-    /// Whether it still counts as a member: alive or suspect.
+    /// Whether the state is alive or suspect, so that the node still counts as a member.
     #[must_use]
     pub fn is_live(self) -> bool {
         self <= Self::Suspect
     }
 }
 
-/// A belief about one member.
+/// A node's record of one member.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Member {
-    /// Who.
+    /// The member's id.
     pub node: NodeId,
-    /// Raised by the member alone, to override what is said of it.
+    /// A version that only the member itself raises, to override claims about it.
     pub incarnation: u64,
-    /// How it is doing.
+    /// The member's state.
     pub health: Health,
-    /// Its [`Config::address`](crate::Config::address).
+    /// The member's [`Config::address`](crate::Config::address).
     pub address: Bytes,
 }
 
 impl Member {
-    /// Keeps room for several members in a packet.
+    /// Maximum size of an address. Leaves room for several members in a packet.
     pub const MAX_ADDRESS_BYTES: usize = 128;
 
-    /// Of two beliefs about one member, the one with the higher rank holds.
+    /// The precedence of this record. Of two records of one member, the higher rank wins.
     pub(crate) fn rank(&self) -> (u64, Health) {
         (self.incarnation, self.health)
     }
 
-    /// Which checksum covers it.
+    /// The index of the checksum that covers this member.
     pub(crate) fn bucket(&self) -> usize {
         (self.node.0 % BUCKETS as u64) as usize
     }
@@ -62,13 +62,13 @@ impl Member {
 /// Member lists are compared in this many parts, so that one difference does not move the whole list.
 pub(crate) const BUCKETS: usize = 32;
 
-/// Everybody but the node itself.
+/// All known members except this node.
 #[derive(Clone, Default, Hash)]
 pub(crate) struct Members {
     all: BTreeMap<NodeId, Member>,
-    /// Sorted; kept apart so that drawing one takes constant time.
+    /// The alive and suspect members, sorted. Kept apart so that a random pick takes constant time.
     live: Vec<NodeId>,
-    /// In the order in which they will be forgotten, among equals.
+    /// The dead and left members, oldest first.
     departed: VecDeque<NodeId>,
     /// Not yet probed in this pass over the list.
     unprobed: Vec<NodeId>,
@@ -119,7 +119,7 @@ impl Members {
         if self.departed.len() <= max_departed {
             return None;
         }
-        // The newest is spared, because its departure has yet to be passed on.
+        // Keep the newest, because its departure has yet to be disseminated.
         let left =
             self.departed().take(max_departed).position(|member| member.health == Health::Left);
         self.all.remove(&self.departed.remove(left.unwrap_or(0))?)
@@ -134,7 +134,8 @@ impl Members {
         (count > 0).then(|| self.unprobed.swap_remove(random.below(count) as usize))
     }
 
-    /// Of the live members and the node itself. The departed are left out, since nodes forget them at different times.
+    /// Checksums of the live members and this node. Departed members are left out, since nodes
+    /// forget them at different times.
     pub(crate) fn checksums(&self, own: &Member) -> [u32; BUCKETS] {
         let mut checksums = [0; BUCKETS];
         for member in self.all.values().chain([own]).filter(|member| member.health.is_live()) {
@@ -145,7 +146,7 @@ impl Members {
     }
 }
 
-/// Up to `count` different ones of `nodes`, drawn uniformly.
+/// Picks up to `count` distinct nodes uniformly at random.
 pub(crate) fn sample(nodes: &[NodeId], count: usize, random: &mut Random) -> Vec<NodeId> {
     let mut drawn = Vec::new();
     while drawn.len() < count.min(nodes.len()) {

@@ -1,7 +1,8 @@
-//! What members say to each other.
+//! The messages between members.
 //!
-//! Every message is sent *now*. None promises anything that must survive a crash: a restarted node learns its old
-//! incarnation from its peers. So the slow disk of an engine that embeds this one delays no answer to a probe.
+//! Every message is sent *now*. None depends on durable state: a restarted node learns its old
+//! incarnation from its peers. A slow disk in an engine that embeds this one therefore delays no
+//! answer to a probe.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -13,27 +14,27 @@ use synod_engine::{Class, NodeId};
 use crate::Member;
 use crate::members::BUCKETS;
 
-/// One datagram.
+/// A datagram between members.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Message {
-    /// What it asks or answers.
+    /// The request or reply.
     pub kind: Kind,
-    /// Piggybacked: the sender itself, what it believes of the receiver, and as much news as fits.
+    /// Piggybacked records: of the sender, of the receiver, and as many pending updates as fit.
     pub updates: Vec<Update>,
 }
 
-/// What a message asks or answers.
+/// The request or reply in a message.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Kind {
-    /// Are you there? The number comes back in the answer.
+    /// A probe. The `Ack` echoes its number.
     Ping(u32),
-    /// The target of the probe with this number is there.
+    /// The target of the probe with this number is alive.
     Ack(u32),
     /// SWIM's ping-req: probe a member for the sender, over another path.
     PingRequest {
         /// The number of the sender's probe.
         probe: u32,
-        /// Who did not answer.
+        /// The member that did not answer.
         target: NodeId,
     },
     /// The relay got no answer either. A prober that misses even this has a problem of its own (Lifeguard).
@@ -44,24 +45,24 @@ pub enum Kind {
     Sync {
         /// Members with lower ids came in earlier replies.
         first: NodeId,
-        /// Of the sender's member list, in parts.
+        /// Checksums of the sender's member list, one per bucket.
         checksums: Box<[u32; BUCKETS]>,
     },
-    /// One packet of the parts that differ.
+    /// A packet of members from the buckets that differ.
     SyncReply {
-        /// In the order of their ids.
+        /// The members, sorted by id.
         members: Vec<Member>,
-        /// Where to go on, if not all fit.
+        /// The id at which to continue, if not all members fit.
         next: Option<NodeId>,
     },
 }
 
-/// A belief that is passed on.
+/// A member record that is disseminated.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Update {
-    /// What is believed.
+    /// The record.
     pub member: Member,
-    /// Of a suspect: the nodes whose own probes of it failed.
+    /// For a suspect, the nodes whose own probes of it failed.
     pub accusers: Vec<NodeId>,
 }
 

@@ -1,7 +1,7 @@
 //! The node and its dispatch table.
 //!
-//! `probe` finds failures, `belief` decides what to make of news, `dissemination` passes it on, and `sync` repairs what
-//! was missed.
+//! `probe` finds failures, `belief` applies updates, `dissemination` passes them on, and `sync`
+//! repairs missed ones.
 
 mod belief;
 mod dissemination;
@@ -28,9 +28,9 @@ pub struct Swim<R = Sound> {
     own: Member,
     members: Members,
     seeds: BTreeSet<NodeId>,
-    /// One for each member that is suspect.
+    /// The suspicion of each suspect member.
     suspicions: BTreeMap<NodeId, Suspicion>,
-    /// Members of which there is news, and how often it was sent.
+    /// Members with a pending update, and the number of times it was sent.
     news: BTreeMap<NodeId, u32>,
     /// This period's probe, until it is answered.
     probe: Option<Probe>,
@@ -116,13 +116,14 @@ impl<R: Rules> Engine for Swim<R> {
 }
 
 impl<R: Rules> Swim<R> {
-    /// How `node` is doing; `None` if it was never known to be alive in this life, or was forgotten.
+    /// The state of `node`. `None` if it was not seen alive since this node started, or was
+    /// forgotten.
     #[must_use]
     pub fn health(&self, node: NodeId) -> Option<Health> {
         self.member(node).map(|member| member.health)
     }
 
-    /// What is believed of `node`, which may be this one.
+    /// The record of `node`, which may be this node.
     #[must_use]
     pub fn member(&self, node: NodeId) -> Option<&Member> {
         if node == self.own.node { Some(&self.own) } else { self.members.get(node) }

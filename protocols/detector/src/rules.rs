@@ -1,4 +1,4 @@
-//! The rules that membership rests on, by name.
+//! The named safety rules of membership.
 
 synod_engine::rules! {
     /// What would break without them. Each is cited where it is applied.

@@ -1,4 +1,4 @@
-//! How long a suspect has to refute: the more nodes accuse it on their own, the shorter (Lifeguard).
+//! The suspicion timeout, which shrinks as more nodes accuse the suspect independently (Lifeguard).
 
 use alloc::vec::Vec;
 
@@ -10,14 +10,14 @@ use crate::Config;
 #[derive(Clone, Default, Hash)]
 pub(crate) struct Suspicion {
     pub(crate) accusers: Vec<NodeId>,
-    /// Another node has declared it dead, which counts as all confirmations.
+    /// Whether another node has declared the suspect dead, which counts as full confirmation.
     pub(crate) reported_dead: bool,
     /// Counted in timer ticks, so that time in which this node was paused does not count against the suspect.
     pub(crate) age_ms: u64,
 }
 
 impl Suspicion {
-    /// Adds accusers while they still shorten it. Returns whether any was new.
+    /// Adds accusers as long as they shorten the timeout. Returns whether any was new.
     pub(crate) fn confirm(&mut self, accusers: &[NodeId], confirmations: usize) -> bool {
         let before = self.accusers.len();
         for accuser in accusers {

@@ -1,4 +1,4 @@
-//! What the local user may ask, what it is told, and the node's timers.
+//! The requests, events and timers of a member.
 
 use core::fmt;
 
@@ -7,25 +7,26 @@ use synod_engine::NodeId;
 
 use crate::Member;
 
-/// What the local user may ask. Neither can be refused, so no event carries the token.
+/// A request from the local user. Requests are never refused, so no event carries the token.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Request {
-    /// Add a seed. Asking again does nothing.
+    /// Adds a seed. Repeating the request has no effect.
     Meet(NodeId),
-    /// Announce that this node leaves, and probe no more. Ends in [`Event::Left`].
+    /// Announces that this node leaves, and stops probing. Ends in [`Event::Left`].
     Leave,
 }
 
-/// What the local user is told.
+/// An event for the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
     /// Another member is new, or its health or address changed.
     Changed(Member),
-    /// There was no room to remember this departed member any longer.
+    /// This departed member was evicted to make room.
     Forgot(Member),
-    /// Others know this node under that address: an earlier life of it, or a second node with its id.
+    /// Peers know this node's id under another address: from before a restart, or from a second
+    /// node with the same id.
     Namesake(Bytes),
-    /// This node's departure was sent as often as any news. It may stop now.
+    /// This node's departure was sent as often as any update. The node may stop now.
     Left,
 }
 
@@ -34,11 +35,11 @@ pub enum Event {
 pub enum Timer {
     /// A protocol period ends and the next begins.
     Period,
-    /// The target of this period's probe should have answered.
+    /// The direct probe of this period timed out.
     Timeout,
-    /// The target that is pinged for this prober should have answered.
+    /// The probe made on behalf of this prober timed out.
     Relay(NodeId),
-    /// News is sent and suspicions age. Set only while there are any.
+    /// Sends pending updates and ages suspicions. Set only while there are any.
     Gossip,
 }
 

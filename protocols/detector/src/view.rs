@@ -2,16 +2,16 @@
 
 use core::fmt;
 
-/// What a node believes of itself and of the others.
+/// A summary of a node's own state and its member list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct View {
-    /// Its own incarnation.
+    /// The node's own incarnation.
     pub incarnation: u64,
-    /// The factor by which bad local health stretches its probes; 1 when it is well.
+    /// The factor by which bad local health stretches the probe period and timeout; 1 when healthy.
     pub slowdown: u32,
     /// Other members that are alive.
     pub alive: usize,
-    /// Members that it suspects.
+    /// Members that are suspect.
     pub suspect: usize,
 }
 

@@ -1,4 +1,4 @@
-//! What SWIM's analysis predicts, measured by `synod-epidemics`.
+//! The predictions of SWIM's analysis, measured by `synod-epidemics`.
 
 use synod_epidemics::detection::{Detection, FalseAlarms};
 

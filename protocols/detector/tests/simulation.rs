@@ -1,4 +1,5 @@
-//! Membership under every fault, and each rule that is taken out is missed. What a run is, is in `synod-trials`.
+//! Simulation of membership under all faults: the invariants hold, and the removal of each rule is
+//! detected. `synod-trials` defines the runs.
 
 use synod_engine::{Sometimes, Without};
 use synod_trials::swim::TRIAL;

@@ -1,4 +1,4 @@
-//! Stories of a group on a calm network: one thing goes wrong in each.
+//! Scenarios on a reliable network, each with one fault.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a node makes of news: which belief overrides which, refutation, and the end of a suspicion.
+//! Handling of updates: precedence between records, refutation, and the expiry of suspicions.
 
 use alloc::vec::Vec;
 
@@ -18,7 +18,7 @@ impl<R: Rules> Swim<R> {
             return self.refute(context, heard);
         }
         let Some((incarnation, health)) = self.members.get(node).map(Member::rank) else {
-            // Bad news of a stranger is dropped, or forgotten members would be handed around for ever.
+            // Accept an unknown member only as alive, or forgotten members would circulate forever.
             if heard.health == Health::Alive && self.members.live().len() < self.config.max_members
             {
                 self.believe(context, heard);
@@ -31,7 +31,7 @@ impl<R: Rules> Swim<R> {
         let reported_dead = heard.health == Health::Dead;
         heard.health = match heard.health {
             Health::Dead if health.is_live() && rules.suspicion_precedes_death() => Health::Suspect,
-            // An accusation brings nobody back.
+            // A suspicion or death report does not revive a departed member.
             Health::Suspect | Health::Dead if !health.is_live() => health,
             other => other,
         };
@@ -46,7 +46,8 @@ impl<R: Rules> Swim<R> {
         }
     }
 
-    /// Overrides what others wrongly believe of this node. A restarted node finds its new incarnation this way.
+    /// Overrides a wrong record of this node by raising its incarnation. A restarted node finds its
+    /// new incarnation this way.
     fn refute(&mut self, context: &mut Context<'_, Self>, heard: Member) {
         if heard.rank() < self.own.rank()
             || heard == self.own
@@ -78,7 +79,7 @@ impl<R: Rules> Swim<R> {
         }
     }
 
-    /// The one place where a belief about another member changes.
+    /// Stores a new record of another member. No other function changes these records.
     fn believe(&mut self, context: &mut Context<'_, Self>, member: Member) {
         let node = member.node;
         if member.health == Health::Suspect {

@@ -1,4 +1,4 @@
-//! How news spreads: on the back of every message, a logarithmic number of times from each node.
+//! Dissemination: each node piggybacks an update on its messages a logarithmic number of times.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -10,7 +10,7 @@ use crate::message::size_bytes;
 use crate::{Event, Health, Kind, Message, Rules, Swim, Timer, Update};
 
 impl<R: Rules> Swim<R> {
-    /// What is believed of `node` is news.
+    /// Queues the record of `node` for dissemination.
     pub(super) fn spread(&mut self, node: NodeId) {
         self.news.insert(node, 0);
     }
@@ -37,20 +37,20 @@ impl<R: Rules> Swim<R> {
         }
     }
 
-    /// A message without news. It introduces its sender, and lets the receiver refute at once (Lifeguard's buddy
-    /// system).
+    /// Builds a message without pending updates. It introduces its sender, and lets the receiver
+    /// refute at once (Lifeguard's buddy system).
     pub(super) fn message(&self, to: NodeId, kind: Kind) -> Message {
         let updates =
             [self.own.node, to].into_iter().filter_map(|node| self.update(node)).collect();
         Message { kind, updates }
     }
 
-    /// The bytes that may be added to a message, less one in case the length of a list needs a second.
+    /// The free bytes in a message, minus one in case a list's length prefix grows.
     pub(super) fn room_bytes(&self, message: &Message) -> usize {
         self.config.max_packet_bytes.saturating_sub(size_bytes(message) + 1)
     }
 
-    /// Sends with as much news as fits, the least sent first.
+    /// Sends a message with as many pending updates as fit, the least sent first.
     pub(super) fn send(&mut self, context: &mut Context<'_, Self>, to: NodeId, kind: Kind) {
         let mut message = self.message(to, kind);
         let mut room_bytes = self.room_bytes(&message);

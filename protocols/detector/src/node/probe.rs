@@ -11,11 +11,12 @@ use crate::{Health, Kind, Member, Rules, Swim, Timer, Update};
 /// A probe that has no answer yet.
 #[derive(Clone, Hash)]
 pub(super) struct Probe {
-    /// Random, so that a late answer to an earlier life of this node does not match.
+    /// Random, so that a late answer to a probe from before a restart does not match.
     number: u32,
-    /// As it was when the probe began: a failed probe says nothing of a later incarnation.
+    /// The target's record when the probe began. A failed probe does not count against a later
+    /// incarnation.
     target: Member,
-    /// Relays were asked, and none has been heard.
+    /// Whether relays were asked and none has replied.
     relays_are_silent: bool,
 }
 
@@ -30,7 +31,7 @@ impl<R: Rules> Swim<R> {
     pub(super) fn begin_probe(&mut self, context: &mut Context<'_, Self>) {
         context.set_timer(Timer::Period, self.stretched(self.config.period_ms));
         let Some(node) = self.members.next_target(context.random()) else {
-            // With nobody left to accuse, slowness would only delay the way back into the group.
+            // With no members left to suspect, a slowdown would only delay rejoining the group.
             self.slowdown = 1;
             return;
         };
@@ -107,7 +108,7 @@ impl<R: Rules> Swim<R> {
         }
     }
 
-    /// There is a sign that this node is the slow one.
+    /// Increases the slowdown after a sign that this node itself is slow.
     pub(super) fn slow_down(&mut self) {
         self.slowdown = (self.slowdown + 1).min(self.config.max_slowdown);
     }

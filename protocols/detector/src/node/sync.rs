@@ -1,4 +1,5 @@
-//! Anti-entropy of the member list: how a node joins, catches up on missed news, and returns from a partition.
+//! Anti-entropy of the member list, by which a node joins, catches up on missed updates, and
+//! returns from a partition.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -43,7 +44,7 @@ impl<R: Rules> Swim<R> {
         context.send_now(peer, self.message(peer, Kind::Sync { first, checksums }));
     }
 
-    /// Answers with one packet. The asker fetches the next, so a long list overruns nobody.
+    /// Replies with one packet. The requester fetches the next, so a long list does not overrun it.
     pub(super) fn answer_sync(
         &self,
         context: &mut Context<'_, Self>,
