@@ -1,4 +1,5 @@
-//! `synod cast`: files to many receivers at once. [`synod_cast::files`] sends and receives them; here is told how it goes.
+//! `synod cast`: sends files to many receivers at once. [`synod_cast::files`] does the transfer;
+//! this module parses arguments and prints progress.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -30,7 +31,7 @@ Where multicast does not pass, receivers listen at a port of their own, and are 
 
 Whatever was interrupted goes on where it was when the same file is sent again.";
 
-/// What follows `synod cast`.
+/// The subcommands of `synod cast`.
 #[derive(Subcommand, Debug)]
 pub enum Cast {
     /// Send files to all who receive, as fast as they take them in
@@ -41,7 +42,7 @@ pub enum Cast {
     Receive(ReceiveArgs),
 }
 
-/// Where they meet.
+/// Options shared by sender and receiver.
 #[derive(Args, Debug)]
 struct PlaceArgs {
     /// The address that this machine has in the network to use; by default that reaches this machine alone
@@ -56,7 +57,7 @@ struct PlaceArgs {
     json: bool,
 }
 
-/// What follows `synod cast send`.
+/// The arguments of `synod cast send`.
 #[derive(Args, Debug)]
 pub struct SendArgs {
     /// What to send
@@ -79,7 +80,7 @@ pub struct SendArgs {
     place: PlaceArgs,
 }
 
-/// What follows `synod cast receive`.
+/// The arguments of `synod cast receive`.
 #[derive(Args, Debug)]
 pub struct ReceiveArgs {
     /// The folder that files go to; made if it is missing
@@ -103,7 +104,7 @@ pub struct ReceiveArgs {
     place: PlaceArgs,
 }
 
-/// Does what was typed.
+/// Runs `synod cast`.
 pub fn run(what: Cast, log_format: LogFormat) -> Result<Exit> {
     start_logging(log_format, "warn")?;
     match what {
@@ -171,7 +172,7 @@ async fn send(args: &SendArgs) -> Result<Exit> {
     Ok(if is_done { Exit::Done } else { Exit::NotDone })
 }
 
-/// Says what to do if nobody was there.
+/// Converts an error, and adds a hint if no receiver was found on loopback.
 fn hint(error: Error, config: &Sending) -> Failure {
     let mut failure = failure(error);
     if failure.exit == Exit::Unreachable && config.place.via.is_loopback() {
@@ -181,7 +182,7 @@ fn hint(error: Error, config: &Sending) -> Failure {
     failure
 }
 
-/// A bar of bytes; it shows nothing where no person looks.
+/// A progress bar of bytes, hidden if `is_quiet` is set.
 fn bar(is_quiet: bool) -> ProgressBar {
     if is_quiet {
         return ProgressBar::hidden();

@@ -1,18 +1,18 @@
 //! Elects a leader by messages in total order: `cargo run -p synod-cast --example election`.
 //!
-//! Whoever misses a leader stands for election. Everybody is told the candidates in the same order, so everybody takes the
-//! same one for elected, the first: no votes are counted, and nobody has to ask. When the leader is gone, all are told so at
-//! the same place among the messages, and whoever wants to stands again.
+//! A member without a leader announces itself as a candidate. All members receive the candidates in
+//! the same order and take the first as the leader, so no votes are counted. When the leader fails,
+//! all see the view change at the same point among the messages, and a new election begins.
 
 use std::collections::BTreeMap;
 use std::error::Error;
 
 use synod_cast::{Config, Event, Events, Group, Order};
 
-/// A member of the group, and what it is told.
+/// A member of the group and its events.
 type Voter = (Group, Events);
 
-/// Stands for election as soon as `count` members are there; who is elected.
+/// Stands for election once `count` members are present. Returns the id of the winner.
 async fn elect((group, events): &mut Voter, count: usize) -> Result<u64, Box<dyn Error>> {
     let mut is_complete = false;
     while let Some(event) = events.next().await {

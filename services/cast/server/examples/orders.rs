@@ -1,6 +1,7 @@
-//! Each order by an example, with three members in one program: `cargo run -p synod-cast --example orders`.
+//! An example of each order, with three members in one program: `cargo run -p synod-cast --example
+//! orders`.
 //!
-//! Real members are programs of their own, on machines of their own. Nothing else changes.
+//! Real members are separate programs on separate machines, and use the same API.
 
 use std::error::Error;
 
@@ -12,7 +13,7 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 async fn main() -> Result<()> {
     let mut members = join(["127.0.0.1:17470", "127.0.0.1:17471", "127.0.0.1:17472"]).await?;
 
-    // Fifo: what one member says arrives in the order in which it was said.
+    // Fifo: one member's messages arrive in the order in which they were sent.
     let (first, _) = &members[0];
     first.cast(Order::Fifo, "open the valve").await?;
     first.cast(Order::Fifo, "close the valve").await?;
@@ -28,7 +29,7 @@ async fn main() -> Result<()> {
     hear(&mut members[0].1, 2).await?;
     hear(&mut members[1].1, 1).await?;
 
-    // Total: all members are told everything in one order, even what is said at the same time.
+    // Total: all members receive all messages in the same order, even concurrent ones.
     for (at, (member, _)) in members.iter().enumerate() {
         member.cast(Order::Total, format!("bid of {at}")).await?;
     }
@@ -37,7 +38,7 @@ async fn main() -> Result<()> {
     assert_eq!(hear(&mut members[2].1, 3).await?, order);
     println!("everybody agrees on the order of the bids: {order:?}");
 
-    // Unordered: as soon as it arrives. For what is news only for a moment.
+    // Unordered: delivered on arrival. Suits values that soon become stale.
     members[2].0.cast(Order::Unordered, "23 degrees").await?;
     assert_eq!(hear(&mut members[0].1, 1).await?, ["23 degrees"]);
     Ok(())
@@ -59,7 +60,7 @@ async fn join(hosts: [&str; 3]) -> Result<Vec<(Group, Events)>> {
     Ok(members)
 }
 
-/// The next messages that a member is told.
+/// Receives the next `count` messages of a member.
 async fn hear(events: &mut Events, count: usize) -> Result<Vec<String>> {
     let mut heard = Vec::new();
     while heard.len() < count

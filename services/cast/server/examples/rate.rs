@@ -1,15 +1,17 @@
-//! A member that casts small messages in total order as fast as it may, and prints how many a second it was given while
-//! all members took part. `benches/cast/run` starts one on each host:
-//! `rate SECONDS BYTES MEMBER HOST:PORT…`.
+//! A benchmark member that multicasts small messages in total order as fast as possible. It prints
+//! the deliveries per second while all members were present. `benches/cast/run` starts one on each
+//! host: `rate SECONDS BYTES MEMBER HOST:PORT…`.
 
 use std::error::Error;
 use std::time::{Duration, Instant};
 
 use synod_cast::{Config, Event, Group, Order};
 
-/// Before and after what is counted: members do not begin and end at the same moment.
+/// Unmeasured time before and after the measurement, because members do not start and stop
+/// together.
 const MARGIN: Duration = Duration::from_millis(500);
-/// As patient as corosync, beside which this is measured: members that share processors wait long for their turn.
+/// The failure timeout of corosync, which this benchmark is compared with. Members that share
+/// processors can stall for long.
 const SILENCE: Duration = Duration::from_secs(3);
 
 #[tokio::main(flavor = "current_thread")]

@@ -1,4 +1,5 @@
-//! A chat among processes: each sees every message in the order that was chosen, and judges in the end whether it was kept.
+//! A chat among processes. Each delivers messages in the chosen order, and checks that the order
+//! held.
 
 mod config;
 mod python;
@@ -20,7 +21,8 @@ use self::search::Search;
 use self::witness::{Evidence, Witness};
 use crate::group::{Config, Counts, Error, Events, Group};
 
-/// So many lines are shown to who comes late. Over a bad network everybody does: finding each other takes seconds.
+/// Number of recent lines replayed to a late joiner. On a bad network every process is late,
+/// because discovery takes seconds.
 const PAST_LINES: usize = 100;
 
 /// One process of a chat.
@@ -31,17 +33,17 @@ pub struct Chat {
     witness: Witness,
     here: BTreeSet<usize>,
     report: Report,
-    /// Said, and not on their way yet.
+    /// Lines that wait to be sent.
     lines: VecDeque<String>,
     stage: Stage,
     search: Search,
     /// The number of processes in the configuration.
     listed: usize,
-    /// By process, the number of missed lines that the user has been told of.
+    /// For each process, the number of missed lines already reported to the user.
     missed: BTreeMap<usize, u64>,
 }
 
-/// How far a process is.
+/// A process's progress in leaving the chat.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Talks,
@@ -49,33 +51,34 @@ enum Stage {
     HasLeft,
 }
 
-/// What a process shows.
+/// An event to display to the user.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Shown {
-    /// Somebody said this.
+    /// A line was delivered.
     Said {
-        /// The number of the process.
+        /// The number of the sending process.
         by: usize,
-        /// One line.
+        /// The line.
         text: String,
     },
-    /// Somebody said this while this process was not there. It has no place in the order that was promised.
+    /// A line that was sent while this process was absent. The ordering guarantee does not cover
+    /// it.
     Earlier {
-        /// The number of the process.
+        /// The number of the sending process.
         by: usize,
-        /// One line.
+        /// The line.
         text: String,
     },
-    /// Others take part than before.
+    /// The membership changed.
     Changed {
-        /// Who did not.
+        /// The processes that joined.
         came: Vec<usize>,
-        /// Who does no more, or cannot be reached.
+        /// The processes that left or became unreachable.
         went: Vec<usize>,
     },
-    /// The others wait for this one.
+    /// This process is holding up the others.
     Slow(usize),
-    /// What this process wanted to say was not sent, for this reason.
+    /// A line of the local process was not sent, for this reason.
     Refused(Refusal),
 }
 
@@ -85,41 +88,43 @@ pub enum Shown {
 pub enum Update {
     /// A line, or a change of the group.
     Shown(Shown),
-    /// Lines were said while this process was cut off, too long ago to be shown as [`Shown::Earlier`].
+    /// Lines were sent while this process was cut off, too long ago to be shown as
+    /// [`Shown::Earlier`].
     Missed {
-        /// The number of the process that said them.
+        /// The number of the sending process.
         by: usize,
         /// The number of lines.
         lines: u64,
     },
 }
 
-/// How it went.
+/// The statistics and order check of one chat process.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Report {
-    /// Messages that this process said.
+    /// Messages that this process sent.
     pub sent: u64,
-    /// Messages that it was shown, its own among them.
+    /// Messages delivered to this process, including its own.
     pub delivered: u64,
-    /// What became of datagrams, and how much was repaired.
+    /// Datagram and repair counters.
     pub counts: Counts,
-    /// The order that was promised.
+    /// The name of the requested order.
     pub order: String,
     /// The reason why the order was broken, if it was. Lines that this process missed for good break it too.
     pub broken: Option<String>,
 }
 
-/// A message, as it travels.
+/// The wire format of a chat message.
 #[derive(Serialize, Deserialize)]
 enum Talk {
     Line { text: String, evidence: Evidence },
 }
 
 impl Chat {
-    /// Takes part. The group of `config` gets a name that other groups do not have.
+    /// Joins a chat. The group name in `config` gets a prefix, which separates chats from other
+    /// groups.
     ///
     /// # Errors
-    /// [`Error`].
+    /// [`Error`], if the group cannot be joined.
     pub fn join(order: Order, mut config: Config) -> Result<Self, Error> {
         config.name = format!("chat {order} {}", config.name);
         config.past_messages = PAST_LINES;
@@ -145,31 +150,34 @@ impl Chat {
         })
     }
 
-    /// Whether everything that was said is on its way: else wait with more.
+    /// Whether all lines have been handed to the group. If not, the caller should wait before
+    /// adding more.
     #[must_use]
     pub fn has_room(&self) -> bool {
         self.lines.is_empty()
     }
 
-    /// Says something to all, oneself too. It leaves at once; or, if too much is under way, while [`next`](Self::next) is
-    /// waited for. In the first two seconds it also waits for the other processes, unless all are there sooner.
+    /// Sends a line to all processes, including this one. If the send queue is full, the line goes
+    /// out while [`next`](Self::next) is awaited. In the first two seconds it also waits for the
+    /// other processes, unless all are found sooner.
     pub fn say(&mut self, text: impl Into<String>) {
         self.lines.push_back(text.into());
-        // `next` returns only with something to show: until then its caller would not learn that there is room again.
+        // Send now: `next` returns only with an event, so its caller would not learn that there is
+        // room again.
         if self.group.has_room() && self.search.deadline().is_none() {
             self.send();
         }
     }
 
-    /// Leaves, once everybody has what was said here. Nothing is shown any more after that.
+    /// Leaves once all members have this process's lines. No events follow after that.
     pub fn leave(&mut self) {
         self.stage = Stage::Leaves;
     }
 
-    /// What is shown next; nothing once this process has left.
+    /// The next event to display, or `None` once this process has left.
     ///
     /// # Errors
-    /// [`Error`]: it takes part no more.
+    /// [`Error`]: this process is no longer a member.
     pub async fn next(&mut self) -> Result<Option<Shown>, Error> {
         loop {
             match self.next_update().await? {
@@ -180,7 +188,7 @@ impl Chat {
         }
     }
 
-    /// Like [`next`](Self::next), but also tells of missed lines.
+    /// Like [`next`](Self::next), but also reports missed lines.
     ///
     /// # Errors
     /// [`Error`]: this process is no longer a member.
@@ -213,14 +221,14 @@ impl Chat {
         }
     }
 
-    /// The missed lines of a process that the user has not been told of yet.
+    /// The missed lines of a process that were not reported to the user yet.
     fn newly_missed(&mut self, by: usize) -> Option<Update> {
         let total = self.group.missed().get(&by).copied().unwrap_or(0);
         let lines = total.saturating_sub(self.missed.insert(by, total).unwrap_or(0));
         (lines > 0).then_some(Update::Missed { by, lines })
     }
 
-    /// The number of lines that were said since this process joined and that it will never be shown.
+    /// The number of lines that were sent since this process joined and that it will never receive.
     #[must_use]
     pub fn missed_lines(&self) -> u64 {
         self.group.missed().values().sum()
@@ -232,7 +240,7 @@ impl Chat {
         matches!(self.search, Search::Failed)
     }
 
-    /// Gives the next line away, or says goodbye after the last.
+    /// Hands the next line to the group, or requests to leave after the last.
     fn send(&mut self) {
         let request = match self.lines.pop_front() {
             Some(text) => {
@@ -247,11 +255,11 @@ impl Chat {
                 Request::Leave
             }
         };
-        // There is room; and if it has gone, its last event says why.
+        // The queue has room. If the member has stopped, its last event gives the reason.
         self.group.try_ask(request).ok();
     }
 
-    /// What is to be shown of an event.
+    /// Applies a group event, and returns the event to display, if any.
     fn told(&mut self, event: Event) -> Option<Shown> {
         match event {
             Event::View { id, members } => {
@@ -265,7 +273,7 @@ impl Chat {
                 is_news.then_some(Shown::Changed { came, went })
             }
             Event::Delivered { sender, number, payload, .. } => {
-                // Whoever else is in the group may say other things.
+                // Ignore payloads that are not chat messages.
                 let Talk::Line { text, evidence } = synod_codec::decode(&payload).ok()?;
                 self.witness.shown(sender, number, &evidence);
                 self.report.delivered += 1;
@@ -284,12 +292,12 @@ impl Chat {
         }
     }
 
-    /// Who takes part, as far as this process knows.
+    /// The numbers of the processes in the current view.
     pub fn here(&self) -> impl Iterator<Item = usize> {
         self.here.iter().copied()
     }
 
-    /// How it went until now.
+    /// The statistics and order check so far.
     #[must_use]
     pub fn report(&self) -> Report {
         let broken = self.witness.broken.clone().or_else(|| {

@@ -1,4 +1,4 @@
-//! Files to many receivers at once: [`send()`] and [`receive()`].
+//! File transfer to many receivers at once: [`send()`] and [`receive()`].
 //!
 //! ```text
 //!   files ─▶ source ─▶ sender (what next?) ─▶ blocks ═══▶ transfer ─▶ store ─▶ files
@@ -6,12 +6,12 @@
 //!                        └────────── what is lacking ◀───────┘
 //! ```
 //!
-//! Blocks are written where they belong, in whatever order they arrive, so nobody waits for a lost one. What some receivers
-//! lack is sent again once for all of them. There is no rate to be set: the slowest receiver sets the pace, and a network
-//! whose queues overflow slows it down.
+//! Blocks are written at their offsets in any order, so a lost block delays no other. A block that
+//! several receivers lack is retransmitted once for all. There is no rate setting: the slowest
+//! receiver sets the pace, and congestion reduces it.
 //!
-//! Whoever reaches the port of a receiver can put files into its folder, and only there: there are no keys and no
-//! passwords.
+//! There is no authentication. Any host that reaches a receiver's port can put files into its
+//! folder, but nowhere else.
 
 mod bits;
 mod list;
@@ -34,7 +34,7 @@ use std::path::PathBuf;
 pub use receive::{Arrival, Receiving, receive};
 pub use send::{Progress, Sending, Served, Summary, send};
 
-/// Where senders and receivers meet.
+/// The multicast group and network interface of a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Place {
     /// A multicast address, and the port of all receivers.
@@ -44,8 +44,9 @@ pub struct Place {
 }
 
 impl Place {
-    /// The usual group in the network in which this machine has the address `via`. No registry gives it away (RFC 2365,
-    /// RFC 4291), and no router passes it on.
+    /// The default group on the network in which this machine has the address `via`. The group
+    /// address is of local scope (RFC 2365, RFC 4291), so it needs no registration and is not
+    /// routed.
     #[must_use]
     pub fn via(via: IpAddr) -> Self {
         let group = match via {
@@ -57,67 +58,67 @@ impl Place {
 }
 
 impl Default for Place {
-    /// The usual group of this machine alone.
+    /// The default group on loopback.
     fn default() -> Self {
         Self::via(Ipv4Addr::LOCALHOST.into())
     }
 }
 
-/// Why files are not sent, or not received.
+/// An error in sending or receiving files.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file cannot be sent.
     #[error("{} cannot be sent: {error}", path.display())]
     File {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The underlying error.
         error: io::Error,
     },
-    /// Two files have one name.
+    /// Two files have the same name.
     #[error("two of the files are called {0}: one would take the place of the other")]
     Twice(String),
-    /// A block has a number of 32 bits.
+    /// The transfer is too large: block numbers have 32 bits, and the file list has a size limit.
     #[error("these are more than 5 TB, or too many files: send them one by one")]
     TooMuch,
-    /// Nobody has joined, or too few have.
+    /// Too few receivers joined in time.
     #[error("{found} receivers were found{}", refused.as_ref().map_or(String::new(), |error| format!(": {error}")))]
     Nobody {
-        /// How many.
+        /// The number of receivers that joined.
         found: usize,
-        /// Why nothing leaves this machine, if so.
+        /// The error from sending datagrams, if there was one.
         refused: Option<io::Error>,
     },
-    /// It was asked to stop.
+    /// The caller stopped the transfer.
     #[error("stopped before everything was sent; receivers keep what they have for the next time")]
     Stopped,
     /// The group cannot be joined.
     #[error("the group {group} cannot be joined by way of {via}: {error}")]
     Join {
-        /// Which.
+        /// The multicast group.
         group: SocketAddr,
         /// The address of this machine.
         via: IpAddr,
-        /// What the system says.
+        /// The underlying error.
         error: io::Error,
     },
     /// The address cannot be used.
     #[error("{listen} cannot be used: {error}")]
     Listen {
-        /// Which.
+        /// The address.
         listen: SocketAddr,
-        /// What the system says.
+        /// The underlying error.
         error: io::Error,
     },
     /// The folder cannot be used.
     #[error("{} cannot be written to: {error}", path.display())]
     Folder {
-        /// Which.
+        /// The folder.
         path: PathBuf,
-        /// What the system says.
+        /// The underlying error.
         error: io::Error,
     },
-    /// The system refuses something else.
+    /// Another I/O error.
     #[error(transparent)]
     Io(#[from] io::Error),
 }

@@ -1,4 +1,4 @@
-//! A group of processes that send each other messages, and know what was delivered in which order: [`Group`].
+//! A group of processes with reliable, ordered multicast: [`Group`].
 //!
 //! ```text
 //!   cast ──▶ queue ─┐                        ┌──▶ queue ──▶ events
@@ -6,9 +6,9 @@
 //!   datagrams ──────┘     (one thread)       └──▶ one multicast, or a copy to each
 //! ```
 //!
-//! What is promised, and how, is told by [`synod_multicast`], whose engine runs here on sockets. A datagram fits every
-//! network that carries IPv6. What another program sends, or this one in another life or group, is dropped and counted
-//! ([`Counts`]).
+//! This module runs the engine of [`synod_multicast`] on sockets; that crate documents the
+//! guarantees. Every datagram fits any network that carries IPv6. Datagrams from other programs,
+//! other groups or earlier incarnations are dropped and counted ([`Counts`]).
 
 mod config;
 mod core;
@@ -38,14 +38,14 @@ pub use self::events::Events;
 use crate::random_u64;
 use crate::socket::Socket;
 
-/// No group has more.
+/// Maximum number of members in a group.
 const MAX_MEMBERS: usize = 32;
 
-/// What all members together may have under way. It must fit into each one's socket: with more, a large group in which
-/// everybody talks loses packets there, and spends its time on repairs.
+/// Maximum number of packets in flight from all members together. They must fit each member's
+/// socket buffer, or a large busy group loses packets there and spends its time on repairs.
 const GROUP_WINDOW_PACKETS: u64 = 2_048;
 
-/// A member of a group, from its joining until it leaves. Dropping it is a crash, as far as the others can tell.
+/// A handle to a group member. Dropping it without leaving looks like a crash to the other members.
 pub struct Group {
     requests: Option<mpsc::Sender<(Token, Request)>>,
     tokens: AtomicU64,
@@ -54,14 +54,14 @@ pub struct Group {
     thread: Option<JoinHandle<()>>,
 }
 
-/// What became of messages and datagrams so far.
+/// A member's message and datagram counters.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Counts {
-    /// Of messages, by the engine.
+    /// The engine's message counters.
     pub messages: synod_multicast::Counts,
-    /// Datagrams given to the network.
+    /// Datagrams sent.
     pub sent: u64,
-    /// Datagrams that were heard.
+    /// Datagrams received.
     pub received: u64,
     /// Datagrams that were lost on purpose ([`Faults`]).
     pub lost: u64,
@@ -71,16 +71,17 @@ pub struct Counts {
     pub refused: u64,
 }
 
-/// The member takes part no more: [`Events`] say why.
+/// The member has stopped. [`Events`] reports the reason.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("this member takes part no more; nothing was sent")]
 pub struct Gone;
 
 impl Group {
-    /// Takes part from now on. Messages that are said before come to nobody; others may join at any time.
+    /// Joins a group. Other members may join at any time, and do not receive the messages sent
+    /// before.
     ///
     /// # Errors
-    /// [`Error`]: nobody has heard of this member.
+    /// [`Error`]. No datagram was sent.
     pub fn join(config: &Config) -> Result<(Self, Events), Error> {
         let (member, count) = (config.member, config.hosts.len());
         if count > MAX_MEMBERS {
@@ -130,9 +131,10 @@ impl Group {
         Ok((Self { requests, tokens, published, address, thread: Some(thread) }, events))
     }
 
-    /// Says something to all members, this one among them. Waits while too much is under way.
+    /// Sends a message to all members, including this one. Waits while the send queue is full.
     ///
-    /// The message is known by the token in what follows: [`Event::Sent`](crate::Event::Sent), or [`Event::Refused`](crate::Event::Refused).
+    /// The returned token identifies the message in the [`Event::Sent`](crate::Event::Sent) or
+    /// [`Event::Refused`](crate::Event::Refused) that follows.
     ///
     /// # Errors
     /// [`Gone`].
@@ -140,8 +142,8 @@ impl Group {
         self.ask(Request::Cast { order, uniform: false, payload: payload.into() }).await
     }
 
-    /// The same, but nobody delivers it before everybody has it: what a member has delivered is not lost with it. That
-    /// takes two more hops.
+    /// Like `cast`, but no member delivers the message before all have it, so it survives the crash
+    /// of a member that delivered it. Takes two more hops.
     ///
     /// # Errors
     /// [`Gone`].
@@ -153,26 +155,27 @@ impl Group {
         self.ask(Request::Cast { order, uniform: true, payload: payload.into() }).await
     }
 
-    /// Leaves, once everybody has what this member said. Its events go on until then, and end with [`Event::Left`](crate::Event::Left).
+    /// Leaves once all members have this member's messages. Events continue until then, and end
+    /// with [`Event::Left`](crate::Event::Left).
     pub async fn leave(&self) {
-        // Who has gone has left.
+        // A member that has stopped has already left.
         self.ask(Request::Leave).await.ok();
     }
 
-    /// Whether there is room for something to say.
+    /// Whether the request queue has room.
     pub(crate) fn has_room(&self) -> bool {
         self.requests.as_ref().is_some_and(|requests| requests.capacity() > 0)
     }
 
-    /// Waits until there is room for something to say.
+    /// Waits until the request queue has room.
     pub(crate) async fn ready(&self) {
         if let Some(requests) = &self.requests {
-            // Who has gone has no use for it.
+            // An error means that the member has stopped, so there is nothing to wait for.
             requests.reserve().await.ok();
         }
     }
 
-    /// Asks for something, if there is room.
+    /// Queues a request without waiting. Fails if the queue is full or closed.
     pub(crate) fn try_ask(&self, request: Request) -> Result<Token, Gone> {
         let token = Token(self.tokens.fetch_add(1, Ordering::Relaxed));
         let requests = self.requests.as_ref().ok_or(Gone)?;
@@ -187,13 +190,13 @@ impl Group {
         Ok(token)
     }
 
-    /// Where this member receives datagrams.
+    /// The address at which this member receives datagrams.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// What became of messages and datagrams so far.
+    /// The message and datagram counters so far.
     #[must_use]
     pub fn counts(&self) -> Counts {
         self.published.lock().unwrap_or_else(PoisonError::into_inner).counts
@@ -213,13 +216,14 @@ impl Drop for Group {
     fn drop(&mut self) {
         self.requests = None;
         if let Some(thread) = self.thread.take() {
-            // What a panic there said has been printed.
+            // A panic in the thread has already been printed.
             thread.join().ok();
         }
     }
 }
 
-/// What a member runs on. It may be given up within another runtime, which must not wait for its end.
+/// A member's tokio runtime. Dropping it does not block, so it can be dropped inside another
+/// runtime.
 struct Runtime(Option<tokio::runtime::Runtime>);
 
 impl Runtime {
@@ -242,7 +246,7 @@ impl Drop for Runtime {
     }
 }
 
-/// The socket of a member, and the one that hears the multicast address, if there is one.
+/// Opens a member's unicast socket, and its multicast socket if configured.
 fn open(
     address: SocketAddr,
     multicast: Option<SocketAddr>,
@@ -255,14 +259,14 @@ fn open(
     Ok((socket, Some(crowd)))
 }
 
-/// Where all members are. One whose name means nothing now, as that of a machine that is down, is nowhere until it is
-/// heard.
+/// Resolves the addresses of all members. A peer whose name does not resolve, as when its machine
+/// is down, has no address until a datagram arrives from it.
 fn find(config: &Config) -> Result<Vec<Option<SocketAddr>>, Error> {
     let resolver = Resolver::default();
     let (mut found, mut taken) = (Vec::new(), BTreeSet::new());
     for (member, host) in config.hosts.iter().enumerate() {
         let address = match resolver.find(host) {
-            // Of a name with addresses of both kinds everybody takes the same.
+            // Prefer IPv4, so that all members pick the same address of a dual-stack name.
             Ok(all) => all.iter().find(|it| it.is_ipv4()).or(all.first()).copied(),
             Err(error) if member == config.member => {
                 return Err(Error::Unknown { member, host: host.clone(), error });

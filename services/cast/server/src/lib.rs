@@ -2,9 +2,9 @@
 //!
 //! | | |
 //! |---|---|
-//! | [`Group`] | a member of a group: says something to all, and is told what was said, in the order that was asked for |
-//! | [`chat`] | people who talk in such a group: `synod chat` |
-//! | [`files`] | files to whoever wants them: `synod cast` |
+//! | [`Group`] | a group member: sends messages to all, and receives them in the requested order |
+//! | [`chat`] | a text chat in such a group: `synod chat` |
+//! | [`files`] | file transfer to many receivers: `synod cast` |
 //!
 //! ```no_run
 //! use synod_cast::{Config, Event, Group, Order};
@@ -33,7 +33,7 @@ use std::io;
 pub use group::{Config, Counts, Error, Events, Faults, Gone, Group};
 pub use synod_multicast::{Event, Order};
 
-/// Bits that nobody else draws.
+/// A random number from the operating system.
 fn random_u64() -> io::Result<u64> {
     let mut bytes = [0; 8];
     rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty())?;

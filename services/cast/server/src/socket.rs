@@ -1,7 +1,8 @@
-//! A UDP socket for many datagrams: batches in both directions, buffers as large as the system allows, and the kernel's
-//! own count of what it dropped.
+//! A UDP socket for high throughput: batching in both directions, the largest buffers that the
+//! system allows, and the kernel's drop counter.
 //!
-//! Datagrams of one length that go one way are one call, and arrive as one (segmentation offload, by [`quinn_udp`]).
+//! Datagrams of equal length to one destination are sent and received in one call (segmentation
+//! offload, by [`quinn_udp`]).
 
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};
@@ -12,24 +13,24 @@ use socket2::{Domain, Protocol, Type};
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
-/// The longest datagram: whole in every network that carries IPv6 (1,280 bytes with the headers of IPv6 and UDP), so that
-/// none is cut up on its way.
+/// Maximum size of a datagram. With the IPv6 and UDP headers it is 1,280 bytes, which no IPv6
+/// network fragments.
 pub(crate) const MAX_DATAGRAM_BYTES: usize = 1_232;
 
-/// The kernel takes no more at once.
+/// Maximum number of bytes that the kernel accepts in one call.
 const MAX_BATCH_BYTES: usize = 65_000;
 
-/// Room for as many datagrams as the kernel may join, so many times.
+/// Number of receive buffers. Each holds as many datagrams as the kernel may coalesce.
 const BUFFERS: usize = 8;
 const BUFFER_BYTES: usize = 1 << 16;
 
-/// What is asked of the system; it gives what it allows (`net.core.rmem_max`).
+/// The requested socket buffer size. The system caps it (`net.core.rmem_max`).
 const SOCKET_BYTES: usize = 16 << 20;
 
-/// What a datagram takes of a socket's buffer, by the kernel's own reckoning.
+/// The bytes of socket buffer that the kernel charges for one datagram.
 const DATAGRAM_WEIGHS: usize = 2_304;
 
-/// See the module.
+/// A UDP socket with batched sending and receiving.
 pub(crate) struct Socket {
     socket: UdpSocket,
     state: UdpSocketState,
@@ -37,12 +38,13 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    /// Binds an address for datagrams to this process alone.
+    /// Binds a unicast address.
     pub(crate) fn bind(address: SocketAddr) -> io::Result<Self> {
         Self::start(&new(address)?, address)
     }
 
-    /// Joins a group on the interface that has the address `via`. Many processes of a machine may.
+    /// Joins a multicast group on the interface with the address `via`. Several processes on a
+    /// machine may join the same group.
     pub(crate) fn join(group: SocketAddr, via: IpAddr) -> io::Result<Self> {
         let socket = new(group)?;
         socket.set_reuse_address(true)?;
@@ -65,7 +67,7 @@ impl Socket {
     }
 
     fn start(socket: &socket2::Socket, address: SocketAddr) -> io::Result<Self> {
-        // What is not allowed is less, and no failure.
+        // Smaller buffers than requested are not an error.
         socket.set_recv_buffer_size(SOCKET_BYTES).ok();
         socket.set_send_buffer_size(SOCKET_BYTES).ok();
         socket.bind(&address.into())?;
@@ -92,34 +94,34 @@ impl Socket {
         }
     }
 
-    /// Where it receives.
+    /// The local address.
     pub(crate) fn address(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
     }
 
-    /// How many datagrams can wait here until they are taken in.
+    /// The capacity of the receive buffer, in datagrams.
     pub(crate) fn room(&self) -> usize {
         let bytes = socket2::SockRef::from(&self.socket).recv_buffer_size().unwrap_or(0);
         (bytes / DATAGRAM_WEIGHS).max(8)
     }
 
-    /// How many datagrams of this length go as one call.
+    /// Maximum number of datagrams of this length per send call.
     pub(crate) fn batch(&self, datagram_bytes: usize) -> usize {
         self.state.max_gso_segments().min(MAX_BATCH_BYTES / datagram_bytes).max(1)
     }
 
-    /// Waits until something arrives.
+    /// Waits until a datagram arrives.
     pub(crate) async fn readable(&self) -> io::Result<()> {
         self.socket.readable().await
     }
 
-    /// Waits until something can be sent.
+    /// Waits until the socket can send.
     pub(crate) async fn writable(&self) -> io::Result<()> {
         self.socket.writable().await
     }
 
-    /// Takes in what has arrived, up to a bound, and gives it away by its sender, in the order in which it came; whether
-    /// there was any.
+    /// Reads a bounded number of pending datagrams and passes them to `take` with their source, in
+    /// arrival order. Returns whether there were any.
     pub(crate) fn receive(
         &mut self,
         mut take: impl FnMut(SocketAddr, Chunks<'_, u8>),
@@ -144,9 +146,10 @@ impl Socket {
         Ok(count > 0)
     }
 
-    /// Sends datagrams of `each` bytes, but for the last, which may be shorter; false if there is no room now.
+    /// Sends `contents` as datagrams of `each` bytes; the last may be shorter. Returns false if the
+    /// send buffer is full.
     ///
-    /// A host that cannot be reached is no failure: who sends datagrams hears of that by silence.
+    /// An unreachable host is not an error: the sender notices it only by the lack of replies.
     pub(crate) fn send(&self, to: SocketAddr, contents: &[u8], each: usize) -> io::Result<bool> {
         let segment_size = (contents.len() > each).then_some(each);
         let transmit =
@@ -154,7 +157,7 @@ impl Socket {
         match self.state.try_send((&self.socket).into(), &transmit) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                // Whoever waits for room must wait for news of it.
+                // Clear the readiness flag, so that `writable` really waits.
                 self.socket.try_io(Interest::WRITABLE, || Err::<(), _>(error)).ok();
                 Ok(false)
             }
@@ -162,7 +165,8 @@ impl Socket {
         }
     }
 
-    /// How many datagrams the kernel has dropped because nobody took them in, as far as it says.
+    /// The number of datagrams that the kernel dropped because the receive buffer was full; 0 if
+    /// unknown.
     pub(crate) fn dropped(&self) -> u64 {
         let Ok(inode) = rustix::fs::fstat(&self.socket).map(|stat| stat.st_ino.to_string()) else {
             return 0;
@@ -181,13 +185,14 @@ fn new(address: SocketAddr) -> io::Result<socket2::Socket> {
     socket2::Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))
 }
 
-/// The number of the interface that has this address; 0, which leaves it to the system, for none in particular.
+/// The index of the interface with this address. For the unspecified address it is 0, which lets
+/// the system choose.
 fn interface_of(address: Ipv6Addr) -> io::Result<u32> {
     if address.is_unspecified() {
         return Ok(0);
     }
     let written: String = address.octets().iter().map(|byte| format!("{byte:02x}")).collect();
-    // Another system than Linux: it chooses.
+    // Systems other than Linux lack this file, and choose the interface themselves.
     let table = std::fs::read_to_string("/proc/self/net/if_inet6").unwrap_or_default();
     if table.is_empty() {
         return Ok(0);

@@ -1,4 +1,5 @@
-//! `synod chat --demo`: some processes side by side in one terminal, each a column of what it is shown, one after the other.
+//! `synod chat --demo`: several chat members in one terminal, with a column for each member's
+//! deliveries.
 
 use std::collections::VecDeque;
 use std::net::UdpSocket;
@@ -16,22 +17,23 @@ use tokio::time::sleep;
 use super::lines::Lines;
 use super::{ChatArgs, failure, faults, plan, wrong};
 
-/// More columns fit no screen.
+/// Maximum number of members. More columns would not fit on a screen.
 const MAX_COUNT: usize = 9;
 
-/// What a column holds.
+/// Width of a column, in characters.
 const WIDTH: usize = 14;
 
-/// Each process says so much by itself.
+/// The lines that each member sends automatically.
 const SENTENCES: [&str; 2] = ["hello", "who else?"];
 
-/// How long it takes until the next one says something.
+/// Interval between automatic lines.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// None of them dies alone, and who was left behind would never see all that the end waits for.
+/// A long failure timeout. No member crashes alone here, and a dropped member would miss lines that
+/// the demo waits for.
 const SILENCE: Duration = Duration::from_secs(3);
 
-/// What one of the processes has to tell.
+/// An event from one of the members, with its index.
 enum Told {
     Shown(usize, Shown),
     Ended(usize, Result<Report>),
@@ -48,7 +50,7 @@ pub(super) async fn run(args: &ChatArgs, count: &str) -> Result<Exit> {
         }
         _ => return Err(wrong("--demo takes DELAY and DROP_RATE, or neither")),
     };
-    // Nobody sees an order in a demonstration of disorder.
+    // Default to total order, which is the easiest to see in the columns.
     let order = match &args.config {
         Some(path) => plan(Some(path))?.ordering,
         None => Order::Total,
@@ -81,7 +83,7 @@ pub(super) async fn run(args: &ChatArgs, count: &str) -> Result<Exit> {
     Ok(exit)
 }
 
-/// Lets them talk until nothing more is typed; how it went with each, and what it was shown.
+/// Runs the chat until input ends. Returns each member's report and delivered lines.
 async fn show(
     told: &mut mpsc::Receiver<Told>,
     mut say_to: Vec<mpsc::Sender<String>>,
@@ -95,12 +97,12 @@ async fn show(
     let mut sentences: VecDeque<_> = sentences.collect();
     let (mut said, mut next, mut ended, mut has_more) = (0, 0, 0, true);
     while ended < count {
-        // Who leaves sees nothing more, so nobody does before all have seen everything.
+        // A member that leaves receives nothing more, so none leaves before all have every line.
         if !has_more && seen.iter().all(|seen| seen.len() == next + said) {
             say_to.clear();
         }
         let is_complete = here.iter().all(|here| *here == count);
-        // To wait for room would be to wait for ever: a process takes no lines while nobody hears it.
+        // Waiting for room could deadlock: a member accepts no lines while its events are not read.
         let reads = has_more && sentences.is_empty() && say_to[next % count].capacity() > 0;
         tokio::select! {
             told = told.recv() => match told {
@@ -125,7 +127,7 @@ async fn show(
                     say_to[by].send(text.to_owned()).await.ok();
                 }
             }
-            // Once they have said what they had to say.
+            // Read typed lines only after the automatic ones.
             line = lines.next(), if reads => match line.as_deref() {
                 None | Some("/quit") => has_more = false,
                 Some(line) => {
@@ -143,7 +145,7 @@ async fn show(
     Ok(reports.into_iter().zip(seen).collect())
 }
 
-/// One process: says what it is given, and leaves when there will be no more.
+/// Runs one member: sends the lines from `typed`, and leaves when that channel closes.
 async fn live(mut chat: Chat, mut typed: mpsc::Receiver<String>, tell: mpsc::Sender<Told>) {
     let me = chat.here().next().unwrap_or_default();
     let mut has_more = true;
@@ -162,7 +164,7 @@ async fn live(mut chat: Chat, mut typed: mpsc::Receiver<String>, tell: mpsc::Sen
             told = chat.next() => told,
         };
         match told {
-            // Nobody looks any more, if so.
+            // Sending fails only if the display has ended.
             Ok(Some(shown)) => drop(tell.send(Told::Shown(me, shown)).await),
             Ok(None) => break Ok(chat.report()),
             Err(error) => break Err(failure(error)),
@@ -178,7 +180,7 @@ fn row(cells: impl Iterator<Item = String>) -> String {
     cells.map(cell).collect::<String>().trim_end().to_owned()
 }
 
-/// Addresses of this machine that nobody uses now.
+/// Finds unused UDP addresses on loopback.
 fn free_hosts(count: usize) -> std::io::Result<Vec<String>> {
     let sockets = (0..count).map(|_| UdpSocket::bind(("127.0.0.1", 0)));
     let sockets = sockets.collect::<std::io::Result<Vec<_>>>()?;

@@ -1,4 +1,4 @@
-//! Lines as they are typed, read by a thread of its own: nobody waits for who types.
+//! Reads lines from standard input on a separate thread, so that the chat never blocks on it.
 
 use std::io::{BufRead, Read};
 
@@ -7,10 +7,10 @@ use synod_cli::note;
 use synod_cli::output::cannot_start;
 use tokio::sync::mpsc;
 
-/// A longer line is no line.
+/// Maximum length of a line. A longer one ends the input.
 const MAX_LINE_BYTES: u64 = 1 << 20;
 
-/// See the module.
+/// The lines of standard input.
 pub(super) struct Lines(mpsc::Receiver<String>);
 
 impl Lines {
@@ -22,7 +22,7 @@ impl Lines {
         Ok(Self(lines))
     }
 
-    /// The next line, without its end; none at the end of input.
+    /// The next line without its line ending, or `None` at the end of input.
     pub(super) async fn next(&mut self) -> Option<String> {
         self.0.recv().await
     }

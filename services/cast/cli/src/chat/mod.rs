@@ -1,5 +1,5 @@
-//! `synod chat`: a terminal chat that keeps its order whatever the network does. [`synod_cast::chat`] keeps it; here lines
-//! are read and shown.
+//! `synod chat`: a terminal chat with ordered delivery over an unreliable network.
+//! [`synod_cast::chat`] does the ordering; this module reads and prints lines.
 
 mod demo;
 mod lines;
@@ -41,7 +41,8 @@ read as well, and not run:
   multicast = \"239.255.77.72:7472\"    # if it is to be used
   silence_ms = 2000         # who is silent for so long is gone";
 
-/// The words are read here, not by clap, so that whatever is wrong with them is answered with the usage.
+/// The arguments of `synod chat`. They are parsed here instead of by clap, so that every error
+/// prints the usage.
 #[derive(Args, Debug)]
 #[command(override_usage = USAGE, after_help = EXAMPLES)]
 pub struct ChatArgs {
@@ -67,7 +68,7 @@ pub struct ChatArgs {
     json: bool,
 }
 
-/// Does what was typed.
+/// Runs `synod chat`.
 pub fn run(args: &ChatArgs, log_format: LogFormat) -> Result<Exit> {
     start_logging(log_format, "warn")?;
     let run = async {
@@ -115,7 +116,8 @@ async fn talk(args: &ChatArgs) -> Result<Exit> {
     Ok(if report.broken.is_some() { Exit::Violation } else { Exit::Done })
 }
 
-/// Says what is typed and shows what is said, until there is nothing more to say. Returns the number of earlier lines.
+/// Sends typed lines and prints delivered ones until this process leaves. Returns the number of
+/// earlier lines.
 async fn converse(chat: &mut Chat, json: bool) -> Result<u64> {
     let (mut lines, mut stop) = (Lines::read()?, Stop::listen()?);
     let (mut has_more, mut earlier, mut has_met) = (true, 0, false);
@@ -141,7 +143,8 @@ async fn converse(chat: &mut Chat, json: bool) -> Result<u64> {
             },
             () = stop.asked() => {
                 if !has_more {
-                    // It was asked before, and somebody does not answer.
+                    // A second interrupt, or one after the end of input: stop waiting for the
+                    // others.
                     break;
                 }
                 has_more = false;
@@ -172,7 +175,7 @@ fn show_who(chat: &Chat, json: bool) {
     }
 }
 
-/// What was said goes to standard output; who comes and goes, to standard error.
+/// Prints an event: lines to standard output, membership changes to standard error.
 fn show(told: &Shown, json: bool) {
     if json {
         return tell(&match told {
@@ -246,7 +249,7 @@ fn faults(delay: &str, drop_rate: &str) -> Result<Faults> {
     Ok(Faults { delay: Duration::from_secs_f64(seconds), drop_per_million })
 }
 
-/// What was typed makes no sense.
+/// A usage error, with the usage text.
 fn wrong(what: impl std::fmt::Display) -> Failure {
     Failure::usage(format!("{what}\n\nUsage: {USAGE}\n\nFor more, try 'synod chat --help'."))
 }

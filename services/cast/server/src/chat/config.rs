@@ -1,4 +1,4 @@
-//! What a chat reads from its file: who takes part, and in which order messages are shown.
+//! The configuration file of a chat: its processes and its delivery order.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,16 +8,16 @@ use toml::{Table, Value};
 
 use super::python;
 
-/// Who takes part in a chat, and how.
+/// The configuration of a chat.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plan {
-    /// In which order everybody sees the messages.
+    /// The delivery order of the messages.
     pub ordering: Order,
     /// `host:port` of each process, by its number.
     pub hosts: Vec<String>,
-    /// Where what is for all is sent once, if that reaches them.
+    /// An IP multicast address, used for the processes that it reaches.
     pub multicast: Option<SocketAddr>,
-    /// Who is silent for so long is left behind, if not as usual.
+    /// The failure timeout, or `None` for the default.
     pub silence: Option<Duration>,
 }
 
@@ -29,7 +29,7 @@ impl Default for Plan {
     }
 }
 
-/// The names of the orders, as they may be written.
+/// The accepted names of the orders.
 const ORDERS: [(&str, Order); 6] = [
     ("total", Order::Total),
     ("causal", Order::Causal),
@@ -40,10 +40,10 @@ const ORDERS: [(&str, Order); 6] = [
 ];
 
 impl Plan {
-    /// Reads a `config.toml` or a `config.py`, however an editor has saved it.
+    /// Parses a `config.toml` or a `config.py`, in UTF-8 or UTF-16 and with any line endings.
     ///
     /// # Errors
-    /// In words: what is wrong, and where.
+    /// A message that names the problem and its location.
     pub fn read(bytes: &[u8]) -> Result<Self, String> {
         let text = text(bytes)?;
         let mut names = match (toml::from_str::<Table>(&text), python::assigned(&text)) {
@@ -138,7 +138,7 @@ fn host(written: &Value) -> Result<String, String> {
     }
 }
 
-/// The text of a file, whatever its encoding: with a mark at its beginning, in UTF-16, with typographic quotes.
+/// Decodes a file's text. Accepts a byte order mark, UTF-16 and typographic quotes.
 fn text(bytes: &[u8]) -> Result<String, String> {
     let wide = |of: fn([u8; 2]) -> u16, bytes: &[u8]| {
         let units = bytes.chunks_exact(2).map(|pair| of([pair[0], pair[1]]));
@@ -152,7 +152,7 @@ fn text(bytes: &[u8]) -> Result<String, String> {
     if text.contains('\0') {
         return Err("it is no text".into());
     }
-    // Line ends of other systems, and what word processors make of quotes and spaces.
+    // Normalize line endings, and the quotes and spaces that word processors insert.
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let plain = |letter| match letter {
         '\u{201c}' | '\u{201d}' | '\u{201e}' => '"',

@@ -1,18 +1,18 @@
-//! Reads what a `config.py` says, without running it: names that are given a plain value, such as
-//! `config = {'hosts': [('127.0.0.1', 16400)], 'ordering': 'total'}`.
+//! Parses a `config.py` without running it. Supports assignments of literals, such as `config =
+//! {'hosts': [('127.0.0.1', 16400)], 'ordering': 'total'}`.
 
 use std::iter::Peekable;
 use std::str::CharIndices;
 
 use toml::{Table, Value};
 
-/// Nobody writes more brackets in each other.
+/// Maximum nesting depth of brackets.
 const MAX_DEPTH: usize = 32;
 
-/// The names that are given a value at the left margin, each with its last one.
+/// Returns the top-level names, each with the last value assigned to it.
 ///
 /// # Errors
-/// In words, with the line: something that would have to be run.
+/// A message with the line number, if the file contains code that would have to be run.
 pub(crate) fn assigned(text: &str) -> Result<Table, String> {
     let mut reader = Reader { text, rest: text.char_indices().peekable(), depth: 0 };
     let mut names = Table::new();
@@ -20,7 +20,7 @@ pub(crate) fn assigned(text: &str) -> Result<Table, String> {
         reader.skip(true);
         let Some(next) = reader.peek() else { return Ok(names) };
         if is_quote(next) {
-            // What the file says of itself.
+            // Skip a docstring.
             reader.value()?;
             continue;
         }
@@ -50,7 +50,7 @@ fn is_quote(letter: char) -> bool {
 struct Reader<'a> {
     text: &'a str,
     rest: Peekable<CharIndices<'a>>,
-    /// In how many brackets this is.
+    /// The current nesting depth.
     depth: usize,
 }
 
@@ -63,7 +63,7 @@ impl Reader<'_> {
         self.rest.peek().map_or(self.text.len(), |(place, _)| *place)
     }
 
-    /// What is here, as a complaint.
+    /// An error message for the current position.
     fn wrong(&mut self) -> String {
         let place = self.place();
         let line = self.text[..place].lines().count().max(1);
@@ -74,7 +74,7 @@ impl Reader<'_> {
         )
     }
 
-    /// Passes over spaces and comments, and over ends of lines if they mean nothing here.
+    /// Skips spaces and comments, and also line ends if `lines` is set.
     fn skip(&mut self, lines: bool) {
         while let Some(next) = self.peek() {
             match next {
@@ -87,7 +87,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Passes over the rest of a line, but not over its end.
+    /// Skips the rest of a line, but not its line ending.
     fn line(&mut self) {
         while self.rest.next_if(|(_, next)| *next != '\n').is_some() {}
     }
@@ -117,7 +117,7 @@ impl Reader<'_> {
         match self.peek() {
             Some(next) if is_quote(next) => self.texts(),
             Some('[') => self.list(']').map(|(all, _)| Value::Array(all)),
-            // What stands in round brackets alone is no list.
+            // A single value in parentheses is not a tuple.
             Some('(') => self.list(')').map(|(mut all, is_list)| match all.pop() {
                 Some(only) if !is_list => only,
                 last => {
@@ -131,7 +131,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Texts that follow each other are one.
+    /// Parses adjacent string literals as one string.
     fn texts(&mut self) -> Result<Value, String> {
         let mut all = String::new();
         while self.peek().is_some_and(is_quote) {
@@ -168,7 +168,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Values up to a closing bracket, and whether there was a comma.
+    /// Parses values up to a closing bracket. Also returns whether there was a comma.
     fn list(&mut self, end: char) -> Result<(Vec<Value>, bool), String> {
         self.rest.next();
         let (mut all, mut is_list) = (Vec::new(), false);
@@ -213,7 +213,7 @@ impl Reader<'_> {
         }
     }
 
-    /// A number, or one of the words that stand for themselves.
+    /// Parses a number, `True`, `False` or `None`.
     fn plain(&mut self) -> Result<Value, String> {
         let before = self.rest.clone();
         let sign = self.rest.next_if(|(_, next)| matches!(next, '-' | '+'));

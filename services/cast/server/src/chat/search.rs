@@ -14,7 +14,7 @@ const MAX_ROUNDS: u32 = 10;
 pub(super) enum Search {
     /// `received` is the number of datagrams that had arrived when this round began.
     Running { until: Instant, round: u32, received: u64 },
-    /// Others were found, or nobody answered.
+    /// Others were found, or no process answered.
     Over,
     /// Others answered until the end, but no view with them came about.
     Failed,
@@ -40,7 +40,7 @@ impl Search {
         }
     }
 
-    /// Ends a round. Another one follows if this process is still alone although somebody answered.
+    /// Ends a round. Another follows if this process is still alone although datagrams arrived.
     pub(super) fn end_round(&mut self, is_alone: bool, received_now: u64) {
         let Self::Running { round, received, .. } = *self else { return };
         *self = if !is_alone || received_now == received {

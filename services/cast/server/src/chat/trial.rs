@@ -1,4 +1,4 @@
-//! Chats of several processes in one, over real sockets and a bad network.
+//! Tests of chats with several members in one process, over real sockets with injected faults.
 
 use std::net::UdpSocket;
 use std::sync::{Arc, Mutex};
@@ -11,12 +11,12 @@ use tokio::task::JoinHandle;
 use super::{Chat, Report, Shown};
 use crate::group::{Config, Faults};
 
-/// Far beyond what any of it takes.
+/// A timeout far above the normal duration of any step.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 const BAD: Faults = Faults { delay: Duration::from_millis(50), drop_per_million: 300_000 };
 
-/// One process, and what it was shown.
+/// A chat member and the lines delivered to it.
 struct Process {
     lines: Option<mpsc::Sender<&'static str>>,
     shown: Arc<Mutex<Vec<String>>>,
@@ -78,7 +78,7 @@ async fn until(is_so: impl Fn() -> bool) {
     }
 }
 
-/// Three that have found each other.
+/// Starts three members and waits until they have found each other.
 async fn three(order: Order, faults: Faults) -> [Process; 3] {
     let sockets = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
     let hosts = sockets.map(|socket| socket.local_addr().unwrap().to_string());
@@ -102,7 +102,7 @@ async fn all_are_shown_one_order_over_a_bad_network_and_go_on_without_the_sequen
     }
     let order = first.shows(9).await;
     assert_eq!((second.shows(9).await, third.shows(9).await), (order.clone(), order));
-    // It is the sequencer, and has crashed.
+    // Crash the sequencer.
     first.end.abort();
     second.say("who is left?").await;
     third.say("we are").await;

@@ -1,7 +1,8 @@
-//! Whether the order that was promised was kept: judged by each process from what it was shown, without trusting the engine.
+//! An order checker that each process runs on its own deliveries, independently of the engine.
 //!
-//! Each message carries what its sender had been shown when it was said. Whoever is shown it must have been shown the same
-//! before: in causal order at least that, in total order exactly that, in that order.
+//! Each message carries a summary of its sender's deliveries at the time of sending. A receiver
+//! must have delivered these before: at least these in causal order, and exactly these, in the same
+//! sequence, in total order.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,33 +10,35 @@ use serde::{Deserialize, Serialize};
 use synod_engine::{Incarnation, NodeId};
 use synod_multicast::{Member, Order, ViewId};
 
-/// So many marks are remembered: whoever says something has seen more than all others but so many.
+/// Maximum number of history hashes kept. The total order of a message whose sender lagged further
+/// is not checked.
 const MAX_MARKS: usize = 10_000;
 
-/// What a sender had been shown when it said something.
+/// A summary of a sender's deliveries when it sent a message.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Evidence {
-    /// The number of the last message of each member, in each of its lives.
+    /// The number of the last message delivered from each member incarnation.
     seen: Vec<(Member, u64)>,
-    /// How many messages of this view, and a hash of them in their order.
+    /// The view, the number of messages delivered in it, and a hash of their sequence.
     mark: Option<(ViewId, u64, u64)>,
 }
 
-/// See the module.
+/// The order checker of one process.
 pub(crate) struct Witness {
     order: Order,
     lives: BTreeMap<NodeId, Incarnation>,
     last: BTreeMap<Member, u64>,
-    /// What others had been shown of members of whom nothing was shown here: whatever is shown later must be newer.
+    /// The last message of each member that others had delivered. The first one delivered here must
+    /// be newer.
     known: BTreeMap<Member, u64>,
     view: Option<ViewId>,
-    /// How many messages were shown in this view.
+    /// Number of messages delivered in this view.
     count: u64,
-    /// After each of the last of them, a hash of all.
+    /// A hash of the whole delivery sequence after each recent message.
     marks: VecDeque<u64>,
-    /// How many messages were judged.
+    /// Number of messages checked.
     pub(crate) judged: u64,
-    /// The first message that came in a wrong order, and why it was wrong.
+    /// A description of the first order violation.
     pub(crate) broken: Option<String>,
 }
 
@@ -54,17 +57,17 @@ impl Witness {
         }
     }
 
-    /// These are the members from here on.
+    /// Begins a view.
     pub(crate) fn view(&mut self, id: ViewId, members: &[Member]) {
         self.lives = members.iter().map(|member| (member.node, member.life)).collect();
-        // Whoever comes back has another life, and has forgotten everything.
+        // A restarted member is a new incarnation with no history.
         let stays = |member: &Member| self.lives.get(&member.node) == Some(&member.life);
         self.last.retain(|member, _| stays(member));
         self.known.retain(|member, _| stays(member));
         (self.view, self.count, self.marks) = (Some(id), 0, VecDeque::from([0]));
     }
 
-    /// What was shown here until now, for a message that is about to be said.
+    /// Summarizes the deliveries so far, for a message about to be sent.
     pub(crate) fn evidence(&self) -> Evidence {
         let seen = match self.order {
             Order::Causal | Order::Total => {
@@ -77,7 +80,7 @@ impl Witness {
         Evidence { seen, mark: mark.map(|view| (view, self.count, last)) }
     }
 
-    /// This message of a member is shown now.
+    /// Checks and records the delivery of a message.
     pub(crate) fn shown(&mut self, sender: NodeId, number: u64, evidence: &Evidence) {
         let life = self.lives.get(&sender).copied().unwrap_or(Incarnation(0));
         let member = Member { node: sender, life };
@@ -106,7 +109,8 @@ impl Witness {
         if self.order == Order::Unordered {
             return None;
         }
-        // Nobody is told what was said before it joined.
+        // A sender's first number may be above 1: messages from before this process joined are not
+        // delivered.
         match self.last.get(&member) {
             Some(last) if number != last + 1 => return Some(format!("it came after {last}")),
             None if self.known.get(&member).is_some_and(|known| number <= *known) => {
@@ -144,7 +148,8 @@ mod tests {
         })
     }
 
-    /// The first says something; the second hears it, and answers; the third hears the answer first.
+    /// The first member sends a question and the second answers it. The third receives the answer
+    /// first.
     fn answer_first(order: Order) -> Option<String> {
         let [mut first, mut second, mut third] = all(order);
         let question = first.evidence();

@@ -1,6 +1,6 @@
-//! A set of small numbers: which blocks somebody has, or lacks.
+//! A bit set, used for the blocks that a receiver has or lacks.
 
-/// Numbers below a bound that is given when it is made.
+/// A set of numbers below a fixed bound.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Bits {
     words: Vec<u64>,
@@ -9,12 +9,12 @@ pub(crate) struct Bits {
 }
 
 impl Bits {
-    /// None of the numbers below `bound`.
+    /// The empty set for numbers below `bound`.
     pub(crate) fn none(bound: usize) -> Self {
         Self { words: vec![0; bound.div_ceil(64)], bound, count: 0 }
     }
 
-    /// All of them.
+    /// The set of all numbers below `bound`.
     pub(crate) fn all(bound: usize) -> Self {
         let mut bits = Self { words: vec![u64::MAX; bound.div_ceil(64)], bound, count: bound };
         if let Some(last) = bits.words.last_mut().filter(|_| !bound.is_multiple_of(64)) {
@@ -38,17 +38,17 @@ impl Bits {
         bits
     }
 
-    /// A bit for each number.
+    /// Encodes the set with one bit per number.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         self.words.iter().flat_map(|word| word.to_le_bytes()).collect()
     }
 
-    /// Whether it has this one.
+    /// Whether the set contains `number`.
     pub(crate) fn has(&self, number: usize) -> bool {
         self.words.get(number / 64).is_some_and(|word| word >> (number % 64) & 1 == 1)
     }
 
-    /// Puts one in; whether it is new.
+    /// Inserts a number. Returns whether it is new.
     pub(crate) fn put(&mut self, number: usize) -> bool {
         let word = &mut self.words[number / 64];
         let is_new = *word >> (number % 64) & 1 == 0;
@@ -57,7 +57,7 @@ impl Bits {
         is_new
     }
 
-    /// Takes out the least of them from `start` on.
+    /// Removes and returns the lowest number from `start` on.
     pub(crate) fn take_from(&mut self, start: usize) -> Option<usize> {
         let first = start / 64;
         for (place, word) in self.words.iter_mut().enumerate().skip(first) {
@@ -73,7 +73,7 @@ impl Bits {
         None
     }
 
-    /// Puts in all that the other one has; both have one bound.
+    /// Adds all numbers of `other`, which must have the same bound.
     pub(crate) fn unite(&mut self, other: &Self) {
         for (word, more) in self.words.iter_mut().zip(&other.words) {
             self.count += (more & !*word).count_ones() as usize;
@@ -81,17 +81,17 @@ impl Bits {
         }
     }
 
-    /// What numbers are below.
+    /// The exclusive upper bound of the numbers.
     pub(crate) fn bound(&self) -> usize {
         self.bound
     }
 
-    /// How many it has.
+    /// The size of the set.
     pub(crate) fn count(&self) -> usize {
         self.count
     }
 
-    /// Those of `range` that it lacks, counted from the beginning of the range.
+    /// The numbers in `range` that are not in the set, relative to the start of the range.
     pub(crate) fn lacking(&self, range: std::ops::Range<usize>) -> Self {
         let mut lacking = Self::none(range.len());
         for number in range.clone().filter(|number| !self.has(*number)) {

@@ -1,6 +1,7 @@
-//! The list of files that comes before them, and how list and files are numbered in blocks.
+//! The file list, which is sent before the files, and the numbering of blocks.
 //!
-//! Blocks of the list count from 0. Those of the files begin with the next section, each file with a block of its own.
+//! The list's blocks are numbered from 0. The files' blocks begin with the next section, and each
+//! file begins a new block.
 
 use std::ops::Range;
 
@@ -8,31 +9,31 @@ use serde::{Deserialize, Serialize};
 
 use super::message::{MAX_BLOCK_BYTES, Offer, SECTION};
 
-/// Longer lists are neither sent nor taken: some hundred thousand files.
+/// Maximum size of a file list, enough for several hundred thousand files.
 const MAX_LIST_BYTES: u64 = 32 << 20;
 
-/// Nobody sends less in a datagram.
+/// Minimum block size that an offer may have.
 const LEAST_BLOCK_BYTES: u16 = 512;
 
-/// A file, as its receivers are told of it.
+/// An entry of the file list.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Listed {
     /// A name without folders.
     pub(crate) name: String,
     pub(crate) size_bytes: u64,
-    /// Of all its bytes.
+    /// The checksum of the whole file.
     pub(crate) checksum: u64,
-    /// How long each of its blocks is, but for the last.
+    /// The size of each block except the last.
     pub(crate) block_bytes: u16,
 }
 
 impl Listed {
-    /// How many blocks it has.
+    /// The number of blocks in the file.
     pub(crate) fn blocks(&self) -> u64 {
         self.size_bytes.div_ceil(self.block_bytes.into())
     }
 
-    /// Which bytes are in one of its blocks.
+    /// The byte range of a block within the file.
     pub(crate) fn bytes_of(&self, block: u32) -> Range<u64> {
         let each = u64::from(self.block_bytes);
         let start = u64::from(block) * each;
@@ -40,19 +41,19 @@ impl Listed {
     }
 }
 
-/// How everything is numbered.
+/// The block numbering of a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Layout {
-    /// How many blocks the list has.
+    /// Number of blocks in the file list.
     pub(crate) list: u32,
     /// The first block of the first file.
     pub(crate) first: u32,
-    /// Behind the last block.
+    /// The number after the last block.
     pub(crate) end: u32,
 }
 
 impl Layout {
-    /// Of what is offered; `None` if nobody offers so much.
+    /// The layout of an offer, or `None` if the offer exceeds the limits.
     pub(crate) fn of(offer: &Offer) -> Option<Self> {
         let is_allowed = offer.list_bytes <= MAX_LIST_BYTES
             && (LEAST_BLOCK_BYTES..=MAX_BLOCK_BYTES).contains(&offer.block_bytes);
@@ -62,12 +63,12 @@ impl Layout {
         Some(Self { list, first, end: first.checked_add(offer.blocks)? })
     }
 
-    /// How many sections there are.
+    /// The total number of sections.
     pub(crate) fn sections(self) -> u32 {
         self.end.div_ceil(SECTION as u32)
     }
 
-    /// How many of them belong to the list.
+    /// The number of sections that hold the file list.
     pub(crate) fn list_sections(self) -> u32 {
         self.first / SECTION as u32
     }
@@ -80,7 +81,7 @@ impl Layout {
     }
 }
 
-/// Where each file begins, counted in blocks from the first file's first; and how many there are.
+/// Returns each file's first block, relative to the first file's, and the total number of blocks.
 pub(crate) fn starts(files: &[Listed]) -> Option<(Vec<u32>, u32)> {
     let mut next = 0_u32;
     let mut starts = Vec::with_capacity(files.len());
@@ -91,9 +92,10 @@ pub(crate) fn starts(files: &[Listed]) -> Option<(Vec<u32>, u32)> {
     Some((starts, next))
 }
 
-/// Whose block this is, counted as [`starts`] does: the file's place in the list, and the block's in the file.
+/// Maps a block, numbered as by [`starts`], to the file's index in the list and the block's index
+/// in the file.
 pub(crate) fn find(starts: &[u32], block: u32) -> (usize, u32) {
-    // Of files that begin together all but the last are empty.
+    // Among files with the same start, all but the last are empty.
     let file = starts.partition_point(|start| *start <= block) - 1;
     (file, block - starts[file])
 }

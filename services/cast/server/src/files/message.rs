@@ -1,27 +1,29 @@
-//! What a sender of files and its receivers say to each other, a frame in each datagram.
+//! The messages between a file sender and its receivers, one frame per datagram.
 //!
 //! ```text
 //!   sender ──▶ Offer, Ask, Pulse, End, blocks ──▶ receivers (multicast, or a copy to each)
 //!   sender ◀── Join, Lack, Progress, Done ◀────── each receiver
 //! ```
 //!
-//! Who speaks is told by what is said, not by where it comes from: there may be relays on the way.
+//! Peers are identified by ids in the message, not by source address, because there may be relays
+//! on the path.
 
 use serde::{Deserialize, Serialize};
 use synod_codec::frame;
 
 use super::bits::Bits;
 
-/// What one datagram has of a file where Ethernet's 1,500 bytes pass, with the headers of IPv6 and UDP.
+/// The block size that fits Ethernet's 1,500 bytes with the headers of IPv6 and UDP.
 pub(crate) const MAX_BLOCK_BYTES: u16 = 1_412;
 
-/// The same, of a datagram that passes everywhere.
+/// The block size that passes any network unfragmented.
 pub(crate) const SAFE_BLOCK_BYTES: u16 = 1_192;
 
-/// What a datagram with a block has besides: the frame, and who, when and which.
+/// The overhead of a block datagram: frame, transfer id, stamp and block number.
 pub(crate) const BLOCK_OVERHEAD_BYTES: usize = frame::OVERHEAD_BYTES + 8 + 8 + 4;
 
-/// How many blocks are asked about at once: the answer, a bit for each, fits a datagram.
+/// Number of blocks in a section, the unit of status queries. The reply has a bit per block and
+/// fits a datagram.
 pub(crate) const SECTION: usize = 8_192;
 
 /// Kinds of frames.
@@ -29,58 +31,59 @@ const BLOCK: u8 = 20;
 const FROM_SENDER: u8 = 21;
 const FROM_RECEIVER: u8 = 22;
 
-/// What a sender says to all, or to one who did not answer.
+/// A control message from the sender, to all receivers or to one that did not answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum FromSender {
-    /// There is something to be had.
+    /// Announces a transfer.
     Offer(Offer),
-    /// Which blocks of this section are lacking? It was sent so many times.
+    /// Asks which blocks of a section are missing, after `round` rounds of sending it.
     Ask { section: u32, round: u32 },
-    /// Are you there?
+    /// A keepalive, which the receiver answers.
     Pulse,
-    /// That was all.
+    /// The transfer is over.
     End,
 }
 
-/// What is sent, in numbers.
+/// The dimensions of a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Offer {
     /// Length of the list of files, which comes first.
     pub(crate) list_bytes: u64,
-    /// Its checksum.
+    /// The checksum of the list.
     pub(crate) list_checksum: u64,
-    /// How many blocks the files have.
+    /// Total number of blocks in the files.
     pub(crate) blocks: u32,
-    /// How long each is, but for the last ones of the list and of each file.
+    /// The size of each block, except the last of the list and of each file.
     pub(crate) block_bytes: u16,
 }
 
-/// What a receiver has heard of blocks.
+/// A receiver's block counters, for flow control and loss estimates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Tally {
-    /// How many the sender had sent by then.
+    /// The number of blocks sent, according to the latest stamp received.
     pub(crate) sent: u64,
-    /// How many arrived.
+    /// The number of blocks received.
     pub(crate) arrived: u64,
 }
 
-/// What a receiver says to the sender.
+/// A message from a receiver to the sender.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum FromReceiver {
-    /// It wants all of it.
+    /// Requests the offered files.
     Join {
-        /// For people.
+        /// The receiver's display name.
         name: String,
-        /// How many datagrams can wait there until they are taken in.
+        /// The capacity of the receiver's socket buffer, in datagrams.
         room: u32,
-        /// Whether it hears what is sent to the group.
+        /// Whether IP multicast reaches the receiver.
         hears_group: bool,
     },
-    /// What it lacks of a section, a bit for each block; nothing if it has all.
+    /// The missing blocks of a section, one bit per block. Empty if none is missing.
     Lack { section: u32, round: u32, missing: Vec<u8> },
-    /// It is there, and has come so far.
+    /// A keepalive that carries only the tally.
     Progress,
-    /// It needs nothing more: how many files are whole there, and what was wrong with the others.
+    /// The receiver has finished, with the numbers of complete and failed files and the first
+    /// failure.
     Done { whole: u32, failed: u32, why: String },
 }
 
@@ -94,7 +97,7 @@ pub(crate) fn is_same_folder(one: u64, other: u64) -> bool {
     one >> 32 == other >> 32
 }
 
-/// A datagram, understood.
+/// A decoded datagram.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Heard<'a> {
     Block { transfer: u64, stamp: u64, block: u32, bytes: &'a [u8] },
@@ -102,7 +105,7 @@ pub(crate) enum Heard<'a> {
     FromReceiver { transfer: u64, receiver: u64, tally: Tally, said: FromReceiver },
 }
 
-/// Reads a datagram; `None` if it is none of these.
+/// Decodes a datagram. `None` if it is not a valid file transfer message.
 pub(crate) fn read(datagram: &[u8]) -> Option<Heard<'_>> {
     let (kind, _, payload) = frame::exactly(datagram)?;
     match kind {
@@ -144,7 +147,7 @@ pub(crate) fn write_block<E>(
     Ok(())
 }
 
-/// What a sender says, as a datagram. `stamp` counts the blocks that it had sent before.
+/// Encodes a sender's message as a datagram. `stamp` is the number of blocks sent so far.
 pub(crate) fn from_sender(transfer: u64, stamp: u64, said: &FromSender) -> Vec<u8> {
     let mut out = Vec::new();
     frame::write(FROM_SENDER, 0, &mut out, |out| {
@@ -153,7 +156,7 @@ pub(crate) fn from_sender(transfer: u64, stamp: u64, said: &FromSender) -> Vec<u
     out
 }
 
-/// What a receiver says, as a datagram.
+/// Encodes a receiver's message as a datagram.
 pub(crate) fn from_receiver(
     transfer: u64,
     receiver: u64,
@@ -168,7 +171,7 @@ pub(crate) fn from_receiver(
 }
 
 impl FromReceiver {
-    /// What is lacking of a section.
+    /// Builds the report of a section's missing blocks.
     pub(crate) fn lack(section: u32, round: u32, lacking: &Bits) -> Self {
         let missing = if lacking.count() == 0 { Vec::new() } else { lacking.to_bytes() };
         Self::Lack { section, round, missing }

@@ -1,29 +1,29 @@
-//! How much may be under way, and how long an answer may take.
+//! Congestion control: the window of blocks in flight, and the retransmission timeout.
 //!
-//! A network that always loses its share is no reason to wait: radio links do, and so does who tries this out. More may be
-//! under way as long as no more is lost than usual; where queues overflow, less is from then on. On one machine there is no
-//! queue but the receivers' own, whose room is known.
+//! Constant loss, as on a radio link or with injected faults, does not slow the sender. The window
+//! grows while loss stays at its usual level, and shrinks when overflowing queues raise it. On
+//! loopback the only queues are the receivers' buffers, whose sizes are known.
 
 use std::time::Duration;
 
-/// An answer is never asked for again sooner.
+/// Minimum retransmission timeout.
 const LEAST_WAIT: Duration = Duration::from_millis(4);
 const FIRST_WAIT: Duration = Duration::from_millis(50);
 const MOST_WAIT: Duration = Duration::from_secs(1);
 
-/// Blocks under way in the beginning, and at least.
+/// Initial and minimum window, in blocks.
 const LEAST_WINDOW: u64 = 256;
 
-/// See the module.
+/// The congestion state of a sender.
 pub(crate) struct Pace {
     is_local: bool,
     window: u64,
-    /// Whether a queue has overflowed: what fits is found out more slowly from then on.
+    /// Whether congestion has occurred. The window then grows more slowly.
     is_careful: bool,
     yielded_at: Duration,
-    /// What the network loses anyway, of a thousand.
+    /// The baseline loss of the network, in thousandths.
     usual: Option<u64>,
-    /// Smoothed, and how much it varies, as TCP reckons it (RFC 6298).
+    /// The smoothed round-trip time and its variation, as in TCP (RFC 6298).
     trip: Option<(Duration, Duration)>,
 }
 
@@ -33,12 +33,12 @@ impl Pace {
         Self { is_local, window, is_careful: false, yielded_at, usual: None, trip: None }
     }
 
-    /// So many blocks may be under way.
+    /// Maximum number of blocks in flight.
     pub(crate) fn window(&self) -> u64 {
         if self.is_local { u64::MAX } else { self.window }
     }
 
-    /// A question was answered so long after it had been asked.
+    /// Records a round-trip sample.
     pub(crate) fn answered_after(&mut self, trip: Duration) {
         self.trip = Some(match self.trip {
             None => (trip, trip / 2),
@@ -46,11 +46,11 @@ impl Pace {
         });
     }
 
-    /// Of so many blocks in a row, so many did not arrive somewhere.
+    /// Adjusts the window after a receiver lost `lost` of `sent` consecutive blocks.
     pub(crate) fn lost(&mut self, now: Duration, lost: u64, sent: u64) {
         let share = lost * 1_000 / sent.max(1);
         let usual = self.usual.map_or(share, |usual| usual.min(share));
-        // It may become worse for good.
+        // Let the baseline rise slowly, in case the network has become permanently worse.
         self.usual = Some(usual + share.saturating_sub(usual) / 64);
         if share <= usual * 2 + 100 {
             let more = if self.is_careful { sent / 16 } else { sent };
@@ -61,7 +61,7 @@ impl Pace {
         }
     }
 
-    /// How often to say what must not be lost: each time may be in vain.
+    /// The number of copies to send of an important datagram, given the baseline loss.
     pub(crate) fn copies(&self) -> usize {
         match self.usual.unwrap_or(0) {
             0..20 => 1,
@@ -70,7 +70,7 @@ impl Pace {
         }
     }
 
-    /// How long to wait for an answer before asking again.
+    /// The timeout after which a query is repeated.
     pub(crate) fn wait(&self) -> Duration {
         let wait = self.trip.map_or(FIRST_WAIT, |(mean, varies)| mean + varies * 4);
         wait.clamp(LEAST_WAIT, MOST_WAIT)

@@ -1,4 +1,4 @@
-//! Receives files that others send, into one folder, for as long as it is wanted.
+//! The receiver: stores incoming files in one folder until it is stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,77 +19,77 @@ use super::{Error, Place, parts};
 use crate::random_u64;
 use crate::socket::Socket;
 
-/// So many senders are heard at a time; others must wait.
+/// Maximum number of concurrent transfers. Further senders must wait.
 const MAX_TRANSFERS: usize = 16;
 
-/// The sender hears after so many blocks how many arrived.
+/// Number of blocks between progress reports to the sender.
 const TELL_EVERY: u64 = 64;
 
-/// How often it is written down what is there.
+/// Interval between saves of the set of received blocks.
 const NOTE_EVERY: Duration = Duration::from_secs(1);
 
-/// How to receive.
+/// The settings of a receiver.
 #[derive(Clone, Debug)]
 pub struct Receiving {
-    /// Where files go; made if it is missing.
+    /// The destination folder, created if missing.
     pub dir: PathBuf,
-    /// Where senders are heard.
+    /// The multicast group and interface to listen on.
     pub place: Place,
-    /// Where a sender that does not reach the group finds this receiver; any free port, if not given.
+    /// The unicast address, for senders that do not reach the group. `None` takes any free port.
     pub listen: Option<SocketAddr>,
-    /// What people call this receiver.
+    /// The receiver's display name.
     pub name: String,
-    /// Ends after the first transfer.
+    /// Whether to stop after the first transfer.
     pub is_once: bool,
-    /// Syncs each file before it gets its name.
+    /// Whether to sync each file to disk before it gets its final name.
     pub is_synced: bool,
-    /// Loses so many of a million datagrams, to see what happens.
+    /// Incoming datagrams per million to drop on purpose, for testing.
     pub drop_per_million: u32,
 }
 
-/// What a receiver tells.
+/// An event of a receiver.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Arrival {
-    /// Somebody sends something.
+    /// A transfer has begun.
     Begun {
-        /// How many files.
+        /// The number of files.
         files: usize,
-        /// How long they are together.
+        /// The total size of the files.
         bytes: u64,
-        /// Whose.
+        /// The sender's address.
         from: SocketAddr,
     },
-    /// So much is there, in thousandths.
+    /// The share of the transfer received so far, in thousandths.
     Progress(u64),
-    /// A file is whole, and has its name.
+    /// A file is complete and has its final name.
     Whole {
-        /// Its name.
+        /// The file's name.
         name: String,
-        /// How long it is.
+        /// The file's size.
         bytes: u64,
     },
-    /// A file will not be whole.
+    /// A file could not be received.
     Failed {
-        /// Its name.
+        /// The file's name.
         name: String,
-        /// Why.
+        /// The reason.
         why: String,
     },
-    /// All that was sent is there, but for what failed.
+    /// The transfer has ended: every file is complete or has failed.
     Ended {
-        /// How many files are whole.
+        /// The number of complete files.
         whole: usize,
-        /// How many are not.
+        /// The number of failed files.
         failed: usize,
     },
-    /// The sender has gone before everything was there: the rest is enough next time.
+    /// The sender went away before the transfer was complete. A later transfer can resume it.
     Broken,
 }
 
-/// Receives until it is `asked` to stop, or, if that is wanted, until one transfer has ended.
+/// Receives files until `asked` completes or, with `is_once`, until one transfer has ended.
 ///
 /// # Errors
-/// [`Error`], if it cannot listen, or not write to its folder.
+/// [`Error`], if the receiver cannot listen or cannot write to its folder.
 pub async fn receive<T>(
     config: &Receiving,
     asked: impl Future<Output = T>,
@@ -135,7 +135,7 @@ pub async fn receive<T>(
             _ = ticks.tick() => desk.tick().map_err(io)?,
         }
         for (to, datagram) in desk.out.drain(..) {
-            // Whether it arrives is not known anyhow.
+            // A failed send is treated like a lost datagram.
             own.send(to, &datagram, datagram.len()).ok();
         }
         desk.told.drain(..).for_each(&mut tell);
@@ -154,9 +154,9 @@ fn folder_hash(dir: &Path) -> io::Result<u64> {
     Ok(synod_codec::hash(identity.as_bytes()))
 }
 
-/// What was done aside.
+/// The result of work on a blocking thread.
 enum Work {
-    /// What is there of a transfer was looked at; nothing if its list makes no sense.
+    /// A transfer's existing files were scanned. The store is `None` if the file list is invalid.
     Opened(u64, Option<Box<Store>>),
     Finished(u64, Finished),
 }
@@ -170,12 +170,12 @@ struct Desk<'a> {
     finished: mpsc::UnboundedSender<Work>,
     told: Vec<Arrival>,
     out: Vec<(SocketAddr, Vec<u8>)>,
-    /// Whether a transfer has ended, and its sender knows.
+    /// Whether a transfer has ended and its result was sent to the sender.
     has_ended: bool,
 }
 
 impl Desk<'_> {
-    /// Takes in datagrams that came together.
+    /// Handles a batch of datagrams from one source.
     fn hear(&mut self, from: SocketAddr, all: Chunks<'_, u8>, by_group: bool) {
         let mut run: Vec<&[u8]> = Vec::new();
         let mut first = (0, 0);
@@ -220,7 +220,7 @@ impl Desk<'_> {
         }
     }
 
-    /// Takes in blocks that follow each other.
+    /// Stores consecutive blocks.
     fn take(&mut self, (id, first): (u64, u32), blocks: &[&[u8]]) {
         let Some(transfer) = self.transfers.get_mut(&id).filter(|_| !blocks.is_empty()) else {
             return;
@@ -229,14 +229,15 @@ impl Desk<'_> {
             let (dir, finished) = (self.config.dir.clone(), self.finished.clone());
             tokio::task::spawn_blocking(move || {
                 let store = Store::open(&dir, list).map(Box::new);
-                // Nobody listens who has ended.
+                // Sending fails only if the receiver has stopped.
                 finished.send(Work::Opened(id, store)).ok();
             });
         }
         self.finish(id);
     }
 
-    /// Has files looked at that have all their blocks; if nothing more is to come, says so.
+    /// Starts verifying the files that have all their blocks. Sends `Done` if all files are
+    /// settled.
     fn finish(&mut self, id: u64) {
         let Some(transfer) = self.transfers.get_mut(&id) else { return };
         let complete = transfer.complete(self.config.is_synced);
@@ -313,7 +314,7 @@ impl Desk<'_> {
         self.say(id, &FromReceiver::Join { name, room, hears_group });
     }
 
-    /// Writes down what is there, tells how far it is, and forgets who has gone.
+    /// Saves and reports progress, and closes the transfers whose senders are gone.
     fn tick(&mut self) -> io::Result<()> {
         let now = Instant::now();
         for transfer in self.transfers.values_mut() {

@@ -1,4 +1,4 @@
-//! Sends files to all who want them, as fast as the slowest of them takes them in.
+//! The sender's I/O loop: sends files to all receivers at the pace of the slowest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,7 +18,7 @@ use super::{Error, Place};
 use crate::random_u64;
 use crate::socket::Socket;
 
-/// How often everybody is told that there is something to be had, until somebody wants it, and after that.
+/// Interval between offers while searching for receivers. `REMIND_EVERY` applies after that.
 const CALL_EVERY: Duration = Duration::from_millis(50);
 const REMIND_EVERY: Duration = Duration::from_millis(500);
 
@@ -26,10 +26,10 @@ const REMIND_EVERY: Duration = Duration::from_millis(500);
 /// joined. A receiver is missed only if about 20 offers or answers in a row are lost.
 const SEARCH: Duration = Duration::from_secs(1);
 
-/// How often it is told how far everybody is.
+/// Interval between progress events.
 const TELL_EVERY: Duration = Duration::from_millis(100);
 
-/// What to send, and to whom.
+/// The settings of a sender.
 #[derive(Clone, Debug)]
 pub struct Sending {
     /// The files. Their names without folders must differ.
@@ -42,72 +42,72 @@ pub struct Sending {
     /// The transfer begins once this many receivers have joined. With 0 the number is unknown: the transfer begins with
     /// the first one, and stays open to others for at least a second.
     pub receivers: usize,
-    /// Waits so long for them.
+    /// Maximum time to wait for receivers to join.
     pub wait: Duration,
-    /// A receiver that is silent for so long is given up.
+    /// The silence after which a receiver is given up.
     pub patience: Duration,
 }
 
-/// How far a sender is.
+/// A progress event of a sender.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Progress {
-    /// It looks for receivers.
+    /// The sender has begun to look for receivers.
     Calls {
-        /// How many files it has.
+        /// The number of files.
         files: usize,
-        /// How long they are together.
+        /// The total size of the files.
         bytes: u64,
     },
-    /// Somebody wants the files.
+    /// A receiver has joined.
     Joined {
-        /// What people call the receiver.
+        /// The receiver's display name.
         name: String,
-        /// Where it is.
+        /// The receiver's address.
         address: SocketAddr,
     },
-    /// How much the slowest has, in thousandths, and how many want it.
+    /// A periodic report during the transfer.
     Sent {
-        /// In thousandths.
+        /// The share that the slowest receiver has, in thousandths.
         least: u64,
-        /// How many receivers there are.
+        /// The number of receivers.
         receivers: usize,
     },
 }
 
-/// How it went.
+/// The result of a transfer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Summary {
-    /// How many files there were.
+    /// The number of files.
     pub files: usize,
-    /// How long they are together.
+    /// The total size of the files.
     pub bytes: u64,
-    /// How many bytes of files were sent, repeated ones too; to a group once for all.
+    /// Bytes sent in blocks, including retransmissions. A block for several receivers counts once.
     pub sent_bytes: u64,
     /// Time from the joining of the first receiver to the end of the last.
     pub elapsed: Duration,
-    /// Each of the receivers.
+    /// The result for each receiver.
     pub receivers: Vec<Served>,
 }
 
-/// How it went with one receiver.
+/// The result of a transfer for one receiver.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Served {
-    /// What people call it.
+    /// The receiver's display name.
     pub name: String,
-    /// Where it is.
+    /// The receiver's address.
     pub address: SocketAddr,
-    /// Whether it has all files; else why not.
+    /// `Ok` if the receiver has all files, otherwise the reason.
     pub outcome: Result<(), String>,
-    /// From its joining to its end.
+    /// Time from the receiver's joining to its end.
     pub elapsed: Duration,
-    /// Bytes that were lost on the way to it, and sent again.
+    /// Bytes that were lost on the way to the receiver and retransmitted.
     pub repeated_bytes: u64,
 }
 
-/// Sends files until everybody has them, or it is `asked` to stop.
+/// Sends files until all receivers have them, or until `asked` completes.
 ///
 /// # Errors
-/// [`Error`]: a file cannot be read, nobody wants them, or it was asked to stop before they were sent.
+/// [`Error`]: a file cannot be read, too few receivers joined, or the transfer was stopped.
 pub async fn send(
     config: &Sending,
     asked: impl Future<Output = ()>,
@@ -142,14 +142,15 @@ pub async fn send(
         ended = sending.run(offer, &mut tell) => ended,
         () = &mut asked => Err(Error::Stopped),
     };
-    // Once may be lost.
+    // Send several copies, since one may be lost.
     for _ in 0..3 {
         sending.say(None, &FromSender::End).await;
     }
     ended.map(|()| sending.summary())
 }
 
-/// How much of a file is in one datagram: what the network takes, if all are in it.
+/// Chooses the block size: the large one if there are no unicast receivers and the interface
+/// accepts it.
 fn block_bytes(config: &Sending, socket: &Socket) -> io::Result<u16> {
     let mut longest = Vec::new();
     message::write_block(0, 0, 0, &mut longest, |out| {
@@ -162,7 +163,7 @@ fn block_bytes(config: &Sending, socket: &Socket) -> io::Result<u16> {
     Ok(if is_safe { MAX_BLOCK_BYTES } else { SAFE_BLOCK_BYTES })
 }
 
-/// A transfer, while it runs.
+/// A running transfer.
 struct Run<'a> {
     config: &'a Sending,
     transfer: u64,
@@ -173,7 +174,7 @@ struct Run<'a> {
     begin: Instant,
     /// The address of every receiver process that has joined, including those that were replaced.
     known: BTreeMap<u64, SocketAddr>,
-    /// Why nothing leaves this machine, if so.
+    /// The last error from sending a datagram.
     refused: Option<io::Error>,
     buffer: Vec<u8>,
 }
@@ -223,7 +224,7 @@ impl Run<'_> {
                 self.rest(rest).await;
             } else {
                 self.send(&blocks).await?;
-                // Others of this thread have their turn: who asks to stop, for one.
+                // Let other futures on this thread run, such as the stop signal.
                 tokio::task::yield_now().await;
             }
         }
@@ -250,7 +251,7 @@ impl Run<'_> {
         self.source.block_bytes.into()
     }
 
-    /// Waits until something is heard, but no longer than this.
+    /// Waits for an incoming datagram, for at most `most`.
     async fn rest(&self, most: Duration) {
         tokio::select! {
             readable = self.socket.readable() => drop(readable),
@@ -278,7 +279,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Tells everybody what there is.
+    /// Sends the offer to the group and to the named receivers.
     async fn call(&mut self, offer: &FromSender) {
         let datagram = message::from_sender(self.transfer, self.sender.stamp, offer);
         let to = std::iter::once(self.config.place.group).chain(self.config.to.iter().copied());
@@ -287,7 +288,7 @@ impl Run<'_> {
         }
     }
 
-    /// Says something to one, or to all who are served.
+    /// Sends a control message to one receiver, or to all if `to` is `None`.
     async fn say(&mut self, to: Option<u64>, said: &FromSender) {
         let datagram = message::from_sender(self.transfer, self.sender.stamp, said);
         let to = match to {
@@ -299,7 +300,8 @@ impl Run<'_> {
         }
     }
 
-    /// Where to send what is for all: the group, if anybody hears it, and whoever does not.
+    /// The destinations that cover all receivers: the group, if it reaches any, and each receiver
+    /// that it does not reach.
     fn everybody(&self) -> BTreeSet<SocketAddr> {
         let receivers = self.sender.receivers.values();
         let group = self.config.place.group;
@@ -339,7 +341,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Gives datagrams to the system. If it refuses, that is as if they were lost.
+    /// Sends datagrams, waiting for buffer space. A send error is recorded and treated as loss.
     async fn give(&mut self, to: SocketAddr, datagrams: &[u8], each: usize) {
         loop {
             match self.socket.send(to, datagrams, each) {

@@ -1,11 +1,12 @@
-//! What a sender does next: a pure machine, which knows no socket, file or clock.
+//! The sender's decisions, as a pure state machine without sockets, files or a clock.
 //!
-//! Everything goes section by section. All are asked what they lack of one; what anybody lacks is sent, once for all;
-//! they are asked again, until nobody lacks anything. Several sections are under way at a time, so that nobody waits for
-//! answers. Who joins late, or comes back with a part of the files, is asked like everybody else.
+//! The transfer proceeds by sections. The sender asks all receivers which blocks of a section they
+//! lack, sends each such block once for all, and asks again until none is missing. Several sections
+//! are in flight at a time, which hides the round trips. A receiver that joins late or resumes a
+//! transfer is asked like any other.
 //!
-//! The slowest receiver sets the pace: no more is under way than fits its buffer. One that is silent for a moment holds
-//! nobody up, and is sent later what it missed; one that is silent for long is given up.
+//! The slowest receiver sets the pace: the blocks in flight must fit its buffer. A briefly silent
+//! receiver delays no other, and gets the missed blocks later. One that stays silent is given up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -16,22 +17,22 @@ use super::list::Layout;
 use super::message::{FromReceiver, FromSender, SECTION, Tally, is_same_folder};
 use super::pace::Pace;
 
-/// So many sections are under way at a time.
+/// Maximum number of sections in flight.
 const AHEAD: usize = 16;
 
-/// Who is silent for so long holds nobody up.
+/// The silence after which the sender stops waiting for a receiver.
 const STALLED: Duration = Duration::from_millis(300);
 
-/// How long a receiver that should be at work may be silent until it is asked whether it is there.
+/// Maximum silence of an unfinished receiver before it is sent a keepalive.
 const QUIET: Duration = Duration::from_millis(50);
 
-/// So few blocks are sent again at once where much is lost.
+/// Under high loss, a round of at most this many blocks is sent in several copies.
 const FEW: usize = 64;
 
-/// How much is lost is looked at after so many blocks.
+/// Number of blocks per loss sample.
 const LOOK_EVERY: u64 = 256;
 
-/// See the module.
+/// The state of a sender.
 pub(crate) struct Sender {
     layout: Layout,
     patience: Duration,
@@ -39,65 +40,65 @@ pub(crate) struct Sender {
     /// Receivers whose place was taken by a later process with the same folder.
     replaced: BTreeSet<u64>,
     open: BTreeMap<u32, Section>,
-    /// Every receiver that follows has all sections before this one.
+    /// Every active receiver has all sections before this one.
     settled: u32,
-    /// How many follow.
+    /// Number of active receivers.
     following: usize,
-    /// How many blocks were sent.
+    /// Number of blocks sent.
     pub(crate) stamp: u64,
     pace: Pace,
 }
 
-/// One receiver, as its sender knows it.
+/// The sender's record of one receiver.
 #[derive(Clone, Debug)]
 pub(crate) struct Receiver {
     pub(crate) name: String,
     pub(crate) address: SocketAddr,
-    /// Else it gets a copy of its own of everything.
+    /// Whether IP multicast reaches the receiver. If not, it gets unicast copies.
     pub(crate) hears_group: bool,
     pub(crate) joined_at: Duration,
     heard_at: Duration,
     pulsed_at: Duration,
     room: u64,
     tally: Tally,
-    /// The same, when it was last looked how much is lost.
+    /// The tally at the last loss sample.
     looked: Option<Tally>,
-    /// Sections that it has.
+    /// The sections that the receiver has completely.
     has: Bits,
-    /// How many blocks it lacked although they had been sent while it was there.
+    /// Number of blocks that the receiver reported missing after they had been sent.
     pub(crate) missed: u64,
     pub(crate) end: Option<(Duration, End)>,
 }
 
 impl Receiver {
-    /// Whether it needs something, and was heard a moment ago.
+    /// Whether the receiver is active: unfinished, and not stalled.
     fn follows(&self, now: Duration) -> bool {
         self.end.is_none() && now <= self.heard_at + STALLED
     }
 }
 
-/// What became of a receiver.
+/// The outcome for a receiver.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum End {
-    /// It has what it could get.
+    /// The receiver finished, possibly with failed files.
     Done { whole: u32, failed: u32, why: String },
-    /// It was silent for too long.
+    /// The receiver timed out.
     Lost,
 }
 
-/// A section under way.
+/// A section in flight.
 struct Section {
-    /// How many times it was sent.
+    /// Number of rounds in which the section was sent.
     round: u32,
-    /// What is still to be sent in this round.
+    /// The blocks still to send in this round.
     todo: Bits,
     next: usize,
-    /// The same once more: a few blocks cost less than another round.
+    /// Extra copies of this round's blocks. A few blocks cost less than another round.
     again: Vec<Bits>,
-    /// What is lacking, by the answers so far.
+    /// The missing blocks, according to the replies so far.
     lacking: Bits,
     answered: BTreeSet<u64>,
-    /// When it was last asked about, and how often in this round.
+    /// The time of the last query, and the number of queries in this round.
     asked: Option<(Duration, u32)>,
 }
 
@@ -107,7 +108,7 @@ impl Section {
     }
 }
 
-/// To all, or to one.
+/// An outgoing message and its receiver's id. `None` means all receivers.
 pub(crate) type Said = (Option<u64>, FromSender);
 
 impl Sender {
@@ -128,17 +129,17 @@ impl Sender {
         }
     }
 
-    /// Those that need something, and were heard a moment ago.
+    /// The active receivers: unfinished, and not stalled.
     fn followers(&self, now: Duration) -> impl Iterator<Item = (&u64, &Receiver)> {
         self.receivers.iter().filter(move |(_, receiver)| receiver.follows(now))
     }
 
-    /// Whether some joined and nobody needs anything more.
+    /// Whether at least one receiver joined and all have ended.
     pub(crate) fn is_done(&self) -> bool {
         !self.receivers.is_empty() && self.receivers.values().all(|it| it.end.is_some())
     }
 
-    /// The part of everything that a receiver has for certain, in thousandths.
+    /// The share of the transfer that a receiver has confirmed, in thousandths.
     pub(crate) fn progress(&self, receiver: &Receiver) -> u64 {
         match receiver.end {
             Some((_, End::Done { .. })) => 1_000,
@@ -146,7 +147,7 @@ impl Sender {
         }
     }
 
-    /// A receiver has said something.
+    /// Handles a message from a receiver.
     pub(crate) fn hear(
         &mut self,
         now: Duration,
@@ -160,7 +161,7 @@ impl Sender {
         let stamp = self.stamp;
         let Some(receiver) = self.receivers.get_mut(&id) else { return };
         if !receiver.follows(now) && !matches!(receiver.end, Some((_, End::Done { .. }))) {
-            // It was only slow, and wants the rest.
+            // A stalled or lost receiver is back and needs the remaining sections.
             (receiver.end, self.settled) = (None, 0);
         }
         receiver.heard_at = now;
@@ -193,7 +194,8 @@ impl Sender {
         id: u64,
         (name, room, hears_group): (String, u64, bool),
     ) {
-        // A replaced receiver that speaks again shares the folder with its successor. Both are served then.
+        // A replaced receiver that sends again shares the folder with its successor. Both are
+        // served then.
         if !self.receivers.contains_key(&id) && !self.replaced.contains(&id) {
             self.remove_predecessors(id, address);
         }
@@ -251,7 +253,8 @@ impl Sender {
         self.settle(now, number);
     }
 
-    /// If all have answered, the section is over, or goes on with what is lacking.
+    /// Once all active receivers have replied, closes the section or begins a round with its
+    /// missing blocks.
     fn settle(&mut self, now: Duration, number: u32) {
         let Some(section) = self.open.get(&number) else { return };
         let waits = |(id, receiver): (&u64, &Receiver)| {
@@ -278,7 +281,7 @@ impl Sender {
         open.into_iter().for_each(|number| self.settle(now, number));
     }
 
-    /// What is to be said now.
+    /// Returns the queries and keepalives that are due.
     pub(crate) fn say(&mut self, now: Duration) -> Vec<Said> {
         let mut said = Vec::new();
         self.give_up(now);
@@ -316,7 +319,7 @@ impl Sender {
         said
     }
 
-    /// Nobody waits any more for those that are silent; those that were silent for too long are lost.
+    /// Stops waiting for stalled receivers, and marks those that timed out as lost.
     fn give_up(&mut self, now: Duration) {
         for receiver in self.receivers.values_mut() {
             if receiver.end.is_none() && now > receiver.heard_at + self.patience {
@@ -329,7 +332,8 @@ impl Sender {
         }
     }
 
-    /// Begins with sections that somebody lacks. Nobody knows what to do with the files before it has the list.
+    /// Opens sections that some receiver lacks. The file list goes first, because receivers need it
+    /// to store file blocks.
     fn open_more(&mut self, now: Duration) {
         if self.following == 0 {
             return;
@@ -366,7 +370,7 @@ impl Sender {
         }
     }
 
-    /// How many blocks may be sent now.
+    /// The number of blocks that flow control allows now.
     fn room(&self, now: Duration) -> u64 {
         let room = |receiver: &Receiver| {
             let under_way = self.stamp - receiver.tally.sent;
@@ -375,7 +379,7 @@ impl Sender {
         self.followers(now).map(|(_, receiver)| room(receiver)).min().unwrap_or(0)
     }
 
-    /// Blocks to be sent now, `most` at a time; they count as sent.
+    /// Returns up to `most` blocks to send now, and counts them as sent.
     pub(crate) fn take(&mut self, now: Duration, most: usize) -> Vec<u32> {
         let most = self.room(now).min(most as u64) as usize;
         let mut blocks = Vec::with_capacity(most);
@@ -395,7 +399,7 @@ impl Sender {
         blocks
     }
 
-    /// How long nothing is to be done, if nothing is heard.
+    /// The time to sleep when idle, unless a datagram arrives.
     pub(crate) fn rest(&self) -> Duration {
         self.pace.wait().min(QUIET) / 2
     }

@@ -10,16 +10,16 @@ use super::Error;
 use super::list::{self, Layout, Listed};
 use super::store::checksum;
 
-/// So many files are open at a time.
+/// Maximum number of open files.
 const MAX_OPEN: usize = 64;
 
-/// See the module.
+/// A reader for the blocks of the file list and the files.
 pub(crate) struct Source {
-    /// What receivers are told first.
+    /// The encoded file list.
     pub(crate) list: Vec<u8>,
     pub(crate) files: Vec<Listed>,
     pub(crate) bytes: u64,
-    /// How many blocks the files have.
+    /// Total number of blocks in the files.
     pub(crate) blocks: u32,
     pub(crate) block_bytes: u16,
     paths: Vec<PathBuf>,
@@ -29,7 +29,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// Reads each file once, for its checksum. It takes a while.
+    /// Builds the file list. Slow, because it reads each file for its checksum.
     pub(crate) fn open(paths: &[PathBuf], block_bytes: u16) -> Result<Self, Error> {
         let (mut files, mut names) = (Vec::new(), BTreeSet::new());
         for path in paths {
@@ -48,7 +48,7 @@ impl Source {
         Ok(Self { list, files, bytes, blocks, block_bytes, paths, starts, open, read })
     }
 
-    /// Reads up to so many blocks in a row, at least one; no further than the end of a file.
+    /// Reads from 1 to `count` consecutive blocks, stopping at the end of a file.
     pub(crate) fn read(
         &mut self,
         layout: Layout,
@@ -85,7 +85,7 @@ impl Source {
 
 fn look(path: &Path, block_bytes: u16) -> io::Result<Listed> {
     let other = |what: &str| Err(io::Error::other(what));
-    // Whoever opens a pipe waits for its other end.
+    // Check the type before opening: opening a pipe would block.
     let metadata = std::fs::metadata(path)?;
     if metadata.is_dir() {
         return other("it is a folder; pack it into one file first (tar)");

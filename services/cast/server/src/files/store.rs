@@ -1,7 +1,8 @@
-//! Where a receiver keeps what arrives: parts under hidden names, which get the file's own name once it is whole.
+//! A receiver's storage. Blocks go into hidden part files, which are renamed when complete.
 //!
-//! A part outlives its receiver; what it has is written beside it from time to time, so that the rest is enough later. What
-//! is written there is believed only until the end: the checksum of the whole file decides.
+//! A part survives a restart of the receiver. The set of its blocks is saved beside it
+//! periodically, so that a transfer can resume. That note is only a hint: the checksum of the whole
+//! file decides.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -16,16 +17,16 @@ use super::bits::Bits;
 use super::list::{self, Listed};
 use super::parts::{self, note, part};
 
-/// So many files are open at a time.
+/// Maximum number of open files.
 const MAX_OPEN: usize = 64;
 
-/// The rest of a smaller file is not worth a note of what is there.
+/// Minimum file size for which progress is saved.
 const WORTH_NOTING_BYTES: u64 = 1 << 20;
 
-/// The kind of frame that a note is.
+/// The frame kind of a note.
 const NOTE: u8 = 30;
 
-/// Files that arrive together.
+/// The files of one transfer.
 pub(crate) struct Store {
     dir: PathBuf,
     files: Vec<Arriving>,
@@ -33,33 +34,33 @@ pub(crate) struct Store {
     /// Blocks of all files that need not be sent.
     have: Bits,
     open: BTreeMap<usize, File>,
-    /// Have all their blocks, and were not looked at yet.
+    /// Files that have all their blocks and await verification.
     complete: Vec<usize>,
     whole: usize,
     failed: usize,
 }
 
-/// One of them.
+/// A file of the transfer.
 struct Arriving {
     listed: Listed,
-    /// How many blocks it lacks.
+    /// Number of missing blocks.
     lacks: u32,
     state: State,
     is_noted: bool,
 }
 
-/// How far a file has come.
+/// The progress of a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum State {
-    /// It lacks blocks.
+    /// Blocks are missing.
     Arrives,
-    /// All blocks are there: its checksum is looked at.
+    /// All blocks have arrived, and the checksum is being verified.
     Complete,
-    /// It is whole, or never will be.
+    /// The file is verified or has failed.
     Settled,
 }
 
-/// What is to be done before a file that has all its blocks is whole. It takes a while.
+/// The slow job of verifying and renaming a file that has all its blocks.
 pub(crate) struct Finish {
     file: usize,
     listed: Listed,
@@ -68,11 +69,12 @@ pub(crate) struct Finish {
     is_synced: bool,
 }
 
-/// What became of a file.
+/// The result of a `Finish` job: the file's index, its list entry and the outcome.
 pub(crate) type Finished = (usize, Listed, Result<(), String>);
 
 impl Store {
-    /// Looks at what is there already: whole files, and parts. It takes a while.
+    /// Scans the folder for complete files and parts, which is slow. `None` if the file list is
+    /// invalid.
     pub(crate) fn open(dir: &Path, files: Vec<Listed>) -> Option<Self> {
         let (starts, blocks) = list::starts(&files)?;
         let names: std::collections::BTreeSet<_> = files.iter().map(|file| &file.name).collect();
@@ -108,12 +110,12 @@ impl Store {
         Some(Self { dir, files: arriving, starts, have, open, complete, whole, failed: 0 })
     }
 
-    /// Which blocks are there.
+    /// The blocks that need not be sent.
     pub(crate) fn have(&self) -> &Bits {
         &self.have
     }
 
-    /// How many files are whole.
+    /// The number of complete, verified files.
     pub(crate) fn whole(&self) -> usize {
         self.whole
     }
@@ -133,12 +135,12 @@ impl Store {
         needed.map(|file| part(&file.listed))
     }
 
-    /// Whether nothing more will become of any file.
+    /// Whether every file is verified or has failed.
     pub(crate) fn is_settled(&self) -> bool {
         self.whole + self.failed == self.files.len()
     }
 
-    /// Files whose blocks are all there and that were not looked at yet.
+    /// Takes the verification jobs for files that have all their blocks.
     pub(crate) fn complete(&mut self, is_synced: bool) -> Vec<Finish> {
         let complete = std::mem::take(&mut self.complete);
         let finish = |file: usize| {
@@ -151,17 +153,19 @@ impl Store {
         complete.into_iter().map(finish).collect()
     }
 
-    /// This became of a file.
+    /// Records the result of a file's verification.
     pub(crate) fn finished(&mut self, file: usize, is_whole: bool) {
         let count = if is_whole { &mut self.whole } else { &mut self.failed };
         *count += 1;
         self.files[file].state = State::Settled;
     }
 
-    /// Takes in blocks that follow each other; what is there already, or belongs to no file, is left out.
+    /// Writes consecutive blocks, skipping known ones and those outside any file. Returns whether a
+    /// file became complete.
     ///
     /// # Errors
-    /// The file that could not be written, and why. Nothing more is wanted of it.
+    /// The file that could not be written, and the reason. Its remaining blocks are no longer
+    /// requested.
     pub(crate) fn write(&mut self, first: u32, blocks: &[&[u8]]) -> Result<bool, (Listed, String)> {
         let (mut rest, mut next, mut is_complete) = (blocks, first, false);
         while !rest.is_empty() && (next as usize) < self.have.bound() {
@@ -219,7 +223,7 @@ impl Store {
         Ok(())
     }
 
-    /// Wants nothing more of a file.
+    /// Marks a file as failed, so that its blocks are no longer requested.
     fn fail(&mut self, file: usize) -> Listed {
         let arriving = &mut self.files[file];
         (arriving.state, arriving.lacks) = (State::Settled, 0);
@@ -232,7 +236,8 @@ impl Store {
         arriving.listed.clone()
     }
 
-    /// Writes down what is there of files that are not whole, for whoever receives the rest.
+    /// Saves the set of received blocks of each unfinished file, so that a later transfer can
+    /// resume.
     pub(crate) fn note(&mut self) -> io::Result<()> {
         for (file, arriving) in self.files.iter_mut().enumerate() {
             let is_worth_it = arriving.listed.size_bytes >= WORTH_NOTING_BYTES;
@@ -257,14 +262,14 @@ impl Store {
 }
 
 impl Finish {
-    /// Looks at the checksum, and gives the file its name.
+    /// Verifies the checksum and renames the part to the file's name.
     pub(crate) fn run(self) -> Finished {
         let Self { file, listed, part, to, is_synced } = self;
         let named = |listed: &Listed| -> io::Result<()> {
-            // Nothing was sent of an empty one.
+            // An empty file has no blocks, so its part does not exist yet.
             let part_file =
                 if listed.size_bytes == 0 { create(&part)? } else { File::open(&part)? };
-            // A part of another length was there before.
+            // The length differs if an older part was reused.
             if part_file.metadata()?.len() != listed.size_bytes
                 || checksum(&part_file)? != listed.checksum
             {
@@ -282,20 +287,20 @@ impl Finish {
             Ok(())
         };
         let result = named(&listed).map_err(|error| error.to_string());
-        // There is none of a small file.
+        // A small file has no note.
         fs::remove_file(part.with_file_name(note(&listed))).ok();
         (file, listed, result)
     }
 }
 
-/// Opens a part for writing, made if it is missing. Who finds a link there does not follow it.
+/// Opens or creates a part for writing. Does not follow symbolic links.
 fn create(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.create(true).truncate(false).read(true).write(true);
     options.custom_flags(OFlags::NOFOLLOW.bits() as i32).open(path)
 }
 
-/// Whether this is the name of a file in the receiver's folder, and nowhere else.
+/// Whether `name` is a plain file name that stays inside the receiver's folder.
 fn is_name(name: &str) -> bool {
     let mut parts = Path::new(name).components();
     let is_one = matches!(parts.next(), Some(Component::Normal(part)) if part == name);
@@ -306,7 +311,7 @@ fn is_name(name: &str) -> bool {
         && !name.starts_with(parts::PREFIX)
 }
 
-/// What an earlier receiver noted of the part that is there.
+/// The blocks of an existing part, according to its note.
 fn noted(dir: &Path, listed: &Listed) -> Bits {
     let all = listed.blocks() as usize;
     let none = || Bits::none(all);
@@ -330,7 +335,7 @@ fn is_whole(path: &Path, listed: &Listed) -> bool {
             .is_ok_and(|checksum| checksum == listed.checksum)
 }
 
-/// The checksum of a file, from where it stands to its end.
+/// The checksum of a file, from its current position to its end.
 pub(crate) fn checksum(mut file: &File) -> io::Result<u64> {
     let (mut hash, mut buffer) = (Hash::default(), vec![0; 256 << 10]);
     loop {

@@ -1,4 +1,4 @@
-//! One transfer, as a receiver knows it: first the list of files, then the files.
+//! A receiver's state for one transfer: first the file list, then the files.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -9,29 +9,29 @@ use super::message::{FromReceiver, Offer, Tally};
 use super::receive::Arrival;
 use super::store::{Finish, Finished, Store};
 
-/// A sender that is silent for so long has gone.
+/// The silence after which a sender counts as gone.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The same, if it was told that nothing more is needed.
+/// The shorter timeout that applies after `Done` was sent.
 const FAREWELL: Duration = Duration::from_secs(2);
 
-/// See the module.
+/// An incoming transfer.
 pub(crate) struct Transfer {
-    /// Where answers go.
+    /// The address for replies.
     pub(crate) sender: SocketAddr,
     offer: Offer,
     layout: Layout,
-    /// What was heard of blocks, and what the sender knows of that.
+    /// The current block counters. `told` holds the ones last reported to the sender.
     pub(crate) tally: Tally,
     told: Tally,
     pub(crate) began_at: Instant,
     heard_at: Instant,
     pub(crate) noted_at: Instant,
     pub(crate) hears_group: bool,
-    /// The sender has said so.
+    /// Whether the sender has sent `End`.
     pub(crate) is_over: bool,
     stage: Stage,
-    /// Files whose checksums are being looked at.
+    /// Number of files whose checksums are being verified.
     finishing: usize,
     failures: Vec<String>,
     has_told: bool,
@@ -43,15 +43,15 @@ enum Stage {
         have: Bits,
         bytes: Vec<u8>,
     },
-    /// It is looked at what is there already.
+    /// The folder is being scanned for existing files and parts.
     Opening,
     Files(Box<Store>),
-    /// The list makes no sense, or names files outside the folder.
+    /// The list is invalid, or names files outside the folder.
     Refused,
 }
 
 impl Transfer {
-    /// What somebody offers; `None` if nobody could send so much.
+    /// Begins a transfer. `None` if the offer exceeds the limits.
     pub(crate) fn new(sender: SocketAddr, offer: Offer) -> Option<Self> {
         let (layout, now) = (Layout::of(&offer)?, Instant::now());
         let (have, bytes) = (Bits::none(layout.list as usize), vec![0; offer.list_bytes as usize]);
@@ -74,23 +74,23 @@ impl Transfer {
         })
     }
 
-    /// The sender has said something, after so many blocks.
+    /// Records a datagram from the sender, sent after `stamp` blocks.
     pub(crate) fn saw(&mut self, from: SocketAddr, stamp: u64) {
         (self.sender, self.heard_at) = (from, Instant::now());
         self.tally.sent = self.tally.sent.max(stamp);
     }
 
-    /// Whether the sender should hear how far this one has come, which it does after so many blocks.
+    /// Whether at least `after` blocks were sent since the last progress report.
     pub(crate) fn owes_progress(&self, after: u64) -> bool {
         self.tally.sent >= self.told.sent + after
     }
 
-    /// It hears it now.
+    /// Records that the current tally was reported.
     pub(crate) fn told_progress(&mut self) {
         self.told = self.tally;
     }
 
-    /// Takes in blocks that follow each other; the list of files, once it is whole.
+    /// Stores consecutive blocks. Returns the file list when its last block arrives.
     pub(crate) fn take(
         &mut self,
         first: u32,
@@ -137,12 +137,12 @@ impl Transfer {
         told.push(Arrival::Failed { name: file.name.clone(), why });
     }
 
-    /// It was looked at what is there already.
+    /// Takes the result of the folder scan.
     pub(crate) fn opened(&mut self, store: Option<Box<Store>>) {
         self.stage = store.map_or(Stage::Refused, Stage::Files);
     }
 
-    /// What must be looked at before files are whole.
+    /// Takes the pending verification jobs.
     pub(crate) fn complete(&mut self, is_synced: bool) -> Vec<Finish> {
         let Stage::Files(store) = &mut self.stage else { return Vec::new() };
         let complete = store.complete(is_synced);
@@ -150,7 +150,7 @@ impl Transfer {
         complete
     }
 
-    /// This became of a file.
+    /// Records the result of a file's verification.
     pub(crate) fn finished(&mut self, (file, listed, result): Finished, told: &mut Vec<Arrival>) {
         self.finishing -= 1;
         if let Stage::Files(store) = &mut self.stage {
@@ -165,7 +165,7 @@ impl Transfer {
         }
     }
 
-    /// What the sender is told once nothing more is needed.
+    /// The `Done` message for the sender, once no more blocks are needed.
     pub(crate) fn done(&mut self, told: &mut Vec<Arrival>) -> Option<FromReceiver> {
         let (whole, failed, why) = match &self.stage {
             Stage::Files(store) if store.is_settled() => {
@@ -181,17 +181,17 @@ impl Transfer {
         if !std::mem::replace(&mut self.has_told, true) {
             told.push(Arrival::Ended { whole, failed });
         }
-        // A datagram has no room for long stories.
+        // Truncate the reason to fit a datagram.
         let why = why.chars().take(200).collect();
         Some(FromReceiver::Done { whole: whole as u32, failed: failed as u32, why })
     }
 
-    /// Whether the sender was told that nothing more is needed.
+    /// Whether `Done` was sent.
     pub(crate) fn is_told(&self) -> bool {
         self.has_told
     }
 
-    /// What is lacking of a section.
+    /// The reply to a query for a section's missing blocks.
     pub(crate) fn lacks(&self, section: u32, round: u32) -> FromReceiver {
         if section >= self.layout.sections() {
             return FromReceiver::Progress;
@@ -220,12 +220,12 @@ impl Transfer {
         }
     }
 
-    /// Whether the sender of this transfer was heard after `other` began.
+    /// Whether this transfer's sender was active after `other` began.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         self.heard_at >= other.began_at
     }
 
-    /// Writes down what is there.
+    /// Saves the set of received blocks.
     pub(crate) fn note(&mut self) -> std::io::Result<()> {
         match &mut self.stage {
             Stage::Files(store) => store.note(),
@@ -233,7 +233,7 @@ impl Transfer {
         }
     }
 
-    /// How much is there, in thousandths, if that is news.
+    /// The share received, in thousandths, if it changed since the last call.
     pub(crate) fn progress(&mut self) -> Option<u64> {
         let Stage::Files(store) = &self.stage else { return None };
         let have = store.have();
@@ -241,7 +241,8 @@ impl Transfer {
         (std::mem::replace(&mut self.progress, now) != now).then_some(now)
     }
 
-    /// Whether its sender needs it no more, or has gone; nothing is being done for it.
+    /// Whether the transfer can be closed: the sender has ended or timed out, and no background job
+    /// is running.
     pub(crate) fn has_gone(&self, now: Instant) -> bool {
         let patience = if self.has_told { FAREWELL } else { PATIENCE };
         let is_at_work = self.finishing > 0 || matches!(self.stage, Stage::Opening);

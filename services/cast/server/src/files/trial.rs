@@ -1,4 +1,5 @@
-//! The sender among receivers in virtual time: datagrams are lost, receivers come late, stand still, and go.
+//! Tests of the sender in virtual time, with lost datagrams and with receivers that join late,
+//! stall or leave.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,7 +22,7 @@ fn folder(number: u64) -> u64 {
     receiver_id(number, 0)
 }
 
-/// What a receiver has, and what it has heard.
+/// A simulated receiver.
 struct Fake {
     have: Bits,
     tally: Tally,
@@ -67,13 +68,13 @@ impl Trial {
         }
     }
 
-    /// Who is there.
+    /// The ids of the receivers that are currently running.
     fn there(&self) -> Vec<u64> {
         let is_there = |it: &Fake| (it.comes_at..it.goes_at).contains(&self.now);
         self.receivers.iter().filter(|(_, it)| is_there(it)).map(|(id, _)| *id).collect()
     }
 
-    /// Runs until the sender is done; how long that took.
+    /// Runs until the sender is done. Returns the virtual time.
     fn run(&mut self) -> Duration {
         while !self.sender.is_done() {
             assert!(self.now < Duration::from_secs(60), "it takes for ever");
@@ -136,7 +137,7 @@ impl Trial {
     }
 }
 
-/// How often each block was sent, in hundredths.
+/// The average number of transmissions per block, in hundredths.
 fn sent(trial: &Trial) -> u64 {
     trial.sender.stamp * 100 / u64::from(OFFER.blocks)
 }

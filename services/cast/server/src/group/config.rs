@@ -1,39 +1,42 @@
-//! Who is in a group, where, and what may go wrong on purpose.
+//! The settings of a group member, its injected faults, and its errors.
 
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// A member of a group.
+/// The settings of a group member.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Which of the members this one is: its place in the list, from 0.
+    /// This member's index in `hosts`, from 0.
     pub member: usize,
-    /// All members, the same everywhere: `host:port`, where each receives datagrams. They need not run.
+    /// The UDP `host:port` of every member. Must be equal on all members. They need not be running.
     pub hosts: Vec<String>,
-    /// A multicast address, and a port that all members share: what is for all is sent there once, to whoever hears it.
-    /// The others get copies.
+    /// An IP multicast address, with a port that all members share. A message for all is sent there
+    /// once. Members that it does not reach get unicast copies.
     pub multicast: Option<SocketAddr>,
-    /// Tells this group from others, so that their members do not mix; the same everywhere.
+    /// The group's name, which keeps members of different groups apart. Must be equal on all
+    /// members.
     pub name: String,
-    /// A member that is silent for this long is dropped until it is heard again. [`Faults`] at any member may extend the
-    /// timeout. The default of 2 s outlasts the pauses of a busy machine; a shorter one replaces a dead sequencer sooner.
+    /// A member that is silent for this long is dropped until it responds again. [`Faults`] at any
+    /// member may extend the timeout. The default of 2 s outlasts the pauses of a busy machine; a
+    /// shorter one replaces a dead sequencer sooner.
     pub silence: Duration,
-    /// So many of the last messages are told to who comes late or comes back; the same everywhere.
+    /// Number of recent messages that are replayed to members that join late or return. Must be
+    /// equal on all members.
     pub past_messages: usize,
-    /// What becomes of datagrams that this member sends.
+    /// Faults injected into the datagrams that this member sends.
     pub faults: Faults,
-    /// So many messages wait until they are sent, and so many events until they are taken. When the first are full, who
-    /// sends must wait; when the second are, this member hears nobody until they are taken.
+    /// The capacity of the send queue and of the event queue. A full send queue makes senders wait.
+    /// A full event queue stops this member from receiving until events are read.
     pub max_queued: usize,
 }
 
-/// Faults that are put in on purpose, to see that they change nothing.
+/// Network faults that are injected on purpose, for tests and demonstrations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Faults {
-    /// Each datagram leaves so much later on average: anything between at once and twice this.
+    /// The mean delay of a datagram. Each delay is random, between zero and twice this value.
     pub delay: Duration,
-    /// Of a million datagrams so many are lost.
+    /// Datagrams dropped per million.
     pub drop_per_million: u32,
 }
 
@@ -54,8 +57,8 @@ impl Config {
 }
 
 impl Faults {
-    /// How long a member seems to be silent that is there, though everybody has these faults, and a heartbeat of this
-    /// period: once in ten million times, sixteen that could have arrived do not.
+    /// The failure timeout that these faults require at this heartbeat interval. It covers sixteen
+    /// expected arrivals, which are all lost about once in ten million times.
     pub(crate) fn silence(&self, heartbeat: Duration) -> Duration {
         let arrive_per_million = 1_000_000 - self.drop_per_million.min(999_999);
         let periods = 16_000_000 / u64::from(arrive_per_million);
@@ -68,60 +71,60 @@ impl Faults {
     }
 }
 
-/// Why a member does not take part, or no more.
+/// The reason why a member could not join, or has stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// There is no such member.
     #[error("there is no member {member}: the list has {count}, counted from 0")]
     Nobody {
-        /// Which was asked for.
+        /// The requested index.
         member: usize,
-        /// How many there are.
+        /// The number of members in the list.
         count: usize,
     },
     /// The list is too long.
     #[error("{0} members are too many: a group has 32 at most")]
     TooMany(usize),
-    /// Two members have one address.
+    /// Two members have the same address.
     #[error("members {0} and {1} have the same address, {2}")]
     Twice(usize, usize, SocketAddr),
-    /// Nobody knows where this member itself is.
+    /// This member's own address does not resolve.
     #[error("the address of member {member}, {host}, means nothing here: {error}")]
     Unknown {
-        /// Which.
+        /// This member's index.
         member: usize,
-        /// As it is written.
+        /// The address as configured.
         host: String,
-        /// What the system says.
+        /// The underlying error.
         error: io::Error,
     },
     /// Another program has the address, or it belongs to another machine.
     #[error("{address} cannot be used: {error}{}", hint(error))]
     Listen {
-        /// Which.
+        /// The address.
         address: SocketAddr,
-        /// What the system says.
+        /// The underlying error.
         error: io::Error,
     },
     /// The multicast address cannot be joined.
     #[error("the group {group} cannot be joined by way of {via}: {error}")]
     Join {
-        /// Which.
+        /// The multicast address.
         group: SocketAddr,
         /// This member's own address.
         via: SocketAddr,
-        /// What the system says.
+        /// The underlying error.
         error: io::Error,
     },
-    /// Somebody else takes part under this number.
+    /// Another process runs with this member's index.
     #[error("another process takes part as member {member}, at {address}: this one has left")]
     Taken {
-        /// Which.
+        /// The index.
         member: usize,
-        /// Where the other one is.
+        /// The other process's address.
         address: SocketAddr,
     },
-    /// The system refuses something else.
+    /// Another I/O error.
     #[error(transparent)]
     Io(#[from] io::Error),
 }

@@ -1,4 +1,5 @@
-//! The thread of a member: takes in what arrived, steps the engine, and gives its effects away.
+//! A member's thread: receives datagrams and requests, steps the engine, and carries out its
+//! effects.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -23,13 +24,13 @@ use super::peers::{Judged, Peers};
 use crate::random_u64;
 use crate::socket::Socket;
 
-/// So many requests are taken at a time, so that nothing else waits long.
+/// Maximum number of requests per turn, so that other work is not delayed.
 const MAX_REQUESTS: usize = 256;
 
-/// So many are complained about.
+/// Maximum number of unknown senders that are logged.
 const MAX_STRANGERS: usize = 16;
 
-/// How often it is looked what the kernel dropped.
+/// Interval between reads of the kernel's drop counters.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The heartbeat of the engine.
@@ -48,11 +49,11 @@ pub(crate) struct Published {
     pub(crate) missed: BTreeMap<NodeId, u64>,
 }
 
-/// See the module.
+/// The state of a member's thread.
 pub(crate) struct Core {
     pub(crate) host: Host<Multicast>,
     pub(crate) out: Out,
-    /// Where the multicast address is heard, if there is one.
+    /// The multicast socket, if configured.
     pub(crate) crowd: Option<Socket>,
     pub(crate) asked: mpsc::Receiver<(Token, Request)>,
     pub(crate) clock: Clock,
@@ -77,7 +78,7 @@ impl Clock {
     }
 }
 
-/// Where effects go.
+/// The outlets for the engine's effects: the socket and the event queue.
 pub(crate) struct Out {
     me: From,
     socket: Socket,
@@ -86,24 +87,24 @@ pub(crate) struct Out {
     weather: Weather,
     /// The timeout that the injected faults of this member need.
     silence: Duration,
-    /// The other members of the present view.
+    /// The other members of the current view.
     others: Vec<NodeId>,
     teller: Teller,
-    /// Events that nobody has taken yet.
+    /// Events that did not fit in the user's queue yet.
     untold: VecDeque<Event>,
-    /// Why this member ends.
+    /// The result with which this member stops, once known.
     end: Option<Result<(), Error>>,
     now: Instant,
     counts: Counts,
-    /// Those that were complained about.
+    /// Unknown senders that were already logged.
     strangers: BTreeSet<SocketAddr>,
-    /// A datagram, while it is made, and where it goes.
+    /// Reused buffers for an outgoing datagram and its destinations.
     bytes: Vec<u8>,
     ways: Vec<SocketAddr>,
 }
 
 impl Core {
-    /// Runs until the member has left, or its user has gone.
+    /// Runs until the member has left or its `Group` is dropped.
     pub(crate) async fn run(mut self) {
         self.host.step(self.clock.now(), Input::Start);
         let mut look_at = Instant::START;
@@ -119,7 +120,8 @@ impl Core {
             };
             let silence = heartbeats(self.out.silence.max(self.out.peers.longest_silence(now)));
             self.host.act(now, |engine, _| engine.tolerate_silence(silence));
-            // After a pause of the process: whoever has spoken meanwhile is no silent one.
+            // Timers fire after receiving, so that after a pause of this process its peers do not
+            // seem silent.
             self.host.fire(now, &mut self.out);
             let has_user = self.take_requests(now);
             self.host.flush(now, &mut self.out);
@@ -155,7 +157,8 @@ impl Core {
         }
     }
 
-    /// Tells the last of it, and sends what was delayed, unless the user has gone.
+    /// Hands over the last events, and sends the delayed datagrams unless the `Group` is dropped
+    /// first.
     async fn finish(mut self) {
         let mut rest: VecDeque<_> =
             std::mem::take(&mut self.out.untold).into_iter().map(Ok).collect();
@@ -175,7 +178,7 @@ impl Core {
         }
     }
 
-    /// Waits for whatever comes first.
+    /// Waits for a datagram, a request, room for events, or the next deadline.
     async fn wait(&mut self, look_at: Instant) {
         let deadlines =
             [self.host.deadline(), self.out.weather.deadline(), self.out.peers.deadline()];
@@ -189,20 +192,21 @@ impl Core {
         };
         let taken = tokio::select! {
             biased;
-            // What goes wrong is told by who reads.
+            // Socket errors are reported by the next read.
             _ = self.out.socket.readable(), if hears => None,
             _ = crowd, if hears => None,
             asked = self.asked.recv(), if has_room && hears => Some(asked),
             () = self.out.teller.room(), if !hears => None,
             () = sleep_until(self.clock.at(next)) => None,
         };
-        // If the user has gone, the next turn sees it.
+        // The next turn detects a closed request queue.
         if let Some(Some((token, request))) = taken {
             self.host.step(self.clock.now(), Input::Request { token, request });
         }
     }
 
-    /// Takes requests, as long as there is room for them; whether there is anybody who could ask.
+    /// Takes requests while there is room for them. Returns whether the request queue is still
+    /// open.
     fn take_requests(&mut self, now: Instant) -> bool {
         for _ in 0..MAX_REQUESTS {
             if !self.host.engine().has_room() || !self.out.untold.is_empty() {
@@ -217,7 +221,7 @@ impl Core {
         true
     }
 
-    /// Takes in datagrams, unless nobody takes what came of the last ones; whether there may be more.
+    /// Receives datagrams, unless the event queue is full. Returns whether more may be waiting.
     fn hear(&mut self, now: Instant) -> std::io::Result<bool> {
         if !self.out.untold.is_empty() {
             return Ok(false);
@@ -271,7 +275,7 @@ impl Out {
         })
     }
 
-    /// What the engine should hear of a datagram.
+    /// Checks a datagram's sender and handles notices. Returns the message for the engine, if any.
     fn judge(
         &mut self,
         now: Instant,
@@ -305,7 +309,7 @@ impl Out {
             (Judged::Taken(notice), _) => {
                 self.give(source, &datagram::notice(&self.me, &notice));
             }
-            // Its own, by way of the multicast address.
+            // This member's own datagram, looped back by multicast.
             (Judged::Old, _) if from.member == self.me.member => {}
             (Judged::Old, _) => self.counts.refused += 1,
             (Judged::Stranger, _) => {
@@ -319,7 +323,8 @@ impl Out {
         None
     }
 
-    /// Tells a member which timeout this member's injected faults need. The notice itself is exempt from them.
+    /// Notifies a member of the timeout that this member's injected faults need. The notice itself
+    /// is exempt from them.
     fn warn_of_faults(&mut self, now: Instant, node: NodeId) {
         if !self.weather.is_fair()
             && let Some(to) = self.peers.warns(now, node)
@@ -329,12 +334,12 @@ impl Out {
         }
     }
 
-    /// Gives a datagram to the network at the end of this turn, whatever the weather.
+    /// Queues a datagram for the end of this turn, bypassing injected faults.
     fn give(&mut self, to: SocketAddr, datagram: &[u8]) {
         self.outbox.add(&self.socket, to, datagram);
     }
 
-    /// Sends a message to one or more places.
+    /// Sends a message to all addresses in `ways`.
     fn send_all(&mut self, message: &Message) {
         let (mut bytes, ways) = (std::mem::take(&mut self.bytes), std::mem::take(&mut self.ways));
         if datagram::message(&self.me, message, &mut bytes) {
@@ -351,7 +356,7 @@ impl Out {
         (self.bytes, self.ways) = (bytes, ways);
     }
 
-    /// Sends what this turn has made and what was delayed until now, and asks who hears the multicast address.
+    /// Sends this turn's datagrams, the delayed ones that are due, and a multicast probe if due.
     fn leave_due(&mut self, now: Instant) {
         while let Some((to, datagram)) = self.weather.due(now) {
             self.give(to, &datagram);

@@ -1,7 +1,8 @@
-//! A message of the group as a datagram: one frame, whose payload says of whom it is, and then what.
+//! The wire format of a group: one frame per datagram, with the sender's identity and then the
+//! message.
 //!
-//! It names no receiver, since it may be for all. A member has another life each time it starts; so two processes that take
-//! part as one member are found out.
+//! A datagram names no receiver, since it may be for all. A member has a new incarnation (`life`)
+//! at each start, which reveals two processes that run as the same member.
 
 use std::net::SocketAddr;
 
@@ -11,7 +12,7 @@ use synod_codec::frame;
 
 use crate::socket::MAX_DATAGRAM_BYTES;
 
-/// Who sends a datagram.
+/// The identity of a datagram's sender.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct From {
     /// A hash of the group's name.
@@ -24,33 +25,34 @@ pub(crate) struct From {
 const MESSAGE: u8 = 10;
 const NOTICE: u8 = 11;
 
-/// What a frame and its sender take of a datagram at most.
+/// Maximum size of the frame overhead and the sender's identity.
 const ENVELOPE_BYTES: usize = frame::OVERHEAD_BYTES + 10 + 5 + 10;
 
-/// Room for a message of the engine.
+/// Maximum size of an engine message.
 pub(crate) const MAX_MESSAGE_BYTES: usize = MAX_DATAGRAM_BYTES - ENVELOPE_BYTES;
 
-/// What members say to each other below the engine.
+/// A transport-level message, which the engine does not see.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Notice {
-    /// Does anybody hear this? It is sent to the multicast address.
+    /// Sent to the multicast address to find out which members it reaches.
     Probe,
-    /// This one does.
+    /// The reply to a probe.
     Reached,
-    /// In the life that is named, the receiver is not heard: another process, at this address, is that member.
+    /// The receiver's incarnation `life` is rejected: another process, at address `by`, is that
+    /// member.
     Taken { life: u64, by: SocketAddr },
     /// The sender delays or drops its datagrams on purpose, and may seem silent for this long.
     Lossy { silence_ms: u32 },
 }
 
-/// A datagram, understood.
+/// A decoded datagram.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Heard<M> {
     Message(M),
     Notice(Notice),
 }
 
-/// Writes a message over what `out` holds; whether it fits.
+/// Encodes a message into `out`, replacing its contents. Returns whether it fits a datagram.
 pub(crate) fn message<M: Serialize>(from: &From, message: &M, out: &mut Vec<u8>) -> bool {
     out.clear();
     frame::write(MESSAGE, 0, out, |out| synod_codec::encode(&(from, message), out));
@@ -64,7 +66,7 @@ pub(crate) fn notice(from: &From, notice: &Notice) -> Vec<u8> {
     out
 }
 
-/// Reads a datagram; `None` if it is none of a group.
+/// Decodes a datagram. `None` if it is not a valid group datagram.
 pub(crate) fn read<M: DeserializeOwned>(datagram: &[u8]) -> Option<(From, Heard<M>)> {
     if datagram.len() > MAX_DATAGRAM_BYTES {
         return None;
@@ -91,7 +93,7 @@ mod tests {
     #[test]
     fn the_longest_message_fits_a_packet_and_nothing_longer_is_read() {
         let mut out = Vec::new();
-        // Its length takes two bytes.
+        // The string's length prefix takes two bytes.
         let mut longest = "x".repeat(MAX_MESSAGE_BYTES - 2);
         assert!(message(&FROM, &longest, &mut out), "{}", out.len());
         assert_eq!(read(&out), Some((FROM, Heard::Message(longest.clone()))));

@@ -1,4 +1,5 @@
-//! The way from a member's thread to its user. Events go in batches: to wake a thread costs more than many events do.
+//! The event queue from a member's thread to its user. Events go in batches, because waking a
+//! thread costs more than many events do.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,10 +9,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::config::Error;
 
-/// Room comes back batch by batch, so none takes all of it.
+/// Maximum number of events in a batch. Capacity is released per batch, so one batch should not
+/// take all of it.
 const MAX_BATCH: usize = 256;
 
-/// What a member is told, in order.
+/// The ordered stream of a member's events.
 pub struct Events {
     batches: mpsc::Receiver<Batch>,
     batch: Batch,
@@ -23,22 +25,23 @@ struct Batch {
     room: Option<OwnedSemaphorePermit>,
 }
 
-/// The other end.
+/// The sending end of the event queue.
 pub(crate) struct Teller {
     batches: mpsc::Sender<Batch>,
     room: Arc<Semaphore>,
 }
 
-/// A way on which so many events may wait.
+/// Creates a queue for up to `max_queued` events.
 pub(crate) fn channel(max_queued: usize) -> (Teller, Events) {
-    // Each batch takes room, but for the last.
+    // Every batch except the final one holds at least one permit.
     let (sender, batches) = mpsc::channel(max_queued + 1);
     let room = Arc::new(Semaphore::new(max_queued));
     (Teller { batches: sender, room }, Events { batches, batch: Batch::default() })
 }
 
 impl Events {
-    /// The next one; none when the member has left. An error is the last: the member takes part no more.
+    /// The next event, or `None` after the member has left. An error is the last item: the member
+    /// has stopped.
     pub async fn next(&mut self) -> Option<Result<Event, Error>> {
         if self.batch.events.is_empty() {
             self.batch = self.batches.recv().await?;
@@ -46,7 +49,7 @@ impl Events {
         self.take()
     }
 
-    /// The same, for programs without an async runtime.
+    /// A blocking version of `next`, for programs without an async runtime.
     pub fn wait(&mut self) -> Option<Result<Event, Error>> {
         if self.batch.events.is_empty() {
             self.batch = self.batches.blocking_recv()?;
@@ -62,7 +65,7 @@ impl Events {
 }
 
 impl Teller {
-    /// Gives events away, as long as there is room.
+    /// Moves events into the queue while it has room.
     pub(crate) fn tell(&self, untold: &mut VecDeque<Event>) {
         while let count @ 1.. = untold.len().min(self.room.available_permits()).min(MAX_BATCH) {
             let room = self.room.clone().try_acquire_many_owned(count as u32).ok();
@@ -70,7 +73,7 @@ impl Teller {
         }
     }
 
-    /// Gives the last ones away, whatever room there is.
+    /// Queues the final events, regardless of the capacity.
     pub(crate) fn tell_last(&self, events: VecDeque<Result<Event, Error>>) {
         if !events.is_empty() {
             self.send(Batch { events, room: None });
@@ -83,7 +86,7 @@ impl Teller {
     }
 
     fn send(&self, batch: Batch) {
-        // It fails if nobody wants to know.
+        // Sending fails only if `Events` was dropped.
         self.batches.try_send(batch).ok();
     }
 }

@@ -1,4 +1,4 @@
-//! Loses and delays what is sent, if that is wanted.
+//! Fault injection: drops and delays outgoing datagrams.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -9,20 +9,20 @@ use synod_engine::{Instant, Random};
 
 use super::config::Faults;
 
-/// So many datagrams are on their way at most; more are lost.
+/// Maximum number of delayed datagrams. Further ones are dropped.
 const MAX_DELAYED: usize = 1 << 16;
 
-/// When it leaves, which one it is, where to, and what.
+/// A delayed datagram: send time, sequence number, destination and bytes.
 type Delayed = (Instant, u64, SocketAddr, Vec<u8>);
 
-/// See the module.
+/// The fault injector.
 pub(crate) struct Weather {
     faults: Faults,
     random: Random,
-    /// What leaves when; of those that leave together, the first first.
+    /// Delayed datagrams, ordered by send time and then by sequence number.
     delayed: BinaryHeap<Reverse<Delayed>>,
     count: u64,
-    /// How many were lost on purpose.
+    /// Number of datagrams dropped on purpose.
     pub(crate) lost: u64,
 }
 
@@ -31,12 +31,12 @@ impl Weather {
         Self { faults, random, delayed: BinaryHeap::new(), count: 0, lost: 0 }
     }
 
-    /// Whether nothing happens to anything.
+    /// Whether no faults are configured.
     pub(crate) fn is_fair(&self) -> bool {
         self.faults == Faults::default()
     }
 
-    /// Takes a datagram on its way.
+    /// Drops or delays a datagram.
     pub(crate) fn take(&mut self, now: Instant, to: SocketAddr, datagram: &[u8]) {
         let is_lost = self.random.chance(self.faults.drop_per_million);
         if is_lost || self.delayed.len() >= MAX_DELAYED {
@@ -48,13 +48,13 @@ impl Weather {
         self.delayed.push(Reverse((now + delay, self.count, to, datagram.to_vec())));
     }
 
-    /// What leaves now.
+    /// Takes the next datagram that is due.
     pub(crate) fn due(&mut self, now: Instant) -> Option<(SocketAddr, Vec<u8>)> {
         self.delayed.peek().filter(|Reverse((at, ..))| *at <= now)?;
         self.delayed.pop().map(|Reverse((_, _, to, datagram))| (to, datagram))
     }
 
-    /// When something leaves next.
+    /// The send time of the next delayed datagram.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.delayed.peek().map(|Reverse((at, ..))| *at)
     }

@@ -1,16 +1,16 @@
-//! The datagrams of one turn. Those to one place leave in few calls, since the kernel cuts a buffer into datagrams of one
-//! length for much less than it takes to send each.
+//! Batching of one turn's datagrams. Those for one destination are sent in few system calls,
+//! because segmentation by the kernel costs much less than sending each.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use crate::socket::Socket;
 
-/// See the module.
+/// The pending datagrams, batched by destination.
 #[derive(Default)]
 pub(crate) struct Outbox {
     batches: BTreeMap<SocketAddr, Batch>,
-    /// Datagrams that the network has taken.
+    /// Number of datagrams that the socket accepted.
     pub(crate) sent: u64,
 }
 
@@ -21,7 +21,7 @@ struct Batch {
 }
 
 impl Outbox {
-    /// Adds a datagram, which is not empty. It does not overtake those before it to the same place.
+    /// Adds a non-empty datagram. The order of datagrams to one destination is kept.
     pub(crate) fn add(&mut self, socket: &Socket, to: SocketAddr, datagram: &[u8]) {
         if let Some(Batch { bytes, each }) = self.batches.get_mut(&to)
             && datagram.len() <= *each
@@ -34,7 +34,7 @@ impl Outbox {
         self.sent += self.batches.insert(to, next).map_or(0, |full| full.send(socket, to));
     }
 
-    /// Sends all.
+    /// Sends all pending datagrams.
     pub(crate) fn flush(&mut self, socket: &Socket) {
         while let Some((to, batch)) = self.batches.pop_first() {
             self.sent += batch.send(socket, to);
@@ -43,7 +43,7 @@ impl Outbox {
 }
 
 impl Batch {
-    /// How many have left. Whether they arrive is not known anyhow.
+    /// Sends the batch and returns the number of datagrams sent. A failed send is treated as loss.
     fn send(self, socket: &Socket, to: SocketAddr) -> u64 {
         match socket.send(to, &self.bytes, self.each) {
             Ok(true) => self.bytes.len().div_ceil(self.each) as u64,

@@ -1,4 +1,5 @@
-//! Where the other members are, how each is reached, and whether it is the one that is meant.
+//! The other members: their addresses, their multicast reachability, and their current
+//! incarnations.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,20 +9,20 @@ use synod_engine::{Instant, NodeId};
 
 use super::datagram::{From, Notice};
 
-/// Whoever was heard no longer ago is there: another process cannot be the same member.
+/// For this long after a member's last datagram, no other incarnation can replace it.
 const PRESENT: Duration = Duration::from_secs(1);
 
-/// A member hears the multicast address if it said so no longer ago.
+/// Multicast counts as reaching a member for this long after its last reply to a probe.
 const REACHED: Duration = Duration::from_millis(3_500);
 
-/// How often that is asked, in the beginning and later.
+/// Interval between the first multicast probes. `PROBE_LATER` applies after them.
 const PROBE_FIRST: Duration = Duration::from_millis(100);
 const PROBE_LATER: Duration = Duration::from_secs(1);
 
 /// Interval between two [`Notice::Lossy`] to one member.
 const WARN_EVERY: Duration = Duration::from_millis(500);
 
-/// See the module.
+/// The table of the other members.
 pub(crate) struct Peers {
     me: From,
     group: Option<SocketAddr>,
@@ -33,13 +34,13 @@ pub(crate) struct Peers {
 /// Another member.
 #[derive(Clone, Copy, Debug, Default)]
 struct Peer {
-    /// Nowhere, as long as its name means nothing and it was not heard.
+    /// `None` while the peer's name has not resolved and no datagram has arrived from it.
     address: Option<SocketAddr>,
-    /// The life that is heard, when it was last, and from where.
+    /// The current incarnation, with the time and source of its last datagram.
     now: Option<(u64, Instant, SocketAddr)>,
-    /// The one before: nothing of it is news any more.
+    /// The previous incarnation, whose datagrams are ignored.
     past: Option<u64>,
-    /// Another life that spoke while this one did, and when.
+    /// Another incarnation seen while the current one was active, and the time it was first seen.
     rival: Option<(u64, Instant)>,
     reached_at: Option<Instant>,
     /// The timeout that the injected faults of this peer need.
@@ -48,16 +49,16 @@ struct Peer {
     warned_at: Option<Instant>,
 }
 
-/// What a datagram is worth.
+/// The classification of a datagram by its sender.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Judged {
-    /// This member says something.
+    /// From the current incarnation of this peer.
     Heard(NodeId),
-    /// It is one's own, or a late one of a life that has ended.
+    /// From the local member, or from an incarnation that is not the current one.
     Old,
-    /// It is of another group, or of no member.
+    /// From another group or an unknown member.
     Stranger,
-    /// Two processes are one member: the later one is told.
+    /// From the later of two processes that run as one member. It gets this notice.
     Taken(Notice),
 }
 
@@ -72,13 +73,13 @@ impl Peers {
         Self { me, group, peers, probes: 0, probe_at: Instant::START }
     }
 
-    /// Whether this is to be heard.
+    /// Classifies a datagram by its sender, and updates that peer's record.
     pub(crate) fn judge(&mut self, now: Instant, from: From, source: SocketAddr) -> Judged {
         if from.group != self.me.group {
             return Judged::Stranger;
         }
         if from.member == self.me.member {
-            // The others know who of the two was first.
+            // If this is a duplicate process, the other members decide which came first.
             return Judged::Old;
         }
         let node = NodeId(from.member.into());
@@ -89,8 +90,9 @@ impl Peers {
         match peer.now {
             Some((life, heard_at, by)) if life != from.life => {
                 if now.since(heard_at) < PRESENT {
-                    // The first one may have ended just now. If it speaks after the other one, it has not; unless
-                    // both have one address, which makes that a late datagram.
+                    // The first incarnation may have just ended. A datagram from it after the
+                    // rival's shows that it has not, unless both have the same address, which makes
+                    // that a late datagram.
                     let (rival, since) = *peer.rival.get_or_insert((from.life, now));
                     return match heard_at > since && rival == from.life && by != source {
                         true => Judged::Taken(Notice::Taken { life: from.life, by }),
@@ -107,12 +109,12 @@ impl Peers {
         Judged::Heard(node)
     }
 
-    /// Where a member is.
+    /// A member's address, if known.
     pub(crate) fn address(&self, node: NodeId) -> Option<SocketAddr> {
         self.peers.get(&node)?.address
     }
 
-    /// A member has heard the multicast address.
+    /// Records that a multicast probe reached a member.
     pub(crate) fn reached(&mut self, now: Instant, node: NodeId) {
         if let Some(peer) = self.peers.get_mut(&node) {
             peer.reached_at = Some(now);
@@ -133,7 +135,7 @@ impl Peers {
         self.peers.values().filter(is_alive).map(|peer| peer.silence).max().unwrap_or_default()
     }
 
-    /// The address of a member, if it is time to tell it of this member's injected faults again.
+    /// The address of a member, if another notice of this member's injected faults is due for it.
     pub(crate) fn warns(&mut self, now: Instant, node: NodeId) -> Option<SocketAddr> {
         let peer = self.peers.get_mut(&node)?;
         if peer.warned_at.is_some_and(|at| now.since(at) < WARN_EVERY) {
@@ -143,8 +145,8 @@ impl Peers {
         peer.address
     }
 
-    /// Where to send what is for all of these: the multicast address for those who hear it, if it saves anything, and
-    /// copies for the others.
+    /// Fills `ways` with the destinations that cover `nodes`: the multicast address if it reaches
+    /// at least two, and unicast addresses for the others.
     pub(crate) fn ways(&self, now: Instant, nodes: &[NodeId], ways: &mut Vec<SocketAddr>) {
         ways.clear();
         let peers = || nodes.iter().filter_map(|node| self.peers.get(node));
@@ -154,7 +156,7 @@ impl Peers {
         ways.extend(peers().filter(|it| group.is_none() || !hears(it)).filter_map(|it| it.address));
     }
 
-    /// Whether it is time to ask who hears the multicast address; and when it will be.
+    /// Returns the multicast address if a probe is due, and schedules the next one.
     pub(crate) fn probes(&mut self, now: Instant) -> Option<SocketAddr> {
         let group = self.group.filter(|_| now >= self.probe_at)?;
         self.probes += 1;
@@ -162,7 +164,7 @@ impl Peers {
         Some(group)
     }
 
-    /// When the next probe is due.
+    /// The time of the next multicast probe.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.group.map(|_| self.probe_at)
     }
