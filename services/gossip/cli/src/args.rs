@@ -1,4 +1,4 @@
-//! What can be typed after `synod gossip`.
+//! The arguments of `synod gossip`.
 
 use std::net::{IpAddr, SocketAddr};
 

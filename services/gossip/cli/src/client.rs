@@ -29,7 +29,7 @@ pub(crate) fn watch(port: u16, json: bool) -> Result<()> {
     for member in ask(port, &Request::Watch)? {
         match writeln!(io::stdout(), "{}", show::text(&member?, json)) {
             Ok(()) => {}
-            // The reader has seen enough, as with `| head`.
+            // The reader closed the pipe, as with `| head`.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
             Err(error) => return Err(Failure::new(Exit::Untold, format!("cannot print: {error}"))),
         }

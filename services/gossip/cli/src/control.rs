@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
-/// How long either side waits for a line that is due.
+/// Timeout on either side for an expected line.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 /// Room for the largest fact with every byte escaped.
 const MAX_REQUEST_BYTES: u64 = 8192;
@@ -23,7 +23,7 @@ pub(crate) enum Request {
     Publish { key: String, value: Option<String> },
 }
 
-/// Any number of members, and then one of the other two.
+/// A line of the reply: any number of `Member` lines, then `Done` or `Refused`.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Reply {
     Member(Member),

@@ -17,10 +17,10 @@ use synod_mesh::Error;
 use args::Command;
 pub use args::Gossip;
 
-/// Does what was typed.
+/// Runs `synod gossip`.
 ///
 /// # Errors
-/// A [`Failure`] that says what happened and whether anything changed.
+/// A [`Failure`] that describes what happened and whether anything changed.
 pub fn run(Gossip { command, json }: Gossip, log_format: LogFormat) -> Result<Exit> {
     let done = match command {
         Command::Join(args) => block_on(join::run(args, json, log_format)),

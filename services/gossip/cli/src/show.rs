@@ -1,4 +1,5 @@
-//! Members as text. Values come from other machines, so none may break a line or command a terminal.
+//! Formats members as text. Values come from other machines, so line breaks and terminal control
+//! codes are escaped.
 
 use serde_json::json;
 use synod_cli::{output, say};

@@ -1,4 +1,4 @@
-//! What a member is told when it starts.
+//! The settings of a member.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::Error;
 use crate::member::check_name;
 
-/// Who a member is, where it listens, and whom it asks first.
+/// A member's name, addresses, seeds and timing.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Unique in the group. A process that restarts under its name is the same member, at any address. A member that
@@ -17,11 +17,11 @@ pub struct Config {
     pub group: String,
     /// The UDP address. Port 0 takes a free one.
     pub listen: SocketAddr,
-    /// Where others reach it, if that is not `listen`.
+    /// The address at which peers reach this member, if it differs from `listen`.
     pub advertise: Option<SocketAddr>,
     /// Addresses of other members. They need not run yet, and may include this member's own.
     pub seeds: Vec<SocketAddr>,
-    /// The facts that it starts with.
+    /// The member's initial facts.
     pub facts: BTreeMap<String, String>,
     /// Time between probes, the same in the whole group and at least three round trips. All time-outs scale with it.
     pub period_ms: u64,

@@ -1,10 +1,10 @@
-//! What can go wrong for the user of a mesh.
+//! The errors of a mesh.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// Why a call failed. None of these changed anything.
+/// The reason why a call failed. A failed call changes nothing.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {

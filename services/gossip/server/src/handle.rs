@@ -1,4 +1,4 @@
-//! What a program holds of its member.
+//! The handles through which a program uses its member.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -10,13 +10,13 @@ use crate::node::Node;
 use crate::task::{self, Call};
 use crate::{Config, Error, Member};
 
-/// Calls beyond this number wait for their turn.
+/// Capacity of the call queue. Further calls wait.
 const QUEUED_CALLS: usize = 64;
 
 /// This process as a member of a group. Clones share the member.
 ///
-/// When the last clone and the last [`Watch`] are dropped it stops without a word, and the others find it dead. Once it
-/// has [ended](Self::ended), every call fails with the reason.
+/// When the last clone and the last [`Watch`] are dropped, the member stops without notice and its
+/// peers declare it dead. Once it has [ended](Self::ended), every call fails with the reason.
 #[derive(Clone, Debug)]
 pub struct Mesh {
     address: SocketAddr,
@@ -47,7 +47,7 @@ impl Mesh {
         Ok(mesh)
     }
 
-    /// Where others reach this member: a seed for them.
+    /// The address at which peers reach this member, usable as their seed.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -61,7 +61,7 @@ impl Mesh {
         self.call(move |node| node.add_seed(seed)).await?
     }
 
-    /// All members by name: this one, and those that died or left, too.
+    /// All members sorted by name, including this one and those that died or left.
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
         self.call(|node| node.members()).await
     }
@@ -88,7 +88,7 @@ impl Mesh {
         Ok(Watch { mesh: self.clone(), present: present.into_iter(), changes })
     }
 
-    /// Tells the others that this member leaves, and stops it. Takes a period or two.
+    /// Announces that this member leaves, and stops it. Takes a period or two.
     pub async fn leave(&self) -> Result<(), Error> {
         self.call(Node::leave).await?;
         self.ended().await;
@@ -127,7 +127,8 @@ pub struct Watch {
 impl Watch {
     /// The next member that changed. Cancel safe.
     ///
-    /// A slow reader delays nobody. When it is 256 changes behind, it skips them and gets every member anew.
+    /// A slow reader does not delay the member. When it is 256 changes behind, it skips them and
+    /// gets the current state of every member.
     pub async fn next(&mut self) -> Result<Member, Error> {
         loop {
             if let Some(member) = self.present.next() {

@@ -22,7 +22,7 @@
 //! ```
 //!
 //! Only a member writes its own facts, and they last as long as its process: after a restart it withdraws those of its
-//! earlier life. Datagrams are neither authenticated nor encrypted, so use a network that you trust.
+//! earlier run. Datagrams are neither authenticated nor encrypted, so use a network that you trust.
 //!
 //! Read on: [`Config`], [`Mesh`], then `task.rs` (the socket), `node.rs` (the two engines) and `wire.rs`.
 

@@ -1,4 +1,4 @@
-//! A member as users see it, and what its name and facts may be.
+//! The public record of a member, and the limits on names and facts.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,22 +11,22 @@ use crate::{Error, Health};
 pub const MAX_NAME_BYTES: usize = 64;
 /// The longest value: a fact travels in one datagram.
 pub const MAX_VALUE_BYTES: usize = 768;
-/// The most facts of one member.
+/// Maximum number of facts per member.
 pub const MAX_FACTS: usize = 256;
 
-/// What one member knows of another, or of itself.
+/// A member as the local node knows it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Member {
     /// Unique in the group.
     pub name: String,
-    /// Where it gossips.
+    /// The member's gossip address.
     pub address: SocketAddr,
-    /// How it is doing.
+    /// The member's state according to the failure detector.
     pub health: Health,
-    /// Rises whenever it refutes a suspicion or returns.
+    /// A version that rises whenever the member refutes a suspicion or returns.
     pub incarnation: u64,
-    /// What it has published.
+    /// The facts that the member has published.
     pub facts: BTreeMap<String, String>,
 }
 

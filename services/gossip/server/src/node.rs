@@ -1,4 +1,5 @@
-//! The two engines of a member, joined: whoever the detector finds alive is a peer for facts. No socket is known here.
+//! The two engines of a member, connected: every live member of the detector is a peer of the fact
+//! replica. This module does no I/O.
 
 mod facts;
 mod outlets;
@@ -25,7 +26,8 @@ use published::{Published, Run};
 const WATCH_BACKLOG: usize = 256;
 
 pub(crate) struct Node {
-    /// Its `facts` are kept current: they are the truth about this member.
+    /// The settings. Their `facts` are kept current, and are the authoritative copy of this
+    /// member's facts.
     config: Config,
     id: NodeId,
     started: std::time::Instant,
@@ -39,7 +41,8 @@ pub(crate) struct Node {
     /// Members that had facts but were not alive at the last sweep, nor since.
     absent: BTreeSet<String>,
     next_sweep: Instant,
-    /// The sender of the datagram at hand. It is answered where it is, whatever the member list says.
+    /// The sender of the datagram being handled. Replies go to its source address, regardless of
+    /// the member list.
     caller: Option<(NodeId, SocketAddr)>,
     outbox: Vec<(SocketAddr, Datagram)>,
     pub(crate) changes: broadcast::Sender<Member>,
@@ -58,7 +61,8 @@ impl Node {
             gossip_ms: period_ms / 4,
             ..synod_detector::Config::new(id, seeds.keys().copied())
         };
-        // No certificate need lie dormant: a fact that comes back is deleted again by its owner or by a sweep.
+        // Dormant certificates are not needed: a fact that comes back is deleted again by its owner
+        // or by a sweep.
         let replica = anti_entropy::Config {
             round_ms: period_ms,
             retention_sites: 0,
@@ -131,7 +135,7 @@ impl Node {
         Ok(())
     }
 
-    /// Does what is due, and returns how long until more is.
+    /// Runs the timers that are due. Returns the time until the next one.
     pub(crate) fn tick(&mut self) -> Duration {
         self.step_swim(None);
         self.step_replica(None);

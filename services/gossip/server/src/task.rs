@@ -10,10 +10,10 @@ use crate::Error;
 use crate::node::Node;
 use crate::wire::Datagram;
 
-/// What a handle wants done with the node.
+/// A closure that a handle sends to run on the node.
 pub(crate) type Call = Box<dyn FnOnce(&mut Node) + Send>;
 
-/// So many datagrams are read before timers and calls have their turn.
+/// Maximum number of datagrams read before timers and calls are handled.
 const BATCH: usize = 256;
 
 /// Runs until the member ends, and returns why; `None` if all its handles were dropped.
@@ -54,7 +54,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Counts troubles of one kind, and logs at most one a second.
+/// Counts warnings of one kind, and logs at most one per second.
 #[derive(Default)]
 struct Warnings {
     total: u64,

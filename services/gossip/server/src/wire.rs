@@ -1,4 +1,4 @@
-//! What travels: datagrams, and names inside the engines' opaque bytes.
+//! The wire format: datagrams, and the encoding of names in the engines' opaque bytes.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -35,7 +35,7 @@ pub(crate) enum Body {
     },
 }
 
-/// Why a datagram was dropped.
+/// The reason why a datagram was dropped.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unreadable {
     #[error("it has {0} bytes, and at most {MAX_DATAGRAM_BYTES} are allowed")]

@@ -1,7 +1,8 @@
 //! Facts as entries of the replicated table.
 //!
-//! A member that hears anything about itself which it did not publish in this life writes the truth over it, with a
-//! higher stamp. That one rule covers restarts, wrong clocks, and facts that were swept while it was cut off.
+//! A member that receives an entry about itself that its current process did not publish overwrites
+//! it with the current value and a higher stamp. This one rule covers restarts, wrong clocks, and
+//! facts that were swept while the member was cut off.
 
 use std::collections::BTreeSet;
 

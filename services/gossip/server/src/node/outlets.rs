@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use synod_engine::{Engine, Input, Instant, NoRecord, NodeId, Position, TaskId};
 use synod_runtime::host::{Host, Outlets};
 
-/// What the step sent and emitted.
+/// The messages and events of one step.
 pub(super) struct Gathered<E: Engine> {
     pub(super) messages: Vec<(NodeId, E::Message)>,
     pub(super) events: Vec<E::Event>,

@@ -1,7 +1,8 @@
-//! What one member has published, as far as this node has received it.
+//! The facts of one member, as far as this node has received them.
 //!
-//! Facts and membership spread separately, so a restarted member is known at its new address before it has withdrawn
-//! the facts of its previous process. Each process therefore publishes a [`Run`], and facts of other runs are hidden.
+//! Facts and membership spread separately, so a restarted member is known at its new address before
+//! it has withdrawn the facts of its previous process. Each process therefore publishes a [`Run`],
+//! and facts of other runs are hidden.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +12,7 @@ use std::str::FromStr;
 /// The key of the [`Run`]. No fact can have it, so versions without runs pass the entry on and do not show it.
 pub(super) const RUN_KEY: &str = "=run";
 
-/// One process of a member.
+/// A single process of a member, from its start to its end.
 #[derive(Clone, Copy)]
 pub(super) struct Run {
     pub(super) address: SocketAddr,
