@@ -1,4 +1,4 @@
-//! What can be typed after `synod vm`.
+//! The arguments of `synod vm`.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,7 @@ use synod_vm::Config;
 use synod_vm_server::Ticket;
 use synod_vm_server::relay::TICKET;
 
-/// What follows `synod vm`.
+/// The subcommands of `synod vm`.
 #[derive(Subcommand, Debug)]
 pub enum Vm {
     /// Run a WASI program on a primary and a backup; ends with its exit code, or with 134 if it traps
@@ -65,7 +65,7 @@ pub enum Vm {
     },
 }
 
-/// What follows `synod vm run`.
+/// The arguments of `synod vm run`.
 #[derive(Args, Debug)]
 pub struct RunArgs {
     /// The module, then the guest's arguments
@@ -125,7 +125,7 @@ fn tcplisten(option: &str) -> Result<String, &'static str> {
         .ok_or("of wasmtime's WASI options only tcplisten=HOST:PORT is offered")
 }
 
-/// What follows `synod vm replay`.
+/// The arguments of `synod vm replay`.
 #[derive(Args, Debug)]
 pub struct ReplayArgs {
     /// A log, or the name of a machine

@@ -1,4 +1,5 @@
-//! `synod vm`: WASI programs that survive their machine. What is typed becomes a `Plan`; the server does the rest.
+//! `synod vm`: WASI programs that survive the failure of their host. This crate turns arguments
+//! into a `Plan`; the server crate runs it.
 
 mod args;
 mod join;
@@ -15,7 +16,7 @@ use synod_vm_server::{Error, HAS_ENGINE, replica};
 
 pub use args::{ReplayArgs, RunArgs, Vm};
 
-/// Does what was typed. `prefix` are the words between this program's name and these commands.
+/// Runs `synod vm`. `prefix` holds the arguments between the program's name and these subcommands.
 pub fn run(what: Vm, prefix: &[&str]) -> Result<Exit> {
     if !HAS_ENGINE {
         return Err(failure(Error::NoEngine));

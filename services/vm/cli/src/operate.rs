@@ -1,4 +1,4 @@
-//! The commands that act on a machine that runs.
+//! The commands that act on a running machine.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ pub(crate) async fn attach(name: &str) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// Takes one of the pair away, and waits until the other goes on without it.
+/// Removes the primary or the backup, and waits until the other replica continues without it.
 pub(crate) async fn fail_over(name: &str, command: Command) -> Result<Exit> {
     let home = find(name)?;
     let epoch = |report: &Report| match report.primary()?.status.standing {

@@ -24,12 +24,12 @@ pub(crate) fn print(stream: StreamId, data: &[u8]) {
     }
 }
 
-/// How a machine that does not run has ended.
+/// Describes how a stopped machine ended.
 pub(crate) fn ending(home: &Home) -> String {
     home.outcome().map_or("was cut short".to_owned(), |outcome| outcome.ending.to_string())
 }
 
-/// What to do about one that [`Home::is_unsaved`].
+/// Recovery advice for a machine that [`Home::is_unsaved`].
 pub(crate) fn unsaved(Home { name, .. }: &Home) -> String {
     format!(
         "{name} has ended without writing its folders back; `synod vm replay {name} --save DIR` recovers them, \
@@ -77,7 +77,7 @@ fn as_json(home: &Home, report: Option<&Report>) -> Value {
 }
 
 fn as_row(home: &Home, report: Option<&Report>) -> Vec<String> {
-    // A trap is told in full by `replay`.
+    // Omit the details of a trap. `replay` shows them.
     let state = state(home, report).split(':').take(1).collect();
     let mut row = vec![home.name.clone(), state];
     let Some(report) = report else { return row };

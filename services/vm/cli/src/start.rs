@@ -20,11 +20,11 @@ use crate::operate::wait_until;
 use crate::show::unsaved;
 use crate::{RunArgs, failure};
 
-/// Set for the process that `--detach` leaves behind.
+/// An environment variable that marks the background process of `--detach`.
 const DETACHED: &str = "SYNOD_VM_DETACHED";
-/// Its last line to the one that started it: this, and its name.
+/// Prefix of the background process's last line to its parent. The machine's name follows.
 const READY: &str = "synod vm: detached as ";
-/// What `wasmtime run` exits with after a trap: that of a process that aborts.
+/// The exit code after a trap: that of an aborted process, as with `wasmtime run`.
 const TRAPPED: i32 = 134;
 
 pub(crate) fn run(args: &RunArgs, replica: Vec<OsString>) -> Result<Exit> {
@@ -75,7 +75,7 @@ fn plan(args: &RunArgs, replica: Vec<OsString>) -> Result<(Plan, File)> {
     let ports = [&args.tcplisten[..], &args.wasi].concat();
     let (setup, folders) = setup(args, ports.len())?;
     let module = Path::new(&args.command[0]);
-    // A guest that is compiled at once need not say so.
+    // Small modules compile quickly and need no progress message.
     let is_large = fs::metadata(module).is_ok_and(|file| file.len() > 1 << 20);
     let busy = |what: &str| {
         if is_large {
@@ -105,7 +105,7 @@ fn arbiter(args: &RunArgs) -> Result<Option<Arbiter>> {
     Ok(Some(Arbiter::Store(target.addresses, target.cluster.map(|it| it.cluster))))
 }
 
-/// What the guest finds, and where its folders are on this machine.
+/// Builds the guest's initial state. Also returns the host paths of its folders.
 fn setup(args: &RunArgs, listeners: usize) -> Result<(Setup, Vec<PathBuf>)> {
     let terminals =
         [io::stdin().is_terminal(), io::stdout().is_terminal(), io::stderr().is_terminal()];
@@ -148,7 +148,7 @@ fn setup(args: &RunArgs, listeners: usize) -> Result<(Setup, Vec<PathBuf>)> {
     Ok((setup, roots))
 }
 
-/// The home that was named, or the first that is free of those named after the module.
+/// Locks the named home, or the first free one that is named after the module.
 fn take(named: Option<Home>, module: &Path) -> Result<(Home, File)> {
     if let Some(home) = named {
         if home.is_unsaved() {
@@ -174,7 +174,7 @@ fn take(named: Option<Home>, module: &Path) -> Result<(Home, File)> {
     }
 }
 
-/// Runs the same command in the background, and passes on what that says until it is ready.
+/// Runs the same command in the background, and forwards its messages until it is ready.
 fn detach(args: &RunArgs) -> Result<Exit> {
     let spawn = || {
         let (said, pipe) = io::pipe()?;

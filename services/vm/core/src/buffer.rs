@@ -1,7 +1,8 @@
 //! The log buffer, between a guest and the engine of its replica.
 //!
-//! The guest runs at its own pace, and never waits for the network. The engine leaves [`Order`]s here and fetches
-//! [`Progress`]; the guest's [`Need`]s are served from here, out of the log or, once it is live, out of its host.
+//! The guest runs at its own pace and never waits for the network. The engine leaves [`Order`]s
+//! here and fetches [`Progress`]. The guest's [`Need`]s are served from the log or, once the
+//! replica is live, from its host.
 
 use alloc::collections::VecDeque;
 use alloc::vec;
@@ -12,40 +13,40 @@ use core::time::Duration;
 use crate::entry::BATCH_BYTES;
 use crate::{Divergence, Entry, Inbound, Need, Outbound, Position, Rules, Time, World};
 
-/// What the engine tells the guest's side.
+/// A command from the engine to the guest's buffer.
 #[derive(Clone, Debug)]
 pub enum Order {
-    /// These entries follow in the log.
+    /// Appends these log entries for replay.
     Replay(Vec<Entry>),
-    /// The log ends here: make it from now on.
+    /// Stops replaying. The guest produces the log from now on.
     GoLive,
-    /// These inputs have arrived.
+    /// Queues these inputs for a live guest.
     Deliver(Vec<Inbound>),
-    /// Whether a live guest must wait.
+    /// Pauses or resumes a live guest.
     Pause(bool),
 }
 
-/// What a guest did since the engine last asked.
+/// A guest's progress since the engine last fetched it.
 #[derive(Clone, Debug, Default)]
 pub struct Progress {
-    /// The entries that it took in.
+    /// The entries that the guest consumed.
     pub entries: Vec<Entry>,
-    /// The outputs that it made. They rest on no later entries.
+    /// The outputs that the guest produced. They depend on no later entries.
     pub outputs: Vec<Outbound>,
-    /// Where it is after them.
+    /// The guest's position after these entries and outputs.
     pub position: Position,
 }
 
-/// What became of a need.
+/// The result of serving a need.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Served {
-    /// The world has taken in an entry: make the call again.
+    /// The world has consumed an entry. Repeat the call.
     Entry,
-    /// Ask again when the engine has been here, or after this time.
+    /// No entry is available. Retry after the engine next uses the buffer, or after this time.
     Wait(Option<Duration>),
 }
 
-/// See the module.
+/// The buffer of log entries, inputs and progress between a guest and its engine.
 #[derive(Clone, Debug, Default)]
 pub struct Buffer<R> {
     rules: R,
@@ -60,12 +61,12 @@ pub struct Buffer<R> {
 }
 
 impl<R: Rules + Default> Buffer<R> {
-    /// The buffer of a guest that replays.
+    /// Creates a buffer in replay mode.
     pub fn new(rules: R) -> Self {
         Self { rules, ..Self::default() }
     }
 
-    /// Takes an order of the engine.
+    /// Applies a command from the engine.
     pub fn order(&mut self, order: Order) {
         match order {
             Order::Replay(entries) => self.unread.extend(entries),
@@ -75,27 +76,27 @@ impl<R: Rules + Default> Buffer<R> {
         }
     }
 
-    /// Whether the guest makes the log.
+    /// Whether the guest produces the log instead of replaying it.
     pub fn is_live(&self) -> bool {
         self.is_live
     }
 
-    /// Whether there is something to [`take`](Self::take).
+    /// Whether there is progress to [`take`](Self::take).
     pub fn has_progress(&self) -> bool {
         self.progress_bytes > 0
     }
 
-    /// Whether the guest gets no more entries until that is taken.
+    /// Whether the guest gets no more entries until its progress is taken.
     pub fn is_full(&self) -> bool {
         self.progress_bytes >= BATCH_BYTES
     }
 
-    /// What the guest did since this was last asked.
+    /// Takes the guest's progress since the last call.
     pub fn take(&mut self) -> Option<Progress> {
         (mem::take(&mut self.progress_bytes) > 0).then(|| mem::take(&mut self.progress))
     }
 
-    /// Takes the outputs that the world has made.
+    /// Moves the world's new outputs into the buffer.
     pub fn collect(&mut self, world: &mut World) {
         for output in world.take_outputs() {
             self.progress_bytes += output.size_bytes();
@@ -104,11 +105,11 @@ impl<R: Rules + Default> Buffer<R> {
         self.progress.position = world.position();
     }
 
-    /// Gives the world the entry that it needs, if there is one yet. `host` is what this machine's clocks show, and
-    /// `random` fills a slice with its random bytes.
+    /// Gives the world the entry that it needs, if one is available. `host` is the current time on
+    /// this machine, and `random` fills a slice with random bytes.
     ///
     /// # Errors
-    /// [`Divergence`] if the guest has not done what the log says.
+    /// [`Divergence`] if the guest's calls differ from the log.
     pub fn serve(
         &mut self,
         world: &mut World,
@@ -135,7 +136,7 @@ impl<R: Rules + Default> Buffer<R> {
         Ok(Served::Entry)
     }
 
-    /// A new entry, or how long it is too early for one.
+    /// Creates a new entry, or returns how long to wait for one.
     fn observe(
         &mut self,
         world: &World,

@@ -1,23 +1,26 @@
-//! The knobs, which the relay and all replicas share.
+//! The settings that the relay and all replicas share.
 
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_engine::ConfigError;
 
-/// Silence is counted in ticks, not measured: a process that was suspended does not blame its peer for that time.
+/// Ticks per failure timeout. Silence is counted in ticks, so that a suspended process does not
+/// count that time against its peer.
 pub(crate) const TICKS_PER_TIMEOUT: u32 = 5;
 
-/// How a virtual machine is replicated.
+/// The replication settings of a virtual machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Config {
     /// Whether the primary has a backup. If so, the guest starts only once it has.
     pub replicated: bool,
-    /// A peer that is silent for so long is suspected. 500 ms leave time to answer within a second.
+    /// The silence after which a peer is suspected. The default of 500 ms allows a fail-over within
+    /// a second.
     pub timeout_ms: u64,
-    /// The primary's guest waits while the backup is further behind. A fail-over takes up to this much longer.
+    /// Maximum lag of the backup before the primary's guest waits. A fail-over takes up to this
+    /// much longer.
     pub max_lag_ms: u64,
-    /// The primary's guest waits while the backup holds more of the log that it has not replayed.
+    /// Maximum size of the backup's unreplayed log before the primary's guest waits.
     pub buffer_bytes: u64,
 }
 
@@ -28,10 +31,10 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Whether the knobs can work.
+    /// Checks that the settings are valid.
     ///
     /// # Errors
-    /// [`ConfigError`] names the first that cannot.
+    /// [`ConfigError`] names the first invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         ConfigError::among([
             (!(10..=3_600_000).contains(&self.timeout_ms), "timeout_ms is between 10 and 3600000"),

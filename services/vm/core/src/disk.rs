@@ -16,7 +16,7 @@ use crate::Errno;
 
 pub(crate) use names::Place;
 
-/// What each name takes of the disk, besides the content of what it names.
+/// The disk space charged for each directory entry, in addition to its content.
 pub const INODE_BYTES: u64 = 512;
 
 /// Numbers below this are the cookies of `.` and `..`.
@@ -27,7 +27,7 @@ pub(crate) struct Disk {
     inodes: BTreeMap<u64, Inode>,
     /// The inode of each folder, and the digest of each path in it at the start.
     folders: Vec<(u64, BTreeMap<String, u64>)>,
-    /// For the next inode or name.
+    /// The next inode number or directory cookie.
     next_number: u64,
     used_bytes: u64,
     limit_bytes: u64,
@@ -55,7 +55,8 @@ pub(crate) enum Body {
 pub(crate) struct Directory {
     pub(crate) parent: u64,
     cookies: BTreeMap<String, u64>,
-    /// Name and inode by cookie. A name keeps its cookie, so a listing skips nothing when names go meanwhile.
+    /// Name and inode by cookie. A name keeps its cookie, so a listing skips nothing when other
+    /// names are removed meanwhile.
     pub(crate) entries: BTreeMap<u64, (String, u64)>,
 }
 
@@ -98,7 +99,7 @@ impl Disk {
         }
     }
 
-    /// Gives a file this size, and returns its bytes to be written.
+    /// Resizes a file, and returns its bytes for writing.
     pub(crate) fn resize(&mut self, number: u64, size: u64) -> Result<&mut [u8], Errno> {
         let before = self.content(number)?.len() as u64;
         self.check_room(size.saturating_sub(before))?;

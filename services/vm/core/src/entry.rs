@@ -1,4 +1,4 @@
-//! The log: each entry is one look of the guest at what lies outside it.
+//! The log. Each entry records one observation of the outside world by the guest.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -8,24 +8,25 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Function, Inbound};
 
-/// An entry, or a message, takes no more inputs or outputs once it has this size.
+/// The size at which an entry or message accepts no more inputs or outputs.
 pub(crate) const BATCH_BYTES: usize = 1 << 20;
 
-/// Everything nondeterministic that a call learns.
+/// A log entry: all nondeterministic input to one call.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Entry {
-    /// The low half of the rolling hash after each call since the entry before, four bytes a call.
+    /// The low half of the rolling hash after each call since the previous entry, four bytes per
+    /// call.
     pub checks: Bytes,
-    /// What the clocks show.
+    /// The clock readings.
     pub time: Time,
-    /// What has arrived since the entry before.
+    /// The inputs that arrived since the previous entry.
     pub inputs: Vec<Inbound>,
     /// Random bytes, if the call asks for some.
     pub random: Bytes,
 }
 
 impl Entry {
-    /// About what it takes on the wire.
+    /// The approximate encoded size.
     #[must_use]
     pub fn size_bytes(&self) -> usize {
         const TIME_AND_LENGTHS: usize = 18;
@@ -37,43 +38,44 @@ impl Entry {
 /// A reading of both clocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Time {
-    /// Since 1970.
+    /// Nanoseconds since 1970.
     pub wall_ns: u64,
-    /// Since some moment before the guest began.
+    /// Nanoseconds since an arbitrary moment before the guest began.
     pub monotonic_ns: u64,
 }
 
-/// Why a call cannot go on without an entry.
+/// The reason why a call needs a new entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Need {
-    /// It wants to know how things are now.
+    /// The call needs the current time and inputs.
     Now,
-    /// It wants so many random bytes.
+    /// The call needs this many random bytes.
     Random(u32),
-    /// It waits for an input.
+    /// The call waits for an input.
     Input {
-        /// But no longer than until the guest's monotonic clock shows this.
+        /// The deadline of the wait on the guest's monotonic clock, if any.
         until_ns: Option<u64>,
     },
 }
 
-/// How far a guest has come.
+/// A guest's position in its log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Position {
-    /// Entries that it has taken in.
+    /// Number of entries consumed.
     pub entries: u64,
-    /// Inputs in these entries.
+    /// Number of inputs in these entries.
     pub inputs: u64,
-    /// Outputs that it has made.
+    /// Number of outputs produced.
     pub outputs: u64,
 }
 
-/// A guest that is replayed did something else than the one that was logged.
+/// A replayed guest behaved differently from the logged one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Divergence {
     /// The first call that differs, counted from 1.
     pub call: u64,
-    /// What the replayed guest called; `None` if it ended there, or the logged guest made more calls.
+    /// The function that the replayed guest called. `None` if it ended there, or the logged guest
+    /// made more calls.
     pub function: Option<Function>,
 }
 

@@ -1,4 +1,4 @@
-//! Folders of the host: how they come onto the virtual disk, and how what the guest changed goes back.
+//! Host folders, as they are copied onto the virtual disk, and the guest's changes to them.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -7,16 +7,17 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_codec::hash_chained;
 
-/// A folder that the guest finds open.
+/// A folder that is preopened for the guest.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Folder {
-    /// Its path, as the guest knows it.
+    /// The folder's path in the guest.
     pub name: String,
-    /// All below it, by relative path, with the time of its last change in nanoseconds since 1970.
+    /// All items below the folder by relative path, each with its modification time in nanoseconds
+    /// since 1970.
     pub items: BTreeMap<String, (Item, u64)>,
 }
 
-/// What a path names.
+/// A file system object in a folder.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Item {
     /// A directory.
@@ -46,14 +47,14 @@ impl Item {
     }
 }
 
-/// One difference between a folder as it was at the start and as it is. In a list of them, what is gone comes first,
-/// from the bottom up; then what is new, from the top down.
+/// A difference between a folder's initial and current state. A list has the removals first,
+/// bottom-up, and then the new items, top-down.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Change {
     /// The index of the folder.
     pub folder: usize,
-    /// Relative to it.
+    /// The path, relative to the folder.
     pub path: String,
-    /// What is there now.
+    /// The new item, or `None` if the path was removed.
     pub item: Option<Item>,
 }

@@ -1,4 +1,4 @@
-//! The invariants that can be seen in what replicas send, numbered as on the [crate]'s page.
+//! The invariants that can be checked on the replicas' messages, numbered as on the [crate]'s page.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -7,7 +7,7 @@ use synod_engine::{Effect, Invariants, NodeId, Violation};
 
 use crate::{Message, Outbound, Rules, Vm};
 
-/// Who sent output in which epoch, and what.
+/// Checks invariants 1 and 2 by recording each epoch's primary and each output.
 #[derive(Clone, Debug, Default)]
 pub struct Checks {
     primaries: BTreeMap<u64, NodeId>,

@@ -1,10 +1,12 @@
-//! A fault-tolerant virtual machine, after Scales, Nelson and Venkitachalam, "The Design of a Practical System for
-//! Fault-Tolerant Virtual Machines" (2010), for WASI programs. This crate knows no WebAssembly engine.
+//! A fault-tolerant virtual machine for WASI programs, after Scales, Nelson and Venkitachalam, "The
+//! Design of a Practical System for Fault-Tolerant Virtual Machines" (2010). This crate does not
+//! depend on a WebAssembly engine.
 //!
-//! A *guest* runs on a *primary* and is replayed on a *backup*. Its [`World`] (descriptors, socket buffers, the virtual
-//! disk) is a deterministic machine. Whenever a call needs to know something from outside (the time, random bytes,
-//! what clients sent), the world takes in one [`Entry`]. The primary makes these entries, and they are its log; the
-//! backup reads them. Clients are connected to a *relay*, which outlives both.
+//! A *guest* runs on a *primary* and is replayed on a *backup*. Its [`World`] (descriptors, socket
+//! buffers, the virtual disk) is a deterministic machine. Whenever a call needs outside input (the
+//! time, random bytes, data from clients), the world consumes one [`Entry`]. The primary produces
+//! these entries as its log, and the backup reads them. Clients are connected to a *relay*, which
+//! outlives both.
 //!
 //! ```text
 //!                      inputs, numbered                 log
@@ -18,22 +20,24 @@
 //!                                                                ──progress─▶
 //! ```
 //!
-//! [`Vm`] is the engine of all three; [`Message`] lists what they say. A replica keeps nothing over a crash and never
-//! comes back: a new one takes its place.
+//! [`Vm`] is the engine of all three, and [`Message`] lists their messages. A replica has no
+//! durable state and never returns after a crash: a new one replaces it.
 //!
 //! # Invariants
 //!
 //! 1. **One primary.** In each epoch, at most one replica sends output.
-//! 2. **One output.** Whoever sends the output with a given number sends the same.
-//! 3. **Exactly once.** The guest takes each input once and in order, and the relay delivers each output so.
+//! 2. **One output.** All replicas that send the output with a given number send the same output.
+//! 3. **Exactly once.** The guest consumes each input, and the relay delivers each output, once and
+//!    in order.
 //! 4. **One past.** No clock of the guest runs backwards.
 //!
-//! [`Checks`] holds the first two against every step; clients can see the others. [`Rules`] names what they rest on.
+//! [`Checks`] verifies the first two at every step; clients can observe the others. [`Rules`] names
+//! the safety rules behind them.
 //!
-//! # Left out
+//! # Not implemented
 //!
-//! Asynchronous events: a WASI program has neither threads nor signals, so the log needs no count of instructions.
-//! More than one backup. A relay that survives its own machine.
+//! Asynchronous events: a WASI program has neither threads nor signals, so the log needs no count
+//! of instructions. More than one backup. A relay that survives the failure of its own machine.
 
 #![no_std]
 

@@ -1,6 +1,6 @@
-//! What the relay and the replicas say to each other, and to their drivers.
+//! The messages between relay and replicas, and their requests, events and tasks.
 //!
-//! Nothing is persisted, so no message waits for a disk.
+//! No state is persisted, so no message waits for a disk.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -11,12 +11,12 @@ use synod_engine::{Class, NodeId};
 
 use crate::{Entry, Inbound, Notice, Order, Outbound, Position, Progress, Status};
 
-/// A word between two nodes.
+/// A message between two nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Message {
     /// Replica to relay, at every tick and whenever its standing changes.
     Status(Status),
-    /// Replica to relay: something that the user should know.
+    /// Replica to relay: a notice for the user.
     Notice(Notice),
     /// Relay to a spare: be the first primary.
     Appoint,
@@ -26,7 +26,7 @@ pub enum Message {
     TakeOver,
     /// Relay to primary. Each input is kept, and sent to each new primary, until it is stable.
     Inputs {
-        /// The number of the first.
+        /// The number of the first input.
         first: u64,
         /// The inputs.
         inputs: Vec<Inbound>,
@@ -35,38 +35,39 @@ pub enum Message {
     },
     /// Primary to relay. Both replicas keep each output until it is delivered.
     Outputs {
-        /// The relay hears only the primary of the newest epoch.
+        /// The sender's epoch. The relay accepts only the primary of the newest epoch.
         epoch: u64,
-        /// The number of the first.
+        /// The number of the first output.
         first: u64,
         /// The outputs.
         outputs: Vec<Outbound>,
-        /// Whoever goes live has all inputs before this one in its log.
+        /// Any replica that goes live has all inputs before this number in its log.
         stable: u64,
     },
-    /// A new backup to the primary: its guest stands here, at the start or where a snapshot was taken.
+    /// New backup to primary: the position of its guest, which is the start or that of a snapshot.
     Join(Position),
     /// Primary to backup, on the logging channel; without entries at every tick.
     Log {
-        /// The number of the first.
+        /// The number of the first entry.
         first: u64,
         /// The entries.
         entries: Vec<Entry>,
-        /// As the relay last said.
+        /// The number of outputs that the relay has confirmed.
         delivered: u64,
-        /// From the first message that has it, the output rule holds: the backup may claim the epoch after this one.
+        /// Set once the output rule holds. The backup may then claim the epoch after this one.
         epoch: Option<u64>,
     },
     /// Backup to primary, on the logging channel.
     Ack {
-        /// It has so many entries; outputs wait for this.
+        /// Number of entries received. Outputs wait for this count.
         received: u64,
-        /// Its guest has taken in so many; the primary's guest waits for this.
+        /// Number of entries replayed. The primary's guest is paced by this count.
         replayed: u64,
-        /// Whether it knows that it may claim.
+        /// Whether the backup knows that it may claim the next epoch.
         protects: bool,
     },
-    /// Between primary and backup, beside the logging channel: tells a channel that is congested from a dead machine.
+    /// Between primary and backup, outside the logging channel. Distinguishes a congested channel
+    /// from a dead machine.
     Heartbeat,
     /// To a peer that can never go live: halt.
     Dismiss,
@@ -89,33 +90,33 @@ impl fmt::Display for Message {
     }
 }
 
-/// What a driver asks of its engine.
+/// A request from the driver to the engine.
 #[derive(Clone, Debug)]
 pub enum Request {
     /// At the relay: pass this on to the guest.
     Input(Inbound),
     /// At the relay: let the backup take over.
     Move,
-    /// At a replica: its guest did this, and the entries are in its stored log.
+    /// At a replica: the guest's progress. Its entries are already in the stored log.
     Ran(Progress),
-    /// At a replica: it cannot go on, for this reason.
+    /// At a replica: halt, for this reason.
     Halt(String),
 }
 
-/// What an engine tells its driver.
+/// An event from the engine to the driver.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// At the relay: the next output of the guest.
     Output(Outbound),
-    /// At the relay: what a replica has to tell.
+    /// At the relay: a replica's notice for the user.
     Notice(NodeId, Notice),
-    /// At the relay: this replica has no part any more, whether it knows or not.
+    /// At the relay: this replica no longer has a role, whether or not it knows.
     Retired(NodeId),
     /// At the relay: no link is open to a replica that has the guest.
     Lost,
     /// At a replica: for the guest's [`Buffer`](crate::Buffer).
     Order(Order),
-    /// At a replica: it will do nothing more, for this reason.
+    /// At a replica: the replica has halted, for this reason.
     Halted(String),
 }
 
@@ -125,21 +126,23 @@ impl fmt::Display for Event {
     }
 }
 
-/// What touches the world. A driver that fails at the first two asks to [halt](Request::Halt).
+/// I/O that the driver performs. A driver that fails at `Boot` or `Read` requests a
+/// [halt](Request::Halt).
 #[derive(Clone, Copy, Debug)]
 pub enum Task {
     /// Start the guest: at its beginning, or from a snapshot of this primary's.
     Boot(Option<NodeId>),
     /// Read some entries of the stored log, beginning with this one.
     Read(u64),
-    /// Test-and-set: write this node's name for this epoch unless there is one, and say which is there.
+    /// Test-and-set: write this node's id for this epoch unless one is there, and return the stored
+    /// id.
     Claim(u64),
 }
 
-/// What a task came to.
+/// The result of a task.
 #[derive(Clone, Debug)]
 pub enum Done {
-    /// The guest stands here.
+    /// The guest has started at this position.
     Booted(Position),
     /// At least one entry, beginning with the one of this number.
     Read(u64, Vec<Entry>),

@@ -18,7 +18,7 @@ pub struct Vm<R = Sound> {
     role: Role,
 }
 
-/// What all roles share.
+/// The state that all roles share.
 #[derive(Clone, Debug)]
 pub(crate) struct Core<R> {
     pub(crate) id: NodeId,
@@ -31,7 +31,7 @@ pub(crate) struct Core<R> {
 enum Role {
     Relay(Relay),
     Spare,
-    /// Its guest starts, to follow this primary or to be the first one.
+    /// The guest is starting, to follow this primary or to be the first primary.
     Booting(Option<NodeId>),
     Backup(Box<Backup>),
     Primary(Box<Primary>),
@@ -60,7 +60,7 @@ impl Vm {
 }
 
 impl<R: Rules> Vm<R> {
-    /// At the relay: the replicas that it knows, and what each said last.
+    /// At the relay: the known replicas, each with its last status.
     pub fn replicas(&self) -> impl Iterator<Item = (NodeId, Status)> {
         let relay = if let Role::Relay(relay) = &self.role { Some(relay) } else { None };
         relay.into_iter().flat_map(Relay::replicas)
@@ -109,7 +109,7 @@ impl<R: Rules> Vm<R> {
         };
     }
 
-    /// What the relay must hear of at once when it changes.
+    /// The parts of the status whose changes are sent to the relay at once.
     fn outline(&self) -> impl PartialEq + use<R> {
         let Status { standing, has_ended, is_claiming, .. } = self.view();
         let follower =

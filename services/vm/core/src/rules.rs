@@ -1,4 +1,5 @@
-//! What the invariants rest on. The simulation takes each out, and must find what breaks.
+//! The safety rules behind the invariants. The simulation removes each, and must detect the
+//! violation.
 
 synod_engine::rules! {
     /// The safety rules of the virtual machine.

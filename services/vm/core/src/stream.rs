@@ -1,7 +1,8 @@
-//! What passes between the relay and the guest: bytes of streams, and credit for more.
+//! The inputs and outputs between relay and guest: stream data and flow-control credit.
 //!
-//! Each direction of each stream has a window, as in TCP. The sender may be [`WINDOW_BYTES`] ahead of what the receiver
-//! has passed on, so every queue between a client and the guest is bounded, and one slow client holds up no other.
+//! Each direction of each stream has a window, as in TCP. The sender may be [`WINDOW_BYTES`] ahead
+//! of what the receiver has passed on, so every queue between a client and the guest is bounded,
+//! and one slow client holds up no other.
 
 use alloc::string::String;
 use core::fmt;
@@ -9,7 +10,7 @@ use core::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// How far the sender of a stream may be ahead of its receiver.
+/// Maximum number of bytes that a stream's sender may be ahead of its receiver.
 pub const WINDOW_BYTES: u32 = 256 << 10;
 
 /// A standard stream or a client's connection. The relay numbers connections, and never uses a number twice.
@@ -17,13 +18,15 @@ pub const WINDOW_BYTES: u32 = 256 << 10;
 pub struct StreamId(pub u64);
 
 impl StreamId {
-    /// Standard input. Its window opens when the guest first asks for it: a server leaves the terminal alone.
+    /// Standard input. Its window opens on the guest's first read, so a guest that never reads
+    /// leaves the terminal alone.
     pub const STDIN: Self = Self(0);
     /// Standard output.
     pub const STDOUT: Self = Self(1);
     /// Standard error.
     pub const STDERR: Self = Self(2);
-    /// When the guest has ended: what it changed in its folders, an encoded list of [`Change`](crate::Change)s.
+    /// The guest's folder changes, sent after it has ended: an encoded list of
+    /// [`Change`](crate::Change)s.
     pub const CHANGES: Self = Self(3);
     /// The first connection.
     pub const FIRST_CONNECTION: Self = Self(4);
@@ -34,13 +37,13 @@ impl StreamId {
 pub enum Inbound {
     /// A client has connected to the listener with this index.
     Connected(StreamId, u32),
-    /// It sent these bytes.
+    /// The client sent these bytes.
     Data(StreamId, Bytes),
-    /// It will send no more.
+    /// The client will send no more.
     End(StreamId),
-    /// Nothing can be written to it any more.
+    /// The stream can no longer be written to.
     Broken(StreamId),
-    /// So many more bytes were written to it.
+    /// The relay wrote this many more bytes to the client.
     Credit(StreamId, u32),
     /// The machine is switched off.
     Stop,
@@ -49,19 +52,19 @@ pub enum Inbound {
 /// An output of the guest.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Outbound {
-    /// It wrote these bytes.
+    /// The guest wrote these bytes.
     Data(StreamId, Bytes),
-    /// It will write no more.
+    /// The guest will write no more to the stream.
     End(StreamId),
-    /// It will neither read nor write any more.
+    /// The guest closed the stream in both directions.
     Close(StreamId),
-    /// It has read so many more bytes.
+    /// The guest has read this many more bytes.
     Credit(StreamId, u32),
-    /// It has ended. The last output.
+    /// The guest has ended. This is the last output.
     Exit(Outcome),
 }
 
-/// What an input or output is reckoned to take besides its bytes.
+/// The estimated size of an input or output without its data.
 const OVERHEAD_BYTES: usize = 8;
 
 impl Inbound {
@@ -76,25 +79,25 @@ impl Outbound {
     }
 }
 
-/// What a run came to.
+/// The result of a guest's run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Outcome {
-    /// How it ended.
+    /// The way the guest ended.
     pub ending: Ending,
-    /// How many calls the guest made.
+    /// Number of calls that the guest made.
     pub calls: u64,
-    /// The rolling hash of all its calls, its last memory and what it changed on its disk.
+    /// The rolling hash of all calls, the final memory and the disk changes.
     pub hash: u64,
 }
 
-/// How a guest ends.
+/// The way a guest ends.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Ending {
-    /// By itself, with this code.
+    /// The guest exited with this code.
     Exited(u32),
-    /// By a trap, as the WebAssembly engine tells it.
+    /// The guest trapped, with the WebAssembly engine's description.
     Trapped(String),
-    /// It was switched off.
+    /// The machine was switched off.
     Stopped,
 }
 

@@ -1,4 +1,4 @@
-//! What a replica shows of itself.
+//! The status, metrics and notices of a replica.
 
 use alloc::string::String;
 use core::fmt;
@@ -8,56 +8,57 @@ use synod_engine::NodeId;
 
 use crate::Position;
 
-/// The picture of a node.
+/// The status of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Status {
-    /// What it is.
+    /// The node's role.
     pub standing: Standing,
-    /// How far its guest has come.
+    /// The guest's position in the log.
     pub position: Position,
-    /// Whether its guest has ended.
+    /// Whether the guest has ended.
     pub has_ended: bool,
-    /// Whether it waits for the arbiter.
+    /// Whether the node waits for the arbiter.
     pub is_claiming: bool,
 }
 
-/// What a node is.
+/// The role of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum Standing {
     /// The relay.
     Relay,
-    /// A replica that waits for a part.
+    /// A replica that waits for a role.
     #[default]
     Spare,
-    /// It starts its guest, or catches up with the primary. It cannot go live.
+    /// A replica that starts its guest or catches up with the primary. It cannot go live.
     Joining,
-    /// It can go live.
+    /// A replica that can go live.
     Backup,
-    /// It is live.
+    /// The live replica.
     Primary {
-        /// How many test-and-sets there have been.
+        /// Number of test-and-sets won so far.
         epoch: u64,
-        /// Who gets its log.
+        /// The replica that receives the log.
         follower: Option<NodeId>,
-        /// How that goes.
+        /// Metrics of the logging channel.
         metrics: Metrics,
     },
-    /// It does nothing any more.
+    /// A replica that has stopped for good.
     Halted,
 }
 
-/// How the logging channel does.
+/// Metrics of the logging channel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Metrics {
     /// The age of the oldest entry that was sent and is not known to be replayed.
     pub lag_us: u64,
-    /// From sending an entry to its acknowledgement, smoothed: what the output rule costs an answer.
+    /// The smoothed time from sending an entry to its acknowledgement: the latency that the output
+    /// rule adds.
     pub ack_us: u64,
-    /// All entries that this replica's guest took in.
+    /// Total size of the entries that this replica's guest consumed.
     pub log_bytes: u64,
-    /// The same, in the last second.
+    /// The growth of `log_bytes` in the last second.
     pub log_bytes_per_second: u64,
-    /// How long the guest has waited for backups in all.
+    /// Total time that the guest has waited for backups.
     pub slowed_us: u64,
 }
 
@@ -67,16 +68,16 @@ impl fmt::Display for Status {
     }
 }
 
-/// Why a replica wants to go on without its peer.
+/// The reason why a replica wants to continue without its peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Suspicion {
     /// The logging channel was closed.
     Closed,
-    /// Neither heartbeats nor the log were heard for a timeout.
+    /// Neither heartbeats nor log messages arrived for a timeout.
     Silent,
     /// Heartbeats come, but the logging channel has been silent for four timeouts.
     LogSilent,
-    /// The guest has waited for the backup for twenty timeouts on end.
+    /// The guest has waited for the backup for twenty consecutive timeouts.
     TooSlow,
     /// The user asked for it.
     Moved,
@@ -94,20 +95,20 @@ impl fmt::Display for Suspicion {
     }
 }
 
-/// What a replica tells the user. It reads as a sentence after the replica's name.
+/// A replica's notice for the user. It displays as a sentence that follows the replica's name.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Notice {
-    /// It has become able to go live.
+    /// The replica has caught up and can go live.
     Protects,
-    /// It gives up its peer.
+    /// The replica gives up its peer.
     Suspects(NodeId, Suspicion),
     /// The first attempt at a test-and-set got no answer.
     NoArbiter(String),
-    /// It has won, and runs the guest alone.
+    /// The replica has won the test-and-set, and runs the guest alone.
     Live,
-    /// Its guest has had to wait for this backup for a while.
+    /// The guest has had to wait for this backup for a while.
     Slowed(NodeId),
-    /// Its last word.
+    /// The replica halts, for this reason.
     Halts(String),
 }
 

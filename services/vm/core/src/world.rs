@@ -1,7 +1,8 @@
 //! The guest's world: WASI as a deterministic machine over a slice of memory.
 //!
-//! No call blocks. One that must know something from outside returns a [`Need`], and is made again when the world has
-//! taken in an entry. Making it again without one changes nothing, so a snapshot can be taken at any need.
+//! No call blocks. A call that needs outside input returns a [`Need`], and is repeated when the
+//! world has consumed an entry. Repeating it without an entry changes nothing, so a snapshot can be
+//! taken at any need.
 
 mod abi;
 mod descriptors;
@@ -30,38 +31,39 @@ use crate::{
     Change, Divergence, Ending, Entry, Folder, Need, Outbound, Outcome, Position, StreamId, Time,
 };
 
-/// After so many calls without an entry one is made, so that they are compared, and a guest can be stopped.
+/// Maximum number of calls between entries. An entry is then forced, so that the calls are compared
+/// and the guest can be stopped.
 const MAX_UNCHECKED_CALLS: usize = 1024;
 
-/// What a guest finds when it starts.
+/// The initial state of a guest.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Setup {
-    /// Its arguments, its own name first.
+    /// The arguments, starting with the program's name.
     pub args: Vec<String>,
-    /// Its environment, each `NAME=VALUE`.
+    /// The environment, as `NAME=VALUE` strings.
     pub env: Vec<String>,
-    /// Its folders, open from descriptor 3 on.
+    /// The preopened folders, from descriptor 3 on.
     pub folders: Vec<Folder>,
-    /// How many listening sockets it has, in the descriptors after the folders.
+    /// Number of listening sockets. Their descriptors follow the folders.
     pub listeners: u32,
-    /// Which of the three standard streams are terminals.
+    /// For each standard stream, whether it is a terminal.
     pub terminals: [bool; 3],
-    /// The size of its disk.
+    /// The size of the virtual disk.
     pub disk_bytes: u64,
 }
 
-/// What a call comes to.
+/// The result of an attempt at a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// It returns this.
+    /// The call returns this code.
     Return(Errno),
-    /// It must be made again once this is served.
+    /// The call must be repeated once this need is served.
     Need(Need),
-    /// It never returns: [finish](World::finish) the run.
+    /// The call never returns: [finish](World::finish) the run.
     End(Ending),
 }
 
-/// Why a call does not succeed now.
+/// The reason why a call does not succeed now.
 enum Stop {
     Error(Errno),
     Need(Need),
@@ -93,17 +95,17 @@ pub struct World {
     unchecked: Vec<(Option<Function>, u32)>,
     position: Position,
     outputs: Vec<Outbound>,
-    /// Once the guest has ended: how, and what is yet to be sent of its changes.
+    /// Once the guest has ended: its outcome, and the unsent part of its changes.
     last_words: Option<(Outcome, Bytes)>,
 }
 
-/// What the current call remembers while it is made again and again.
+/// The state of the current call, kept across its repetitions.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Attempt {
     has_entry: bool,
-    /// When it began to wait.
+    /// The time at which the call began to wait.
     began: Option<Time>,
-    /// How many bytes it has written.
+    /// Number of bytes written so far.
     done: u64,
     random: Bytes,
 }
@@ -181,8 +183,8 @@ impl World {
         Step::Return(errno)
     }
 
-    /// Ends the run: has the last state compared, then sends what changed on the disk, and the outcome. Called again
-    /// whenever the need is served, and never after it has succeeded.
+    /// Ends the run: has the final state compared, then sends the disk changes and the outcome.
+    /// Call it again each time the need is served, and never after it has succeeded.
     ///
     /// # Errors
     /// The [`Need`], while it is not done.
@@ -211,10 +213,11 @@ impl World {
         Ok(outcome)
     }
 
-    /// Takes in the next entry of the log.
+    /// Consumes the next entry of the log.
     ///
     /// # Errors
-    /// [`Divergence`] if the calls since the last one were not those that it tells of. Nothing was changed.
+    /// [`Divergence`] if the calls since the last entry do not match this entry's checks. The world
+    /// is then unchanged.
     pub fn take_in(&mut self, entry: &Entry) -> Result<(), Divergence> {
         let (logged, _) = entry.checks.as_chunks();
         let pairs = logged.iter().zip(&self.unchecked);
@@ -234,30 +237,31 @@ impl World {
         Ok(())
     }
 
-    /// Whether there is something to [take](Self::take_outputs).
+    /// Whether there are outputs to [take](Self::take_outputs).
     #[must_use]
     pub fn has_outputs(&self) -> bool {
         !self.outputs.is_empty()
     }
 
-    /// The outputs since this was last asked.
+    /// Takes the outputs produced since the last call.
     pub fn take_outputs(&mut self) -> impl Iterator<Item = Outbound> {
         self.outputs.drain(..)
     }
 
-    /// How far the guest has come.
+    /// The guest's position in the log.
     #[must_use]
     pub fn position(&self) -> Position {
         self.position
     }
 
-    /// How many calls have returned.
+    /// The number of calls that have returned.
     #[must_use]
     pub fn calls(&self) -> u64 {
         self.calls
     }
 
-    /// The rolling hash of these calls: arguments, results, and all that they read and wrote.
+    /// The rolling hash of all calls: their arguments, results, and the memory that they read and
+    /// wrote.
     #[must_use]
     pub fn hash(&self) -> u64 {
         self.hash
@@ -269,13 +273,14 @@ impl World {
         self.time
     }
 
-    /// What the guest has changed in its folders; `None` if that is more than twice the size of the disk.
+    /// The guest's changes to its folders. `None` if the folders exceed twice the size of the disk
+    /// when written out.
     #[must_use]
     pub fn changes(&self) -> Option<Vec<Change>> {
         self.disk.changes()
     }
 
-    /// What the next entry must tell of the calls before it.
+    /// The check values for the next entry, one per call since the last.
     pub(crate) fn checks(&self) -> Bytes {
         let mut checks = Vec::with_capacity(4 * self.unchecked.len());
         self.unchecked.iter().for_each(|(_, check)| checks.extend(check.to_le_bytes()));
@@ -296,7 +301,7 @@ impl World {
         self.outputs.push(output);
     }
 
-    /// Goes on only if this call has seen how things are now.
+    /// Requires an entry for the current call, so that it sees the current time and inputs.
     fn look(&self) -> Result<(), Stop> {
         if self.attempt.has_entry { Ok(()) } else { Err(Stop::Need(Need::Now)) }
     }

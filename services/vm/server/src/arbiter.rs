@@ -1,4 +1,4 @@
-//! The test-and-set that decides who is live: one name for each epoch, written once.
+//! The test-and-set that decides which replica is live: one node id per epoch, written once.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use synod_clerk::{Clerk, Expect, Options, Swap};
 use synod_engine::{ClusterId, NodeId};
 
-/// Where primary and backup meet when they cannot hear each other.
+/// The shared storage that breaks the tie when primary and backup lose contact.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Arbiter {
     /// A directory that every replica has at this path, on a file system with hard links.
@@ -19,13 +19,13 @@ pub enum Arbiter {
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// What the keys, or the files, of one run of a machine begin with.
+/// The prefix of the keys or files of one run of a machine.
 fn prefix(machine: u64) -> String {
     format!("synod-vm.{machine:016x}.")
 }
 
 impl Arbiter {
-    /// Who has this epoch: `node`, unless another was first. May be asked any number of times.
+    /// Claims an epoch for `node` and returns the winner. Idempotent.
     pub(crate) async fn claim(
         &self,
         machine: u64,
@@ -72,7 +72,7 @@ impl Arbiter {
     }
 }
 
-/// A link is made whole or not at all, and never replaces a file; that holds on NFS too.
+/// Claims by a hard link, which is atomic and never replaces a file, also on NFS.
 fn link(dir: &Path, key: &str, name: &str) -> io::Result<Vec<u8>> {
     let (draft, claim) = (dir.join(format!("{key}.{name}")), dir.join(key));
     if !claim.try_exists()? {

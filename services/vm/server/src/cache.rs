@@ -1,4 +1,5 @@
-//! What takes long to make of a module (native code, the rewritten guest) is kept on disk by the module's checksum.
+//! A disk cache for slow transformations of a module (native code, the rewritten guest), keyed by
+//! its checksum.
 
 use std::fs;
 
@@ -7,8 +8,8 @@ use synod_codec::{hash, hash_chained};
 use crate::Result;
 use crate::home::{replace, xdg};
 
-/// What `make` makes of `source`; `kind` names everything else that the result depends on. A file that is damaged is
-/// made anew, and a cache that cannot be written costs time and nothing else.
+/// Returns the cached result for `source`, or calls `make`. `kind` names everything else that the
+/// result depends on. A damaged file is rebuilt, and an unwritable cache only costs time.
 pub(crate) fn cached(
     kind: &str,
     source: &[u8],

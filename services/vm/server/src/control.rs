@@ -1,4 +1,4 @@
-//! Talking to the relay of a machine that runs here.
+//! The client for the relay of a local machine.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,10 +12,10 @@ use tokio::time::timeout;
 use crate::wire::{Connection, Hello, PATIENCE};
 use crate::{Error, Home, Result};
 
-/// What a relay can be told. Each is answered by a [`Report`] of how things were then.
+/// A command to a relay. Each is answered by a [`Report`] of the state before it.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Command {
-    /// Nothing.
+    /// Only return the report.
     Report,
     /// Let the backup take over.
     Move,
@@ -29,29 +29,29 @@ pub enum Command {
     Attach,
 }
 
-/// How a machine is.
+/// The state of a machine.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Report {
-    /// The relay's process.
+    /// The relay's process id.
     pub pid: u32,
-    /// Where the guest's clients connect.
+    /// The addresses to which the guest's clients connect.
     pub listeners: Vec<SocketAddr>,
-    /// How many of them are connected.
+    /// Number of connected clients.
     pub connections: usize,
-    /// The replicas that the relay hears from.
+    /// The replicas connected to the relay.
     pub replicas: Vec<Replica>,
 }
 
 /// A replica, as the relay knows it.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Replica {
-    /// Replicas are numbered as they come.
+    /// The replica's id, assigned in order of arrival.
     pub id: u64,
-    /// Where it listens for backups.
+    /// The address at which the replica listens for backups.
     pub address: SocketAddr,
-    /// Its process on that machine.
+    /// The process id on the replica's machine.
     pub pid: u32,
-    /// What it said last.
+    /// The last reported status.
     pub status: Status,
 }
 
@@ -93,12 +93,12 @@ async fn open(home: &Home, command: Command) -> Result<(Report, Connection)> {
     }
 }
 
-/// Gives a command.
+/// Sends a command to a machine's relay and returns its report.
 pub async fn ask(home: &Home, command: Command) -> Result<Report> {
     Ok(open(home, command).await?.0)
 }
 
-/// Sends the guest `input`, and gives `written` what it prints from now on, until it ends.
+/// Sends `input` to the guest, and passes its output to `written` until it ends.
 pub async fn attach(
     home: &Home,
     mut input: mpsc::Receiver<Bytes>,
@@ -123,7 +123,7 @@ pub async fn attach(
     tokio::select! { never = typing => never, end = printing => end }
 }
 
-/// What is typed on standard input, read by a thread of its own.
+/// Reads standard input on a separate thread.
 #[must_use]
 pub fn typed() -> mpsc::Receiver<Bytes> {
     let (sender, receiver) = mpsc::channel(1);

@@ -16,8 +16,8 @@ use crate::{Error, Image, Result};
 
 const MAX_TABLE_ELEMENTS: usize = 1 << 22;
 const PAGE_BYTES: u64 = 64 << 10;
-/// Asyncify writes the stack into the guest's memory. It is lent the beginning of it, which is put back afterwards:
-/// first two words that say where the stack lies, then the stack.
+/// Size of the scratch area. Asyncify writes the stack into the start of the guest's memory, which
+/// is restored afterwards: first two words with the stack's bounds, then the stack.
 const SCRATCH_BYTES: usize = 4 * STACK_BYTES;
 const SCRATCH_HEADER_BYTES: usize = 8;
 
@@ -39,14 +39,15 @@ struct State {
     limit: Limit,
     memory: Option<Memory>,
     interrupt: Option<Interrupt>,
-    /// While the stack is unwound or rewound: what lay in the scratch area, and the arguments of the call.
+    /// While the stack is unwound or rewound: the saved scratch area, and the arguments of the
+    /// call.
     lent: Option<(Vec<u8>, Vec<u64>)>,
 }
 
 struct Limit {
     memory_bytes: u64,
     was_reached: bool,
-    /// Of all tables together.
+    /// Number of elements in all tables together.
     table_elements: usize,
 }
 
@@ -77,7 +78,8 @@ impl ResourceLimiter for Limit {
 }
 
 impl Program {
-    /// A message of [`Error::Usage`] reads on after the module's name.
+    /// Compiles and links an image. The message of an [`Error::Usage`] is worded to follow the
+    /// module's name.
     pub(crate) fn load(image: &Image, busy: &dyn Fn(&str)) -> Result<Self> {
         let refuse = |error: wasmtime::Error| Error::Usage(format!("cannot run here: {error:#}"));
         let mut config = Config::new();
@@ -213,7 +215,7 @@ fn asyncify(
     function.call(store, args, &mut [])
 }
 
-/// Puts this stack into the scratch area, and returns what lay there.
+/// Writes `stack` into the scratch area, and returns the area's previous contents.
 fn lend(memory: &mut [u8], stack: &[u8]) -> Vec<u8> {
     let scratch = memory[..SCRATCH_BYTES.min(memory.len())].to_vec();
     let top = SCRATCH_HEADER_BYTES + stack.len();
@@ -306,7 +308,7 @@ impl Instance {
     }
 }
 
-/// A trap, and the functions that it happened in. Any other error is this host's, not the guest's.
+/// Describes a trap with its innermost functions. Any other error is the host's, not the guest's.
 fn describe(error: &wasmtime::Error, limit: &Limit) -> Result<String> {
     let trap = error.downcast_ref::<Trap>().ok_or_else(|| failed("run", error))?.to_string();
     let mut told = trap.trim_start_matches("wasm trap: ").to_owned();

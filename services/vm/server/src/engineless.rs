@@ -1,4 +1,4 @@
-//! What stands for the WebAssembly engine in a build without it: no program can be loaded.
+//! A stub of the WebAssembly engine for builds without it. No program can be loaded.
 
 use crate::guest::{Host, Interrupt};
 use crate::snapshot::Frozen;

@@ -1,17 +1,17 @@
-//! What can go wrong.
+//! The errors of this crate.
 
 use std::io;
 use std::path::Path;
 
 use synod_vm::Divergence;
 
-/// Why something was not done.
+/// An error in running or controlling a virtual machine.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// This build has no WebAssembly engine.
     #[error("this program was built without the WebAssembly engine")]
     NoEngine,
-    /// What was asked for cannot work. Nothing was changed.
+    /// The request is invalid. Nothing was changed.
     #[error("{0}")]
     Usage(String),
     /// A file or a folder cannot be used.
@@ -23,18 +23,18 @@ pub enum Error {
     /// A relay or an arbiter does not answer.
     #[error("{0}")]
     Unreachable(String),
-    /// It cannot be done now. Nothing was changed.
+    /// The request cannot be carried out now. Nothing was changed.
     #[error("{0}")]
     Refused(String),
     /// A replica, or the whole machine, cannot go on.
     #[error("{0}")]
     Halted(String),
-    /// A replay did not do what its log says.
+    /// A replay diverged from its log.
     #[error(transparent)]
     Diverged(#[from] Divergence),
 }
 
-/// What a step comes to.
+/// A result with this crate's error.
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// For `map_err`: `cannot("read", path)`.

@@ -12,8 +12,9 @@ use crate::error::cannot;
 use crate::home::replace;
 use crate::{Error, Result};
 
-/// Reads all below `root`, and takes its size from `room_bytes`. Symbolic links are copied, not followed; devices,
-/// sockets and pipes are left out, and so are names that are not UTF-8, which WASI cannot say.
+/// Reads everything below `root`, and subtracts its size from `room_bytes`. Symbolic links are
+/// copied, not followed. Devices, sockets and pipes are skipped, as are names that are not UTF-8,
+/// which WASI cannot represent.
 pub fn read(root: &Path, name: &str, room_bytes: &mut u64) -> Result<Folder> {
     let mut folder = Folder { name: name.to_owned(), ..Folder::default() };
     let mut directories = vec![String::new()];
@@ -53,8 +54,9 @@ pub fn read(root: &Path, name: &str, room_bytes: &mut u64) -> Result<Folder> {
     Ok(folder)
 }
 
-/// Makes these changes below these roots. It writes all that it can, and tells of the first that it cannot. What is
-/// gone may have been renamed, so it is removed only once all is written, unless it is in the way.
+/// Applies changes below these roots. Writes as much as possible, and returns the first error. A
+/// removed path may have been renamed, so it is removed only after all writes succeed, unless it is
+/// in the way.
 pub fn write(roots: &[PathBuf], changes: &[Change]) -> Result<()> {
     // Some file systems take `a` and `A` for one name, and Apple's the two ways to write an accent.
     let folded = |change: &Change| PathBuf::from(change.path.to_lowercase());

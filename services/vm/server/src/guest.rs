@@ -9,33 +9,33 @@ use crate::engine::{Instance, Program};
 use crate::snapshot::{Frozen, Snapshot};
 use crate::{Error, Image, Result};
 
-/// How deep a guest's calls may go. The same in every replica, so that all overflow at the same call.
+/// Maximum size of a guest's stack. Equal in every replica, so that all overflow at the same call.
 pub(crate) const STACK_BYTES: usize = 2 << 20;
 
-/// Where entries come from, and outputs go.
+/// The supplier of a guest's entries and consumer of its outputs.
 pub(crate) trait Source: Send {
-    /// Has the world take in an entry, however long that takes.
+    /// Blocks until the world has consumed an entry.
     fn serve(&mut self, world: &mut World, need: Need) -> std::result::Result<(), Interrupt>;
 
-    /// A call has returned, or the guest has said its last words.
+    /// Called after a call has returned, or after the guest's final outputs.
     fn returned(&mut self, world: &mut World) -> std::result::Result<(), Interrupt>;
 
-    /// The snapshot that it asked for.
+    /// Receives the snapshot that the source requested.
     fn snapshot(&mut self, _: Option<(Bytes, Position)>) {}
 }
 
-/// Why a guest does not run on.
+/// The reason why a guest stopped running.
 #[derive(Debug)]
 pub(crate) enum Interrupt {
     Ended(Ending),
     /// The source wants a snapshot; the guest goes on after it.
     Snapshot,
-    /// The source has no more entries, or has seen enough.
+    /// The source has no more entries, or has reached its limit.
     Break,
     Failed(Error),
 }
 
-/// What a guest's calls reach.
+/// The target of a guest's WASI calls.
 pub(crate) struct Host {
     world: World,
     source: Box<dyn Source>,
@@ -69,7 +69,7 @@ impl Host {
         loop {
             let need = match self.world.finish(ending, memory) {
                 Ok(outcome) => {
-                    // It is too late to break it off.
+                    // The guest has finished, so an interrupt is ignored.
                     self.source.returned(&mut self.world).ok();
                     break Ok(outcome);
                 }
@@ -90,11 +90,11 @@ pub(crate) struct Guest {
     frozen: Option<Frozen>,
 }
 
-/// A guest that runs no more.
+/// The final state of a guest that has stopped.
 pub(crate) struct Remains<'a> {
     pub(crate) world: &'a World,
     pub(crate) memory: &'a [u8],
-    /// `None` if its source broke it off.
+    /// `None` if the source interrupted the guest.
     pub(crate) outcome: Option<Outcome>,
 }
 
@@ -109,7 +109,7 @@ impl Guest {
         Ok(Self { world, frozen: Some(frozen) })
     }
 
-    /// Runs it to its end, and gives `then` what is left of it.
+    /// Runs the guest to its end on a new thread, and passes its final state to `then`.
     pub(crate) fn spawn<T: Send + 'static>(
         self,
         program: Program,

@@ -24,16 +24,17 @@ const MAX_NAME_BYTES: usize = 64;
 /// The file that is there from the start of a guest with folders until they are written back.
 const UNSAVED: &str = "unsaved";
 
-/// A virtual machine that runs here, or has.
+/// The directory of a virtual machine that runs or ran on this host.
 #[derive(Clone, Debug)]
 pub struct Home {
-    /// What the user calls it.
+    /// The machine's name.
     pub name: String,
-    /// Where its files are.
+    /// The directory with the machine's files.
     pub dir: PathBuf,
 }
 
-/// `synod/vm` in the directory that this variable of the XDG names, or else in that one below the user's home.
+/// Creates and returns `synod/vm` in the directory that an XDG variable names, or else in
+/// `below_home` under the user's home.
 pub(crate) fn xdg(variable: &str, below_home: &str) -> Result<PathBuf> {
     let named = |name| std::env::var_os(name).filter(|dir| !dir.is_empty()).map(PathBuf::from);
     let base = named(variable).or_else(|| Some(named("HOME")?.join(below_home)));
@@ -54,7 +55,7 @@ pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Random bytes of the operating system's.
+/// Fills `bytes` with random bytes from the operating system.
 pub(crate) fn fill_randomly(bytes: &mut [u8]) {
     use std::io::Read;
     static SOURCE: std::sync::LazyLock<File> =
@@ -63,7 +64,7 @@ pub(crate) fn fill_randomly(bytes: &mut [u8]) {
 }
 
 impl Home {
-    /// The directory that holds them all.
+    /// The directory that holds all homes.
     pub fn base() -> Result<PathBuf> {
         xdg("XDG_STATE_HOME", ".local/state")
     }
@@ -75,7 +76,7 @@ impl Home {
         Ok(Self::base()?.join(format!("joined-{:08x}.log", u32::from_le_bytes(random))))
     }
 
-    /// The one of this name, whether it exists or not.
+    /// The home with this name, whether or not it exists.
     pub fn named(name: &str) -> Result<Self> {
         let is_plain = |letter: char| letter.is_alphanumeric() || "._-".contains(letter);
         let is_valid = name.starts_with(char::is_alphanumeric) && name.chars().all(is_plain);
@@ -88,7 +89,7 @@ impl Home {
         Ok(Self { name: name.to_owned(), dir: Self::base()?.join(name) })
     }
 
-    /// All that exist, by name.
+    /// All existing homes, sorted by name.
     pub fn all() -> Result<Vec<Self>> {
         let base = Self::base()?;
         let entries = fs::read_dir(&base).map_err(cannot("read", &base))?.flatten();
@@ -98,24 +99,25 @@ impl Home {
         Ok(homes)
     }
 
-    /// Whether it runs or has run.
+    /// Whether the machine runs or has run.
     #[must_use]
     pub fn exists(&self) -> bool {
         self.dir.join("lock").exists()
     }
 
-    /// Whether its relay lives.
+    /// Whether the machine's relay is running.
     #[must_use]
     pub fn is_running(&self) -> bool {
         File::open(self.dir.join("lock")).is_ok_and(|lock| lock.try_lock_shared().is_err())
     }
 
-    /// Takes it for a new run, and removes what the last one left. `None` if it is running.
+    /// Locks the home for a new run, and removes the last run's files. `None` if the machine is
+    /// running.
     pub fn take(&self) -> Result<Option<File>> {
         let failed = cannot("use", &self.dir);
         create_private_dir(&self.dir).map_err(&failed)?;
         let lock = File::create(self.dir.join("lock")).map_err(&failed)?;
-        // Whoever asks whether it runs holds the lock for a moment.
+        // Retry, because `is_running` holds the lock briefly.
         let is_taken = (0..5).any(|_| {
             lock.try_lock().map_err(|_| std::thread::sleep(Duration::from_millis(5))).is_ok()
         });
@@ -130,32 +132,33 @@ impl Home {
         Ok(Some(lock))
     }
 
-    /// Removes all that is left of one that has ended.
+    /// Removes the directory of a machine that has ended.
     pub fn remove(&self) -> Result<()> {
         let lock = self.take()?;
         let _lock = lock.ok_or_else(|| Error::Refused(format!("{} is running", self.name)))?;
         fs::remove_dir_all(&self.dir).map_err(cannot("remove", &self.dir))
     }
 
-    /// The stored log of its last primary on this machine.
+    /// The path of the stored log of the last primary on this host.
     #[must_use]
     pub fn log(&self) -> PathBuf {
         self.dir.join("log")
     }
 
-    /// What it printed, if it was detached.
+    /// The path of a detached guest's output.
     #[must_use]
     pub fn output(&self) -> PathBuf {
         self.dir.join("output")
     }
 
-    /// How it ended, if its guest did.
+    /// The guest's outcome, if it has ended.
     #[must_use]
     pub fn outcome(&self) -> Option<Outcome> {
         synod_codec::decode(&fs::read(self.dir.join("outcome")).ok()?).ok()
     }
 
-    /// Whether it has ended without writing its folders back, so that only its log has what the guest changed.
+    /// Whether the machine ended without writing its folders back, so that only its log has the
+    /// guest's changes.
     #[must_use]
     pub fn is_unsaved(&self) -> bool {
         !self.is_running() && self.dir.join(UNSAVED).exists()
@@ -182,7 +185,7 @@ impl Home {
     }
 }
 
-/// Writes a file so that readers find the old one or the new one, whole.
+/// Replaces a file atomically.
 pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     use io::Write;
     let mut random = [0; 8];

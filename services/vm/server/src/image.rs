@@ -1,4 +1,4 @@
-//! What a replica needs to start a guest.
+//! The image from which a replica starts a guest.
 
 use std::fs::File;
 use std::io::Read;
@@ -14,7 +14,7 @@ use crate::{Error, Result, snapshot};
 
 const MAX_MODULE_BYTES: u64 = 256 << 20;
 
-/// A guest and all that it finds at its start.
+/// A guest's module, initial state and memory limit.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Image {
     pub(crate) module: Bytes,
@@ -25,8 +25,8 @@ pub struct Image {
 }
 
 impl Image {
-    /// Reads a module, and makes sure that it can run with at most so much memory. The first time that takes a while,
-    /// and `busy` is told with what.
+    /// Reads a module, and checks that it can run within `memory_bytes`. The first call for a
+    /// module is slow, and reports each slow step to `busy`.
     pub fn new(
         path: &Path,
         setup: Setup,

@@ -33,7 +33,7 @@ pub(crate) struct Log {
     reserve_bytes: u64,
     /// The number of the next entry.
     end: u64,
-    /// The number of an entry, and where its batch begins.
+    /// An index of the file: entry numbers, and the offsets of their batches.
     marks: Vec<(u64, u64)>,
     is_stopped: bool,
 }
@@ -182,7 +182,7 @@ impl Log {
     }
 }
 
-/// Reads a stored log from its beginning. One that ends in the middle of a batch ends before that batch.
+/// A sequential reader of a stored log. A truncated last batch is ignored.
 pub(crate) struct Reader {
     path: PathBuf,
     file: File,

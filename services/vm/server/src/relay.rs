@@ -29,36 +29,37 @@ use console::Console;
 use crew::Crew;
 pub use crew::{TICKET, backoff, launch};
 
-/// How long a guest has to notice that it is switched off; and, when it has ended, its backup to get there too.
+/// Time for a guest to notice that it is switched off, and for the backup to reach the end after
+/// the guest has.
 const GRACE: Duration = Duration::from_secs(5);
-/// A machine does not start if so many of its replicas fail before it has.
+/// Number of replica failures before the start at which the machine gives up.
 const MAX_FALSE_STARTS: u32 = 5;
 
-/// A virtual machine that is to run.
+/// The settings of a virtual machine to run.
 pub struct Plan {
-    /// Its directory, which the caller has [taken](Home::take).
+    /// The machine's directory, which the caller has [taken](Home::take).
     pub home: Home,
-    /// What it runs.
+    /// The guest to run.
     pub image: Image,
-    /// How it is replicated.
+    /// The replication settings.
     pub config: Config,
-    /// Who decides which replica is live.
+    /// The arbiter that decides which replica is live.
     pub arbiter: Arbiter,
-    /// Where the guest's clients connect.
+    /// The addresses to listen on for the guest's clients.
     pub ports: Vec<String>,
-    /// Where the image's folders are on this machine.
+    /// The host paths of the image's folders.
     pub folders: Vec<PathBuf>,
-    /// Where its replicas come from.
+    /// The source of replicas.
     pub replicas: Replicas,
-    /// Whether the guest prints into the home's file, and reads only from who attaches.
+    /// Whether the guest prints into the home's output file, and reads only from attached clients.
     pub is_detached: bool,
 }
 
-/// Where replicas come from.
+/// The source of a machine's replicas.
 pub enum Replicas {
-    /// This command starts one here: see [`launch`].
+    /// Started locally by this command: see [`launch`].
     Here(Vec<OsString>),
-    /// They connect to this address.
+    /// Started elsewhere. They connect to this address.
     Joining(String),
 }
 
@@ -80,7 +81,7 @@ pub struct Relay {
     has_started: bool,
     changes: Vec<u8>,
     outcome: Option<Outcome>,
-    /// Once it is stopping: when it waits no longer.
+    /// The deadline of the shutdown, once it has begun.
     deadline: Option<Instant>,
     failure: Option<Error>,
 }
@@ -118,7 +119,7 @@ fn random() -> u128 {
     u128::from_le_bytes(bytes)
 }
 
-/// The ticket of a relay that listens here.
+/// Creates a ticket for a relay that listens at `address`.
 fn ticket(mut address: SocketAddr) -> Ticket {
     if address.ip().is_unspecified() {
         address.set_ip(if address.is_ipv4() {
@@ -130,7 +131,7 @@ fn ticket(mut address: SocketAddr) -> Ticket {
     Ticket { key: random(), address: address.to_string() }
 }
 
-/// Many systems allow a process fewer descriptors than the relay has clients, until it asks for more.
+/// Raises the descriptor limit, whose default is often below the relay's number of clients.
 fn raise_descriptor_limit() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
@@ -139,7 +140,7 @@ fn raise_descriptor_limit() {
 }
 
 impl Relay {
-    /// Opens all that it listens on, and makes sure that the arbiter answers.
+    /// Opens all listeners, and checks that the arbiter answers.
     pub async fn open(plan: Plan) -> Result<Self> {
         let Plan { home, image, config, arbiter, ports, folders, replicas, is_detached } = plan;
         raise_descriptor_limit();
@@ -195,20 +196,20 @@ impl Relay {
         })
     }
 
-    /// Where the guest's clients connect.
+    /// The addresses to which the guest's clients connect.
     #[must_use]
     pub fn listeners(&self) -> &[SocketAddr] {
         &self.listeners
     }
 
-    /// What a replica needs to join.
+    /// The ticket that a replica needs to join.
     #[must_use]
     pub fn ticket(&self) -> &Ticket {
         &self.ticket
     }
 
-    /// Runs the machine until its guest has ended and its folders are written. `stop` switches it off when it returns;
-    /// the second time, nothing is waited for.
+    /// Runs the machine until its guest has ended and its folders are written. When `stop` returns,
+    /// the machine is switched off. When it returns again, the relay stops waiting.
     pub async fn serve(mut self, mut stop: impl AsyncFnMut()) -> Result<Outcome> {
         self.tend();
         while !self.is_over() {
@@ -239,7 +240,7 @@ impl Relay {
 
     fn flush(&mut self) {
         let mut chores = self.stepper.flush();
-        // What is performed may give the engine more to do.
+        // Performing a chore may give the engine more to do.
         while !chores.is_empty() {
             chores.into_iter().for_each(|chore| self.perform(chore));
             chores = self.stepper.flush();
@@ -247,7 +248,8 @@ impl Relay {
         self.members.values_mut().for_each(|member| member.link.flush());
     }
 
-    /// A guest that has ended is over when its backup has come to the same end, so that the last state is compared too.
+    /// Whether the run is over. After the guest ends, the backup must reach the same end, so that
+    /// the final state is compared too.
     fn is_over(&self) -> bool {
         let is_confirmed = || self.report().backup().is_none_or(|backup| backup.status.has_ended);
         let is_late = self.deadline.is_some_and(|deadline| deadline <= Instant::now());
@@ -296,7 +298,7 @@ impl Relay {
         self.deadline.get_or_insert(Instant::now() + GRACE);
     }
 
-    /// Keeps the crew whole.
+    /// Starts missing local replicas, and fails the machine if too many end before it has started.
     fn tend(&mut self) {
         if self.deadline.is_none()
             && let Err(error) = self.crew.fill(&mut self.next_id)

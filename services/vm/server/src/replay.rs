@@ -1,4 +1,4 @@
-//! Runs a guest again from a stored log, alone, as far as one likes.
+//! Replays a guest from a stored log, without other replicas, up to any call.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -15,34 +15,34 @@ use crate::home::create_private_dir;
 use crate::log::Reader;
 use crate::{Error, Image, Result, folders};
 
-/// What is wanted of a replay.
+/// The options of a replay.
 pub struct Options {
-    /// Stop when so many calls have returned.
+    /// Stop after this many calls have returned.
     pub until: Option<u64>,
     /// Run this module instead of the one in the log.
     pub module: Option<PathBuf>,
     /// Write the guest's memory and its folders, as they are at the end, into this new directory.
     pub save: Option<PathBuf>,
-    /// Given what the guest writes, to any stream.
+    /// Called with the data that the guest writes to any stream.
     pub written: fn(StreamId, &[u8]),
 }
 
 /// A guest at the end of a replay.
 #[derive(Clone, Debug)]
 pub struct Moment {
-    /// How many of its calls have returned.
+    /// Number of calls that have returned.
     pub calls: u64,
     /// The rolling hash.
     pub hash: u64,
-    /// How far it is in the log.
+    /// The guest's position in the log.
     pub position: Position,
-    /// What its clocks show.
+    /// The guest's clock readings.
     pub time: Time,
     /// The size of its memory.
     pub memory_bytes: usize,
     /// The hash of its memory.
     pub memory_hash: u64,
-    /// How it ended, if it has.
+    /// The guest's outcome, if it has ended.
     pub outcome: Option<Outcome>,
     /// Whether the replay reached the point at which the log stopped, although the guest ran on.
     pub is_log_stopped: bool,
@@ -78,7 +78,7 @@ impl Source for Stored {
     }
 }
 
-/// Replays a log. `busy` is told what takes a while.
+/// Replays a log. Reports each slow step to `busy`.
 pub fn run(log: &Path, options: Options, busy: &dyn Fn(&str)) -> Result<Moment> {
     let Options { until, module, save, written } = options;
     let (reader, mut image, snapshot) = Reader::open(log)?;

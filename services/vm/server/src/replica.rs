@@ -1,4 +1,5 @@
-//! A replica: a process that the relay makes a primary or a backup. It has one life, and ends with it.
+//! A replica: a process that the relay makes a primary or a backup. A replica that stops never
+//! rejoins.
 
 mod boot;
 mod channel;
@@ -26,11 +27,12 @@ use boot::Peer;
 use channel::Channel;
 use storage::Storage;
 
-/// How long the progress of a guest that does not wait may lie: a primary's, which clients wait for, and a backup's.
+/// Maximum delay before a running guest's progress is fetched. Short on a primary, because clients
+/// wait for it.
 const LINGER: Duration = Duration::from_millis(1);
 const BACKUP_LINGER: Duration = Duration::from_millis(10);
 
-/// How a replica's link to its relay ended.
+/// The way a replica's link to its relay ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
     /// The guest has ended and its folders are written. The stored log is no longer needed.
@@ -39,7 +41,7 @@ pub enum End {
     Disconnected,
 }
 
-/// What the tasks of a replica share.
+/// The state that the tasks of a replica share.
 struct Context {
     key: u128,
     relay: SocketAddr,
@@ -75,18 +77,18 @@ struct Replica {
     heard: mpsc::Sender<Heard>,
     socket: Arc<UdpSocket>,
     heartbeats: BTreeMap<NodeId, SocketAddr>,
-    /// Where the primary listens that it is to follow.
+    /// The address of the primary to follow.
     primary: Option<SocketAddr>,
-    /// Once the guest has started.
+    /// The stored log, once the guest has started.
     storage: Option<Storage>,
     /// The clones of [`Context::log_readers`], by backup.
     log_readers: BTreeMap<NodeId, Arc<()>>,
-    /// Once it is over: well, if the relay has closed the link.
+    /// The replica's result, once it has ended. `Ok` if the relay closed the link.
     end: Option<Result<End>>,
 }
 
-/// Serves the relay of this ticket until that closes the link, with its stored log in this file. One that the relay
-/// has started knows its `id`.
+/// Serves the relay of `ticket` until it closes the link, and stores the log in the file `log`. A
+/// replica that the relay started has an `id`.
 ///
 /// The guest cannot be interrupted: the process must end when this returns.
 pub async fn run(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<End> {
@@ -219,7 +221,7 @@ impl Replica {
         end.and_then(|end| if end == End::Saved { Ok(end) } else { closed.map(|()| end) })
     }
 
-    /// Whether the guest had done something.
+    /// Fetches and stores the guest's progress. Returns whether there was any.
     fn look(&mut self) -> bool {
         let Some(progress) = self.context.channel.take() else { return false };
         let storage = self.storage.as_mut().expect("the guest has started");

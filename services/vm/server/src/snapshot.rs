@@ -14,7 +14,7 @@ use crate::error::cannot;
 use crate::home::xdg;
 use crate::{Error, Result};
 
-/// What the exports of a guest's globals begin with.
+/// The prefix of the export names of a guest's globals.
 pub(crate) const GLOBAL: &str = "synod.global.";
 
 const GLOBAL_SECTION: u8 = 6;
@@ -32,18 +32,19 @@ pub(crate) struct Snapshot<W> {
     pub(crate) frozen: Frozen,
 }
 
-/// What the WebAssembly engine has of a guest. Tables are left out: compilers fill them once, at the start.
+/// A guest's state in the WebAssembly engine. Tables are left out: compilers fill them once, at the
+/// start.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Frozen {
     pub(crate) memory: Bytes,
     pub(crate) globals: Vec<u128>,
-    /// As Asyncify wrote it.
+    /// The stack, as Asyncify wrote it.
     pub(crate) stack: Bytes,
-    /// Of the call that was interrupted.
+    /// The arguments of the interrupted call.
     pub(crate) args: Vec<u64>,
 }
 
-/// The module, able to unwind and with its globals exported.
+/// Rewrites a module so that it can unwind its stack and exports its globals.
 pub(crate) fn rewrite(module: &[u8], busy: &dyn Fn(&str)) -> Result<Vec<u8>> {
     cached("asyncify-1.wasm", module, || {
         let exported = export_globals(module).ok_or_else(|| Error::Usage("is malformed".into()))?;

@@ -9,7 +9,7 @@ use synod_engine::{
 use synod_vm::{Config, Done, Event, Message, Request, Task, Vm};
 use tokio::time::{Sleep, sleep};
 
-/// What is left for the process to do.
+/// An effect that the process must carry out.
 pub(crate) enum Chore {
     Send(NodeId, Message),
     Start(Task),
@@ -20,7 +20,7 @@ pub(crate) struct Stepper {
     pub(crate) vm: Vm,
     random: Random,
     began: tokio::time::Instant,
-    /// When it has elapsed: [`tick`](Self::tick).
+    /// The engine's timer. Call [`tick`](Self::tick) when it elapses.
     pub(crate) timer: Pin<Box<Sleep>>,
     effects: Vec<Effect<Vm>>,
 }
@@ -51,12 +51,12 @@ impl Stepper {
         self.step(Input::Request { token: Token(0), request });
     }
 
-    /// The engine tells tasks apart by what they report.
+    /// Reports a finished task. The engine identifies tasks by their output, not by id.
     pub(crate) fn done(&mut self, output: Done) {
         self.step(Input::TaskDone { id: TaskId(0), output });
     }
 
-    /// Ends a batch of inputs, and gives what they came to.
+    /// Ends a batch of inputs, and returns its effects.
     pub(crate) fn flush(&mut self) -> Vec<Chore> {
         self.step(Input::Flush);
         let chores = self.effects.drain(..).filter_map(|effect| match effect {

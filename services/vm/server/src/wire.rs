@@ -24,22 +24,24 @@ use tokio::time::{sleep, timeout};
 use crate::control::Command;
 use crate::{Arbiter, Image};
 
-/// In every frame. It changes with the words here, and with anything that a guest could notice in its world.
+/// The protocol version, in every frame. It changes with the messages here, and with any change
+/// that a guest could observe.
 const VERSION: u32 = 1;
 /// The kinds of frames: a piece of a value, and its last piece.
 const MORE: u8 = b'v';
 const LAST: u8 = b'V';
 const FRAME_BYTES: usize = 4 << 20;
-/// The most that a stranger may say.
+/// Maximum size of the first message from an unauthenticated peer.
 const HELLO_BYTES: usize = 4 << 10;
-/// A snapshot of the largest memory and the largest disk.
+/// Maximum size of a value: enough for a snapshot of the largest memory and the largest disk.
 pub(crate) const VALUE_BYTES: usize = (u32::MAX as usize).saturating_mul(4);
-/// More than all windows and the log buffer hold. A link with more in its queue is closed.
+/// Maximum size of a link's send queue, above all windows and the log buffer together. A link that
+/// exceeds it is closed.
 const QUEUE_BYTES: usize = 1 << 30;
 const MAX_STRANGERS: usize = 64;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What lets a process talk to a relay: `KEY@HOST:PORT`.
+/// The credential and address for connecting to a relay: `KEY@HOST:PORT`.
 #[derive(Clone, Debug)]
 pub struct Ticket {
     pub(crate) key: u128,
@@ -67,7 +69,7 @@ impl FromStr for Ticket {
 /// The first value on a connection, after the key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Hello {
-    /// To the relay; answered by a [`Welcome`]. One that the relay started knows its name.
+    /// To the relay; answered by a [`Welcome`]. A replica that the relay started has an `id`.
     Replica { id: Option<NodeId>, pid: u32, port: u16 },
     /// To the relay.
     Command(Command),
@@ -80,7 +82,7 @@ pub(crate) enum Hello {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Welcome {
     pub(crate) id: NodeId,
-    /// Drawn for each run.
+    /// A random id of this run.
     pub(crate) machine: u64,
     pub(crate) config: Config,
     pub(crate) arbiter: Arbiter,
@@ -93,14 +95,14 @@ pub(crate) struct Start {
     pub(crate) snapshot: Option<Bytes>,
 }
 
-/// What travels on a link.
+/// A message on a link.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Word {
     Engine(Message),
     /// Before [`Message::Follow`]: where that primary listens.
     Primary(SocketAddr),
-    /// The relay's last word: the guest has ended and its folders are written. An older replica reads it as the end
-    /// of the link.
+    /// The relay's last message: the guest has ended and its folders are written. An older replica
+    /// reads it as the end of the link.
     Saved,
 }
 
@@ -115,7 +117,7 @@ pub(crate) fn put(value: &impl Serialize, out: &mut Vec<u8>) {
     }
 }
 
-/// Makes values of bytes as they come.
+/// Decodes values from a stream of bytes.
 #[derive(Default)]
 pub(crate) struct Decoder {
     pub(crate) buffer: BytesMut,
@@ -153,7 +155,7 @@ impl Decoder {
 pub(crate) struct Reader(OwnedReadHalf, Decoder);
 
 impl Reader {
-    /// May be cancelled without loss.
+    /// Receives the next value. Cancel safe.
     pub(crate) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
         self.at_most(VALUE_BYTES).await
     }
@@ -208,7 +210,7 @@ impl Connection {
     }
 }
 
-/// Passes on whoever connects and shows the key. Others are closed without a word.
+/// Accepts connections and forwards those that present the key. Others are closed without a reply.
 pub(crate) async fn admit(
     listener: TcpListener,
     key: u128,
@@ -237,7 +239,7 @@ pub(crate) async fn accept(listener: &TcpListener) -> TcpStream {
     }
 }
 
-/// What comes of a link: a word, or `None` at its end.
+/// A link's peer and its next message, or `None` when the link ends.
 pub(crate) type Heard = (NodeId, Option<Word>);
 
 /// A connection between two nodes, written in batches and never waited for. Dropping it closes it.
@@ -287,7 +289,7 @@ impl Link {
         }
     }
 
-    /// Sends what is left, if that takes no more than a moment.
+    /// Closes the link, after at most 200 ms for sending the queued data.
     pub(crate) async fn close(mut self) {
         self.flush();
         self.queue = None;

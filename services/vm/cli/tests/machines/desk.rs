@@ -52,7 +52,8 @@ impl Desk {
     /// The words of a command line, in which COUNTER and GUEST stand for these modules. All tests share one cache.
     pub(crate) fn command(&self, line: &str) -> Command {
         let mut words: Vec<_> = line.split_whitespace().collect();
-        // However busy the machine is, nobody is suspected but by a test that asks for it.
+        // Use a long timeout unless the test sets one, so that a busy machine causes no false
+        // suspicion.
         if words[0] == "run" && !line.contains("--timeout-ms") {
             words.splice(1..1, ["--timeout-ms", "10000"]);
         }
@@ -84,7 +85,7 @@ impl Desk {
         ran
     }
 
-    /// What `ps` says of the only machine.
+    /// The output of `ps --json` for the only machine.
     pub(crate) fn ps(&self) -> Value {
         serde_json::from_str(&self.run("ps --json").out).unwrap_or_default()
     }
@@ -93,19 +94,19 @@ impl Desk {
         wait_for(state, || Some(self.ps()).filter(|machine| machine["state"] == state))
     }
 
-    /// Waits until the machine is protected by a backup that came after this picture of it.
+    /// Waits until the machine is protected by a newer backup than the one in `old`.
     pub(crate) fn new_backup(&self, old: &Value) -> Value {
         let is_new = |new: &Value| new["backup"]["id"].as_u64() > old["backup"]["id"].as_u64();
         wait_for("a new backup", || Some(self.wait_until("protected")).filter(is_new))
     }
 
-    /// What the detached counter, and its relay, have printed.
+    /// Waits until the output of the detached counter and its relay contains `words`.
     pub(crate) fn wait_for_output(&self, words: &str) {
         let output = self.path("state/synod/vm/counter/output");
         wait_for(words, || fs::read_to_string(&output).unwrap().contains(words).then_some(()));
     }
 
-    /// The log of the machine that has ended gives the same end again.
+    /// Checks that replaying the ended machine's log gives the same outcome.
     pub(crate) fn replays_alike(&self) {
         let machine = self.ps();
         let replayed =
@@ -170,7 +171,7 @@ impl Client {
         has_answer
     }
 
-    /// Asks again and again while this is done, and once after it.
+    /// Sends requests continuously while `faults` runs, and once afterwards.
     pub(crate) fn during(&mut self, faults: impl FnOnce() + Send) {
         thread::scope(|scope| {
             let faults = scope.spawn(faults);

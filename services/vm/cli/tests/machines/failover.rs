@@ -1,4 +1,4 @@
-//! Replicas that die, stand still and move, under a client that must notice nothing.
+//! Replicas that crash, stall and move, under a client that must notice nothing.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};

@@ -1,4 +1,4 @@
-//! Folders onto the disk, and what differs in them afterwards.
+//! Copies folders onto the virtual disk, and computes their changes afterwards.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -12,8 +12,8 @@ use super::{Body, Directory, Disk};
 use crate::{Change, Folder, Item};
 
 impl Disk {
-    /// Copies a folder in, and returns its inode. Whoever read it has seen to its size; an item whose directory is
-    /// not listed is left out.
+    /// Copies a folder in, and returns its inode. The caller has checked its size. An item whose
+    /// directory is not listed is skipped.
     pub(crate) fn mount(&mut self, folder: &Folder) -> u64 {
         let parent = self.next_number;
         let root = self.allocate(Body::Directory(Directory { parent, ..Directory::default() }));
@@ -38,8 +38,8 @@ impl Disk {
         root
     }
 
-    /// What differs from the start. `None` if it takes more than twice the size of the disk to say: each hard link is
-    /// written out as a file of its own, and each path in full.
+    /// The changes since the start. `None` if the folders exceed twice the size of the disk when
+    /// each hard link counts as a separate file and each path in full.
     pub(crate) fn changes(&self) -> Option<Vec<Change>> {
         let (mut changes, mut room) = (Vec::new(), self.limit_bytes.saturating_mul(2));
         for (folder, (root, digests)) in self.folders.iter().enumerate() {

@@ -11,13 +11,13 @@ const MAX_NAME_BYTES: usize = 255;
 const MAX_PATH_BYTES: usize = 4096;
 const MAX_SYMLINKS: u32 = 40;
 
-/// Where a path leads.
+/// The result of resolving a path.
 #[derive(Debug)]
 pub(crate) struct Place {
     /// The directory and the name in it; `None` if the path ends in `.` or `..`.
     name: Option<(u64, String)>,
     pub(crate) inode: Option<u64>,
-    /// The path ends in a slash.
+    /// Whether the path ends in a slash.
     wants_directory: bool,
 }
 
@@ -48,7 +48,7 @@ fn push<'a>(rest: &mut Vec<&'a str>, path: &'a str) -> Result<(), Errno> {
 }
 
 impl Disk {
-    /// `follow` says whether a symbolic link at the end is followed too.
+    /// Resolves a path from the directory `base`. `follow` also follows a symbolic link at the end.
     pub(crate) fn resolve(&self, base: u64, path: &str, follow: bool) -> Result<Place, Errno> {
         let wants_directory = path.ends_with('/');
         let (mut above, mut here, mut rest, mut symlinks) = (vec![], base, vec![], 0);
@@ -147,7 +147,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Whether a name for so many bytes can be added. A directory that was removed takes none.
+    /// Checks that an entry with `bytes` of content can be added. A removed directory accepts none.
     fn check_name(&self, directory: u64, bytes: u64) -> Result<(), Errno> {
         if self.inode(directory).links == 0 {
             return Err(Errno::Noent);

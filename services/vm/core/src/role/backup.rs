@@ -1,4 +1,5 @@
-//! The backup: acknowledges the log as it comes, has its guest replay it, and goes live if it wins.
+//! The backup: acknowledges the log on arrival, has its guest replay it, and goes live if it wins
+//! the test-and-set.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -24,11 +25,11 @@ pub(crate) struct Backup {
 
 #[derive(Clone, Copy, Debug)]
 enum Stage {
-    /// The primary sends output without asking: this replica may lack the log of it.
+    /// The primary releases outputs without waiting, so this replica may lack their log entries.
     CatchingUp,
     /// The output rule holds, in this epoch.
     Protecting(u64),
-    /// It has won this epoch, and its guest consumes the rest of the log.
+    /// The backup has won this epoch, and its guest consumes the rest of the log.
     Won(u64),
 }
 

@@ -1,4 +1,5 @@
-//! The primary's end of the logging channel: what its backup has, how far it lags, and when the guest must wait.
+//! The primary's end of the logging channel: tracks the backup's progress and lag, and decides when
+//! the guest must wait.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -12,29 +13,29 @@ use crate::config::TICKS_PER_TIMEOUT;
 use crate::node::{Core, Cx};
 use crate::{Config, Entry, Message, Position, Rules, Task};
 
-/// So often it is asked whether a new backup gains on the primary.
+/// Ticks between checks of whether a new backup gains on the primary.
 const RACE_TICKS: u32 = 4 * TICKS_PER_TIMEOUT;
 
 #[derive(Clone, Debug)]
 pub(super) struct Follower {
     pub(super) peer: Peer,
-    /// `Some` once the output rule holds: from then on it may claim the epoch after this one.
+    /// `Some` once the output rule holds. The backup may then claim the epoch after this one.
     pub(super) epoch: Option<u64>,
-    /// Whether it has said that it knows so.
+    /// Whether the backup has confirmed that it may claim.
     pub(super) protects: bool,
     pub(super) received: u64,
     pub(super) ack_us: u64,
-    /// Its guest began after so many outputs, and cannot send those again.
+    /// Number of outputs before the backup's guest started. The backup cannot resend those.
     skipped_outputs: u64,
     sent: u64,
     replayed: u64,
     unreplayed: VecDeque<Batch>,
     unreplayed_bytes: u64,
     is_reading: bool,
-    /// The end of one batch whose acknowledgement is timed, and when it left.
+    /// The end of the batch whose acknowledgement is being timed, and its send time.
     probe: Option<(u64, Instant)>,
     ticks: u32,
-    /// By how many entries it was behind when that was last asked, and whether that was no better than before.
+    /// The backup's lag in entries at the last check, and whether it ever failed to shrink.
     race: (u64, bool),
 }
 
@@ -43,7 +44,7 @@ struct Batch {
     end: u64,
     bytes: u64,
     sent_at: Instant,
-    /// Read from the stored log, so older than it looks.
+    /// Whether the batch was read from the stored log, and so is older than `sent_at`.
     is_old: bool,
 }
 
@@ -67,8 +68,8 @@ impl Follower {
         }
     }
 
-    /// Sends those of these entries that it needs next. One that catches up and has no room gets them later, from the
-    /// stored log; one that protects has the guest wait instead.
+    /// Sends those of the entries that the backup needs next. If a catching-up backup has no room,
+    /// it gets them later from the stored log. For a protecting backup, the guest waits instead.
     pub(super) fn offer<R: Rules>(
         &mut self,
         core: &Core<R>,
@@ -108,7 +109,8 @@ impl Follower {
         }
     }
 
-    /// Brings a new backup on, and begins to keep the output rule when it is close behind.
+    /// Feeds a new backup from the stored log, and turns on the output rule once it is close
+    /// behind.
     pub(super) fn catch_up<R: Rules>(
         &mut self,
         core: &mut Core<R>,
@@ -141,8 +143,8 @@ impl Follower {
         }
     }
 
-    /// Whether the guest must wait for it. A guest that never idles would outrun a new backup for ever, so it waits
-    /// for every other tick once the backup has failed to gain on it.
+    /// Whether the guest must wait for the backup. A guest that never idles could outrun a new
+    /// backup forever, so it waits every other tick once the backup has failed to gain on it.
     pub(super) fn holds_up(&self, config: &Config, now: Instant) -> bool {
         match self.epoch {
             Some(_) => self.is_full(config) || self.lags(config, now),

@@ -1,4 +1,5 @@
-//! The roles of a node, and what primary and backup have in common: a ledger of their guest, and a watch on each other.
+//! The roles of a node, and the parts that primary and backup share: a ledger of their guest, and
+//! failure detection.
 
 mod backup;
 mod follower;
@@ -19,7 +20,7 @@ pub(crate) use relay::Relay;
 use crate::entry::BATCH_BYTES;
 use crate::{Entry, Outbound, Position, Progress, Standing, Status};
 
-/// What a role becomes.
+/// A role transition.
 #[derive(Debug)]
 pub(crate) enum Next {
     Stay,
@@ -29,13 +30,14 @@ pub(crate) enum Next {
     Halt(String),
 }
 
-/// The end of a numbered sequence: what its receiver is not known to have.
+/// The tail of a numbered sequence that its receiver has not acknowledged.
 #[derive(Clone, Debug)]
 struct Unacknowledged<T> {
     items: VecDeque<T>,
     /// The number after the last item.
     end: u64,
-    /// The receiver has all before this. It may be beyond the end: a predecessor has sent them.
+    /// The receiver has all items before this number. It may exceed `end` if an earlier primary
+    /// sent them.
     acknowledged: u64,
 }
 
@@ -60,7 +62,8 @@ impl<T: Clone> Unacknowledged<T> {
         self.items.drain(..before.min(self.end).saturating_sub(self.first()) as usize);
     }
 
-    /// One message's worth of what lies between `sent` and `until`, and the number of its first. Moves `sent` on.
+    /// Returns one message's worth of items between `sent` and `until`, with the number of the
+    /// first. Advances `sent`.
     fn batch(&self, sent: &mut u64, until: u64, size: fn(&T) -> usize) -> (u64, Vec<T>) {
         let first = (*sent).max(self.first());
         let mut bytes = 0;
@@ -76,11 +79,11 @@ impl<T: Clone> Unacknowledged<T> {
     }
 }
 
-/// What an engine knows of its guest.
+/// An engine's record of its guest's progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Ledger {
     position: Position,
-    /// A backup keeps them too: it must send what its primary made and did not get out.
+    /// Undelivered outputs. A backup keeps them too, to send those that its primary did not.
     outputs: Unacknowledged<Outbound>,
     log_bytes: u64,
     has_ended: bool,

@@ -1,7 +1,8 @@
-//! How one of a pair watches the other, and gets leave to go on without it.
+//! Failure detection between primary and backup, and the claim to continue alone.
 //!
-//! A claim changes nothing until it is answered: the primary keeps to the output rule, and the backup goes on
-//! acknowledging. So a false suspicion costs nothing while the arbiter is out of reach.
+//! A claim changes nothing until it is answered: the primary keeps to the output rule, and the
+//! backup keeps acknowledging. A false suspicion therefore costs nothing while the arbiter is
+//! unreachable.
 
 use alloc::string::String;
 
@@ -11,10 +12,10 @@ use crate::config::TICKS_PER_TIMEOUT;
 use crate::node::{Core, Cx, notify};
 use crate::{Message, Notice, Rules, Suspicion, Task};
 
-/// For how many timeouts heartbeats vouch for a logging channel that is silent.
+/// Number of timeouts for which a silent logging channel is tolerated while heartbeats arrive.
 const LOG_TIMEOUTS: u32 = 4;
 
-/// Why the loser of a test-and-set halts.
+/// The halt reason of the loser of a test-and-set.
 pub(super) const LOST: &str = "its peer has won the test-and-set";
 
 #[derive(Clone, Debug)]
@@ -63,7 +64,8 @@ impl Peer {
         self.claim.is_some()
     }
 
-    /// Claims the epoch after this one. There is no way back: a request that timed out may still take effect.
+    /// Claims the epoch after this one. A claim cannot be withdrawn: a request that timed out may
+    /// still take effect.
     pub(super) fn claim<R: Rules>(
         &mut self,
         core: &mut Core<R>,

@@ -1,4 +1,5 @@
-//! The primary: hands inputs to its guest, sends the log, and lets outputs go by the output rule.
+//! The primary: hands inputs to its guest, sends the log, and releases outputs under the output
+//! rule.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -16,9 +17,9 @@ use crate::{
     Standing, Status, Suspicion, Vm,
 };
 
-/// A backup that holds the guest up for so long on end is given up.
+/// A backup that holds up the guest for this many consecutive ticks is given up.
 const PATIENCE_TICKS: u32 = 20 * TICKS_PER_TIMEOUT;
-/// When the guest has waited for one backup for so long in all, the user is told.
+/// The total wait for one backup after which the user is notified.
 const SLOW: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug)]
@@ -26,20 +27,20 @@ pub(crate) struct Primary {
     ledger: Ledger,
     epoch: u64,
     follower: Option<Follower>,
-    /// The inputs that the guest has, or has waiting in its buffer.
+    /// Number of inputs that the guest has consumed or has in its buffer.
     inputs: u64,
-    /// Where the guest was, each time that it reported, while the backup lacks the log up to there.
+    /// The guest's reported positions up to which the backup does not have the log yet.
     held: VecDeque<Position>,
-    /// Whoever goes live will come at least this far, in the same way.
+    /// Any replica that goes live will reach at least this position, with the same history.
     released: Position,
     sent_outputs: u64,
     awaits_first_backup: bool,
-    /// Since when the guest waits for a backup, and for how many ticks.
+    /// The start of the guest's current wait for the backup, and its length in ticks.
     pause: Option<(Instant, u32)>,
-    /// The sum of such waits at which the user is told.
+    /// The value of `slowed_us` at which the user is notified.
     complain_at_us: Option<u64>,
     metrics: Metrics,
-    /// When the current second of the bandwidth began, and the size of the log then.
+    /// The start of the current bandwidth sample, and the size of the log then.
     second: (Instant, u64),
 }
 
@@ -162,8 +163,8 @@ impl Primary {
         }
     }
 
-    /// The output rule. Replay is deterministic, so an output needs no entry of its own: whoever has the entries
-    /// before it will make it too.
+    /// Releases outputs under the output rule. Replay is deterministic, so an output needs no entry
+    /// of its own: a replica with the entries before it produces it too.
     fn release<R: Rules>(&mut self, core: &Core<R>, cx: &mut Cx<'_, R>) {
         let backup = self.follower.as_ref().filter(|follower| follower.epoch.is_some());
         let backup = backup.filter(|_| core.rules.output_waits_for_the_backup());
@@ -182,7 +183,7 @@ impl Primary {
         }
     }
 
-    /// Has the guest wait while the backup is too far behind.
+    /// Pauses the guest while the backup is too far behind.
     fn pace<R: Rules>(&mut self, core: &Core<R>, cx: &mut Cx<'_, R>) {
         let (follower, now) = (self.follower.as_ref(), cx.now());
         if self.awaits_first_backup {
@@ -241,7 +242,7 @@ impl Primary {
         if let Some(epoch) = follower.epoch {
             return follower.peer.claim(core, cx, epoch, why);
         }
-        // It was never told that it may claim, so nobody need be asked.
+        // This backup was never allowed to claim, so the arbiter is not needed.
         notify(cx, Notice::Suspects(follower.peer.id, why));
         cx.send(follower.peer.id, Message::Dismiss);
         self.follower = None;

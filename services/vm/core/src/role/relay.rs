@@ -1,6 +1,6 @@
-//! The relay: numbers inputs, drops outputs that come twice, and finds each primary a backup.
+//! The relay: numbers inputs, drops duplicate outputs, and finds each primary a backup.
 //!
-//! It never decides who is live. It believes whoever shows the newest epoch.
+//! The relay never decides which replica is live. It follows the primary with the newest epoch.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -12,12 +12,12 @@ use crate::config::TICKS_PER_TIMEOUT;
 use crate::node::{Core, Cx};
 use crate::{Event, Inbound, Message, Request, Rules, Standing, Status, Vm};
 
-/// A replica that is silent for so long, and that the primary does not name, is given up.
+/// Ticks of silence after which a replica is retired, unless it is the primary's backup.
 const PATIENCE_TICKS: u32 = 20 * TICKS_PER_TIMEOUT;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Relay {
-    /// Those to which a link is open.
+    /// The replicas with an open link.
     replicas: BTreeMap<NodeId, Replica>,
     pair: Option<Pair>,
     inputs: Unacknowledged<Inbound>,
@@ -86,7 +86,7 @@ impl Relay {
         self.pair.filter(|pair| pair.epoch.is_some()).map(|pair| pair.primary)
     }
 
-    /// Whether there is a primary to send to.
+    /// Sends a batch of inputs. Returns false if there is no primary.
     fn send<R: Rules>(&mut self, cx: &mut Cx<'_, R>) -> bool {
         let Some(primary) = self.primary() else { return false };
         let (first, inputs) =
@@ -147,7 +147,8 @@ impl Relay {
         }
     }
 
-    /// Gives a spare the part that is vacant. That may be said twice: only a spare listens, and a primary takes one.
+    /// Assigns a vacant role to a spare. Repeating this is safe: only a spare obeys, and a primary
+    /// accepts one backup.
     fn recruit<R: Rules>(&mut self, core: &Core<R>, cx: &mut Cx<'_, R>) {
         let first = |standing| {
             let mut heard =

@@ -25,23 +25,24 @@ impl Dialect {
 
 macro_rules! functions {
     ($($variant:ident $name:literal $parameters:literal,)+) => {
-        /// What a guest may call.
+        /// A WASI function that a guest may call.
         #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
         pub enum Function {
             $(#[doc = $name] $variant,)+
         }
 
         impl Function {
-            /// All of them.
+            /// All functions.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
-            /// Its name among a guest's imports.
+            /// The function's import name.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name,)+ }
             }
 
-            /// Its parameters: `i` for 32 bits, `I` for 64. All but `proc_exit` return an [`Errno`] in 32 bits.
+            /// The parameter types: `i` for 32 bits, `I` for 64. All functions but `proc_exit`
+            /// return an [`Errno`] in 32 bits.
             #[must_use]
             pub fn parameters(self) -> &'static str {
                 match self { $(Self::$variant => $parameters,)+ }
@@ -99,7 +100,7 @@ functions! {
     SockShutdown "sock_shutdown" "ii",
 }
 
-/// What a call returns.
+/// The result code of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "they are POSIX's, with WASI's numbers")]
 pub enum Errno {

@@ -22,7 +22,7 @@ pub(super) struct Descriptor {
 pub(super) enum Target {
     Stream(StreamId),
     Listener(u32),
-    /// Of the rights, only those to read and to write are looked at.
+    /// An open file. Only the read and write rights are enforced.
     File {
         inode: u64,
         offset: u64,
@@ -239,7 +239,7 @@ impl World {
         self.move_to(fd, to).map(|()| to)
     }
 
-    /// Reads at `position`, or else where the descriptor stands.
+    /// Reads at `position`, or else at the descriptor's offset.
     pub(super) fn read(
         &mut self,
         memory: &mut Memory<'_>,
@@ -261,7 +261,7 @@ impl World {
         Ok(memory.write_u32(size_at, size)?)
     }
 
-    /// Writes at `position`, or else where the descriptor stands.
+    /// Writes at `position`, or else at the descriptor's offset.
     pub(super) fn write(
         &mut self,
         memory: &mut Memory<'_>,

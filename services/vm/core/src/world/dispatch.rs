@@ -1,4 +1,5 @@
-//! The table of all calls, and those that touch no descriptor: arguments, clocks, chance.
+//! The dispatch table of all calls, and the calls without a descriptor: arguments, clocks and
+//! random bytes.
 
 use alloc::string::String;
 use core::mem;
@@ -8,7 +9,7 @@ use super::{Dialect, Errno, Function, Stop, World};
 use crate::Need;
 use crate::disk::{Body, Directory};
 
-/// No entry holds more random bytes.
+/// Maximum number of random bytes per entry.
 const MAX_RANDOM_BYTES: u64 = 64 << 10;
 
 pub(super) const REALTIME: u64 = 0;
@@ -38,7 +39,8 @@ impl World {
             Function::SchedYield => Ok(()),
             Function::ProcExit => unreachable!("it does not return"),
             Function::ProcRaise | Function::FdFdstatSetRights => Err(Errno::Notsup),
-            // What is written is on the disk, and the disk is as durable as the guest.
+            // Syncing is a no-op: writes reach the virtual disk at once, and it is as durable as
+            // the guest.
             Function::FdAdvise | Function::FdDatasync | Function::FdSync => self.inode(a).map(drop),
             Function::FdAllocate => self.grow(a, b.saturating_add(c)),
             Function::FdClose => self.close(a),

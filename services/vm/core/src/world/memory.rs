@@ -68,7 +68,7 @@ impl<'a> Memory<'a> {
         Ok(vectors)
     }
 
-    /// Fills the vectors with the first of these bytes, and says how many that took.
+    /// Fills the vectors from `bytes`. Returns the number of bytes copied.
     pub(super) fn scatter(&mut self, vectors: &[(u64, u64)], bytes: &[u8]) -> Result<u64, Errno> {
         let mut rest = bytes;
         for (at, length) in vectors {
@@ -101,7 +101,7 @@ pub(super) fn total(vectors: &[(u64, u64)]) -> u64 {
     vectors.iter().map(|(_, length)| length).sum()
 }
 
-/// The little-endian number of so many bytes at this offset of a structure.
+/// Reads a little-endian number of `bytes` bytes at this offset of a structure.
 pub(super) fn field(structure: &[u8], offset: usize, bytes: usize) -> u64 {
     structure[offset..offset + bytes].iter().rfold(0, |value, byte| value << 8 | u64::from(*byte))
 }

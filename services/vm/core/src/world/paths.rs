@@ -122,7 +122,8 @@ impl World {
         memory.write_u32(fd_at, fd as u64)
     }
 
-    /// A buffer that is filled to its end, in the middle of a name if need be, tells that there is more.
+    /// Lists a directory. A full buffer, even one that ends inside a name, signals that more
+    /// entries follow.
     pub(super) fn list(
         &self,
         memory: &mut Memory<'_>,

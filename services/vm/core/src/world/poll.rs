@@ -1,4 +1,5 @@
-//! `poll_oneoff`: waits for streams and clocks. What is ready follows from the world, so only entries are logged.
+//! `poll_oneoff`: waits for streams and clocks. Readiness follows from the world's state, so it is
+//! not logged.
 
 use alloc::vec::Vec;
 
@@ -43,7 +44,7 @@ impl Subscription {
         }
     }
 
-    /// On the monotonic clock.
+    /// The deadline on the monotonic clock.
     fn deadline_ns(&self, began: Time) -> u64 {
         let passed_ns = match (self.is_absolute, self.subject) {
             (false, _) => 0,
@@ -97,7 +98,8 @@ impl World {
         if events.is_empty() {
             return Err(Stop::Need(Need::Input { until_ns }));
         }
-        // One descriptor that is always ready must not hide what has come for the others.
+        // Require a new entry, so that an always-ready descriptor does not hide input for the
+        // others.
         self.look()?;
         for (event, index) in events.iter().zip(0..) {
             memory.write_words(events_at + index * EVENT_BYTES, event)?;
@@ -105,7 +107,7 @@ impl World {
         Ok(memory.write_u32(count_at, events.len() as u64)?)
     }
 
-    /// If a call would not block: for how many bytes, and the event's flags.
+    /// The available bytes and the event's flags, or `None` if a call would block.
     fn readiness(&mut self, fd: u64, kind: u64) -> Result<Option<(u64, u64)>, Errno> {
         Ok(match *self.target(fd)? {
             Target::Stream(id) if kind == FD_READ => {

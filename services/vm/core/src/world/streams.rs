@@ -24,13 +24,13 @@ const CREDIT_BYTES: u32 = WINDOW_BYTES / 4;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Stream {
     pub(super) unread: VecDeque<u8>,
-    /// Nothing follows what is unread.
+    /// Whether no data follows `unread`.
     pub(super) has_ended: bool,
-    /// Nothing can be written.
+    /// Whether the stream is closed for writing.
     pub(super) is_shut: bool,
     /// Credit that the relay has not been given yet.
     owed_bytes: u32,
-    /// Written, and not known to have left the relay.
+    /// Bytes written and not known to have left the relay.
     in_flight_bytes: u32,
 }
 
@@ -107,7 +107,8 @@ impl World {
         }
     }
 
-    /// What a call on this descriptor does when it cannot go on.
+    /// The result of a call that would block: `Again` on a non-blocking descriptor, otherwise a
+    /// wait for input.
     fn block(&mut self, fd: u64) -> Stop {
         if self.descriptor(fd).is_ok_and(|it| it.flags & fdflags::NONBLOCK != 0) {
             return self.look().err().unwrap_or(Errno::Again.into());
@@ -124,7 +125,7 @@ impl World {
     ) -> Result<u64, Stop> {
         self.give_credit(id);
         let stream = self.stream(id);
-        // More than this may never come while nothing is taken.
+        // Cap the wait: the window may admit no more until some bytes are read.
         let most = if flags & RECV_WAITALL == 0 { 1 } else { WINDOW_BYTES - CREDIT_BYTES };
         if (stream.unread.len() as u64) < total(vectors).min(most.into()) && !stream.has_ended {
             return Err(self.block(fd));

@@ -49,7 +49,7 @@ pub(crate) fn word(bytes: &[u8], at: u64) -> u64 {
 }
 
 impl Guest {
-    /// It exits after so many answers.
+    /// Creates a guest that exits after `answers` answers.
     pub(crate) fn new(answers: u64) -> Self {
         let world = World::new(&Setup { listeners: 1, ..Setup::default() });
         let mut guest = Self { world, memory: vec![0; 512], next: Next::Accept(CLIENTS), answers };

@@ -1,5 +1,5 @@
-//! What stands above the engine on each simulated node: on a replica the guest, its buffer and its stored log; at the
-//! relay the clients, who judge what they see.
+//! The application on each simulated node. A replica has the guest, its buffer and its stored log.
+//! The relay has the clients, which check their answers.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,20 +17,20 @@ use crate::guest::{CLIENTS, Guest, answer, word};
 
 type Desk<'a> = synod_sim::Desk<'a, Vm<Without>, Machine>;
 
-/// What is outside all nodes, or known to the test.
+/// State shared by all nodes and the test.
 #[derive(Default)]
 pub(crate) struct Outside {
     pub(crate) rules: Without,
     pub(crate) requests_per_client: u64,
     pub(crate) takes_snapshots: bool,
-    /// How long a replica's guest takes for an entry, if not the usual.
+    /// The time per entry of each guest that is slower than usual.
     pub(crate) slow: BTreeMap<NodeId, Duration>,
     pub(crate) arbiter_is_down: bool,
     pub(crate) winners: BTreeMap<u64, NodeId>,
     pub(crate) guests: BTreeMap<NodeId, Guest>,
     pub(crate) started: BTreeSet<NodeId>,
     pub(crate) notices: Vec<Notice>,
-    /// The most that a backup has held of the log without replaying it.
+    /// The largest unreplayed log that any backup has held.
     pub(crate) most_unread_bytes: usize,
     pub(crate) answers: u64,
     pub(crate) has_ended: bool,
@@ -42,11 +42,11 @@ pub(crate) struct Machine {
     /// The stored log, by number.
     log: BTreeMap<u64, Entry>,
     unread_bytes: usize,
-    /// What this host's clocks showed when the run began.
+    /// This host's clock readings at the start of the run.
     clocks: Time,
-    /// The only alarm of the guest that counts, and whether it rings as soon as the guest can run.
+    /// The tag of the guest's current alarm, and whether it fires as soon as the guest can run.
     alarm: (u64, bool),
-    /// How many answers each client has.
+    /// Number of answers that each client has received.
     answered: [u64; CLIENTS as usize],
     last_answer: Vec<u8>,
 }

@@ -11,7 +11,7 @@ use synod_vm::{Checks, Config, RULES, Standing, Vm};
 
 use crate::machine::{Machine, Outside};
 
-/// More than the log of a run has that nothing holds up.
+/// An upper bound on the log length of an undisturbed run.
 const ENTRIES: u64 = 50;
 const REPLICAS: u64 = 5;
 
@@ -21,7 +21,8 @@ pub(crate) const CONFIG: Config =
 pub(crate) const QUIET: Mix =
     Mix { notice: Span::millis(0, 150), reconnect: Span::millis(1, 3), ..Mix::CALM };
 
-/// Crashes are the test's own business: the relay has none, and a pair survives only one at a time.
+/// A fault mix without crashes. The test injects those itself: the relay must not crash, and a pair
+/// survives only one at a time.
 const ROUGH: Mix = Mix {
     name: "rough",
     delay: Span::micros(50, 5_000),
@@ -77,7 +78,8 @@ impl Run {
         })
     }
 
-    /// Runs until one of a pair has taken in so many entries, and gives the pair; or else until the guest has ended.
+    /// Runs until one side of a pair has consumed `entries` entries, and returns the pair. `None`
+    /// if the guest ends first.
     pub(crate) fn run_to(&mut self, side: usize, entries: u64) -> Option<[NodeId; 2]> {
         let outside = self.outside.clone();
         self.sim.run_until(Duration::from_secs(2), |sim| {
@@ -88,7 +90,7 @@ impl Run {
         Self::pair(&self.sim).filter(|_| !outside.borrow().has_ended)
     }
 
-    /// All faults end, and so must the guest.
+    /// Ends all faults, and requires the guest to finish.
     pub(crate) fn end(&mut self) -> Report {
         self.outside.borrow_mut().arbiter_is_down = false;
         self.sim.calm();
@@ -107,7 +109,8 @@ impl Run {
     }
 }
 
-/// The seed says who is killed, and at which entry; also gives the entry at which that really was.
+/// Runs one seed, which selects the side to kill and the entry. Also returns the side and the entry
+/// of the actual kill.
 fn run(seed: u64, without: &[&str]) -> (Report, Option<(usize, u64)>) {
     let (entry, side, round) = (seed % ENTRIES, (seed / ENTRIES % 2) as usize, seed / ENTRIES / 2);
     let mut dice = Dice::new(seed);

@@ -1,4 +1,4 @@
-//! What the guide says happens when things go wrong, one story each.
+//! The failure scenarios that the guide describes, one test each.
 
 use std::time::Duration;
 

@@ -17,10 +17,10 @@ use crate::wire::accept;
 
 /// Further clients wait in the kernel's backlog.
 const MAX_CONNECTIONS: u32 = 1024;
-/// How long a client may take to read what the guest wrote before it closed the connection.
+/// Time for a client to read the remaining data after the guest closed the connection.
 const LINGER: Duration = Duration::from_secs(30);
 
-/// A connection, the index of its listener, and its place among [`MAX_CONNECTIONS`].
+/// A connection, the index of its listener, and its permit among [`MAX_CONNECTIONS`].
 pub(super) type Accepted = (TcpStream, u32, OwnedSemaphorePermit);
 
 pub(super) struct Clients {
@@ -32,7 +32,8 @@ pub(super) struct Clients {
 }
 
 struct Client {
-    /// Its window bounds this queue. `None` once the guest has shut it down.
+    /// Data for the client, bounded by the stream's window. `None` once the guest has shut the
+    /// stream down.
     outputs: Option<mpsc::UnboundedSender<Bytes>>,
     window: Arc<Semaphore>,
     reader: JoinHandle<()>,
@@ -40,7 +41,7 @@ struct Client {
     place: OwnedSemaphorePermit,
 }
 
-/// Counts what has left the relay, and says when that is worth a credit.
+/// Counts the bytes that left the relay, and returns them as credit in batches.
 #[derive(Default)]
 pub(super) struct Owed(u32);
 
@@ -85,7 +86,7 @@ impl Clients {
         self.open.len()
     }
 
-    /// Takes a client in, and gives the input that tells the guest.
+    /// Adds a client. Returns the input that notifies the guest.
     pub(super) fn add(&mut self, (socket, listener, place): Accepted) -> Inbound {
         let id = self.next;
         self.next.0 += 1;
@@ -109,7 +110,7 @@ impl Clients {
         }
     }
 
-    /// Closes all, and waits until they have got what the guest wrote.
+    /// Closes all connections, and waits until the guest's remaining data is written.
     pub(super) async fn close(mut self) {
         self.listeners.shutdown().await;
         self.open.into_values().for_each(close);

@@ -1,4 +1,4 @@
-//! The guest's standard streams: those of this process, and of whoever is attached.
+//! The guest's standard streams, connected to this process and to attached clients.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -16,18 +16,19 @@ use crate::control::typed;
 use crate::wire::Connection;
 
 pub(super) struct Console {
-    /// Windows bound what the guest puts here. What the relay itself says has no stream.
+    /// Output to print, bounded by the streams' windows. The relay's own lines have no stream.
     printer: mpsc::UnboundedSender<(Option<StreamId>, Bytes)>,
     printed: oneshot::Receiver<()>,
     copies: broadcast::Sender<(StreamId, Bytes)>,
     window: Arc<Semaphore>,
-    /// What those who are attached type.
+    /// Input from attached clients.
     typing: mpsc::Sender<Bytes>,
     attached: JoinSet<()>,
 }
 
 impl Console {
-    /// A guest that is detached prints into this file, and its standard input never ends.
+    /// Creates the console. A detached guest prints into the file `detached`, and its standard
+    /// input never ends.
     pub(super) fn new(detached: Option<File>, inputs: mpsc::Sender<Inbound>) -> io::Result<Self> {
         let ((printer, queue), (done, printed)) = (mpsc::unbounded_channel(), oneshot::channel());
         let ((typing, attached), window) = (mpsc::channel(1), Arc::new(Semaphore::new(0)));
@@ -101,10 +102,10 @@ impl Console {
     }
 }
 
-/// One thread for both streams, so that they keep their order on a terminal.
+/// Prints both streams on one thread, so that they keep their order on a terminal.
 ///
-/// A failed write breaks the guest's stream, unless the guest is detached: a full disk must not end it, so that output
-/// is dropped.
+/// A failed write breaks the guest's stream, unless the guest is detached: a full disk must not end
+/// it, so that output is dropped.
 fn print(
     mut files: [File; 2],
     is_detached: bool,

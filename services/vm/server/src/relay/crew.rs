@@ -1,4 +1,5 @@
-//! The replicas on the relay's own machine: started as they are needed, and cleared away after.
+//! The pool of replica processes on the relay's own machine: started on demand, and cleaned up when
+//! they end.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,7 +15,8 @@ use tokio::time::{Instant, timeout};
 use crate::wire::PATIENCE;
 use crate::{Error, Home, Result, Ticket, remove_log};
 
-/// The variable of the environment in which a replica finds its ticket; arguments are there for all to see.
+/// The environment variable that passes the ticket to a replica. Arguments would be visible to
+/// other users.
 pub const TICKET: &str = "SYNOD_VM_TICKET";
 
 /// Starts a replica by this command, which is given `--log FILE`, perhaps `--id N`, and the ticket.
@@ -27,7 +29,7 @@ pub fn launch(command: &[std::ffi::OsString], ticket: &Ticket, log: &std::path::
     replica
 }
 
-/// How long to wait after so many replicas in a row came to nothing.
+/// The delay before the next start, after `failures` consecutive failed replicas.
 #[must_use]
 pub fn backoff(failures: u32) -> Duration {
     (Duration::from_millis(50) * ((1 << failures.min(10)) - 1)).min(Duration::from_secs(30))
@@ -39,9 +41,9 @@ pub(super) struct Crew {
     home: Home,
     size: usize,
     children: BTreeMap<NodeId, Child>,
-    /// Whose log the home's link names.
+    /// The replica to whose log the home's link points.
     primary: Option<NodeId>,
-    /// How many have ended since a backup last caught up.
+    /// Number of replicas that ended since a backup last caught up.
     pub(super) failures: u32,
     not_before: Instant,
 }
@@ -61,14 +63,14 @@ impl Crew {
         self.home.dir.join(format!("replica-{}.log", id.0))
     }
 
-    /// Starts those that are missing, with names from `next` on.
+    /// Starts the missing replicas, with ids from `next` on.
     pub(super) fn fill(&mut self, next: &mut NodeId) -> Result<()> {
         let ended =
             self.children.iter_mut().filter_map(|(id, it)| it.try_wait().ok()?.map(|_| *id));
         ended.collect::<Vec<_>>().into_iter().for_each(|id| self.remove(id));
         while self.children.len() < self.size && Instant::now() >= self.not_before {
             let mut replica = launch(&self.command, &self.ticket, &self.log(*next));
-            // What it has to say, it says through the relay.
+            // A replica reports its errors through the relay.
             let child = replica.arg("--id").arg(next.0.to_string()).stderr(Stdio::null()).spawn();
             let child = child.map_err(|error| {
                 self.failed();
@@ -85,7 +87,7 @@ impl Crew {
         self.failures += 1;
     }
 
-    /// Kills one, if it is of this crew and lives.
+    /// Kills a replica, if it belongs to this pool.
     pub(super) fn remove(&mut self, id: NodeId) {
         if self.children.remove(&id).is_some() {
             self.failed();
@@ -95,7 +97,7 @@ impl Crew {
         }
     }
 
-    /// From now on, a replay by the machine's name reads this one's log.
+    /// Points the home's log link, which a replay by name reads, to this replica's log.
     pub(super) fn promote(&mut self, id: NodeId) {
         if self.primary != Some(id) && self.children.contains_key(&id) {
             let draft = self.home.dir.join("log.new");
@@ -107,7 +109,8 @@ impl Crew {
         }
     }
 
-    /// Lets the primary, whose link is closed, write out its log.
+    /// Kills the other replicas, and waits for the primary, whose link is closed, to write out its
+    /// log.
     pub(super) async fn close(mut self) {
         let others = self.children.keys().filter(|id| self.primary != Some(**id));
         for id in others.copied().collect::<Vec<_>>() {

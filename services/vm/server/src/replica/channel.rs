@@ -1,7 +1,8 @@
 //! The log buffer between the guest's thread and the replica's.
 //!
-//! Waking a thread costs more than a call. So a guest that runs is left alone, and its progress is fetched by the clock;
-//! it wakes the other thread only when it is about to wait, or when that thread has stopped looking.
+//! Waking a thread costs more than a call, so a running guest's progress is polled on a timer. The
+//! guest wakes the replica's thread only when it is about to wait, or when that thread has stopped
+//! polling.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -25,9 +26,9 @@ pub(super) struct Channel {
 struct State {
     buffer: Buffer<Sound>,
     guest_waits: bool,
-    /// Whether the replica's thread will look again by itself.
+    /// Whether the replica's thread will poll again without being woken.
     is_watched: bool,
-    /// Who waits for a snapshot.
+    /// Pending snapshot requests.
     wishes: Vec<oneshot::Sender<(Bytes, Position)>>,
 }
 
@@ -55,7 +56,7 @@ impl Channel {
         self.change(|state| state.buffer.order(order));
     }
 
-    /// What the guest has done. Whoever gets something must ask again soon.
+    /// Takes the guest's progress. A caller that gets some must call again soon.
     pub(super) fn take(&self) -> Option<Progress> {
         let mut state = self.lock();
         let (was_full, progress) = (state.buffer.is_full(), state.buffer.take());
@@ -66,7 +67,7 @@ impl Channel {
         progress
     }
 
-    /// A snapshot at the guest's next need; none if it ends before.
+    /// Requests a snapshot at the guest's next need. There is none if the guest ends first.
     pub(super) fn snapshot(&self) -> oneshot::Receiver<(Bytes, Position)> {
         let (wish, snapshot) = oneshot::channel();
         self.change(|state| state.wishes.push(wish));
