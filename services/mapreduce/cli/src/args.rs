@@ -1,4 +1,4 @@
-//! The flags of jobs, and what they mean.
+//! The arguments of `synod job`, and their conversion to a job specification.
 
 use std::path::PathBuf;
 
@@ -163,7 +163,7 @@ impl Common {
 }
 
 impl RunArgs {
-    /// The job, and whether a program wants to hear of it.
+    /// Returns the job, and whether JSON output was requested.
     pub(super) fn spec(self) -> Result<(Spec, bool)> {
         if let Some(built_in) = self.built_in {
             return built_in.spec();
@@ -216,7 +216,7 @@ impl ItemArgs {
 }
 
 impl BuiltIn {
-    /// The job, and whether a program wants to hear of it.
+    /// Returns the job, and whether JSON output was requested.
     pub(super) fn spec(self) -> Result<(Spec, bool)> {
         Ok(match self {
             Self::Count(items) => {
@@ -244,7 +244,7 @@ impl BuiltIn {
     }
 }
 
-/// `100`, `64K`, `512M`, `2G`.
+/// Parses a size such as `100`, `64K`, `512M` or `2G`.
 fn size(text: &str) -> std::result::Result<u64, String> {
     let upper = text.trim().to_ascii_uppercase();
     let upper = upper.trim_end_matches("IB").trim_end_matches('B');

@@ -1,4 +1,4 @@
-//! Hadoop Streaming's flags in the words of `synod job run`.
+//! Translates Hadoop Streaming's flags to those of `synod job run`.
 
 use std::ffi::OsString;
 

@@ -1,4 +1,5 @@
-//! `synod job`: MapReduce on this machine. What is typed becomes a `Spec`; the library does the rest.
+//! `synod job`: MapReduce on this machine. This crate turns arguments into a `Spec`; the library
+//! runs it.
 
 mod args;
 pub mod hadoop;
@@ -13,7 +14,7 @@ use synod_mapreduce::{Jobs, Kind, Launch, Spec};
 
 use args::{BuiltIn, RunArgs};
 
-/// What follows `synod job`.
+/// The subcommands of `synod job`.
 #[derive(Subcommand, Debug)]
 pub enum Job {
     /// Run programs as map and reduce over files; Hadoop Streaming's flags are understood too
@@ -67,7 +68,7 @@ pub enum Job {
     Worker,
 }
 
-/// Does what was typed.
+/// Runs `synod job`.
 pub fn run(job: Job) -> Result<Exit> {
     let jobs = Jobs::default();
     match job {
@@ -121,7 +122,7 @@ fn failure(error: synod_mapreduce::JobError) -> Failure {
     Failure::new(exit, error)
 }
 
-/// Prints a status for programs.
+/// Prints a status as JSON.
 fn tell_status(status: &synod_mapreduce::Status) {
     tell(&serde_json::to_value(status).expect("a status is plain data"));
 }

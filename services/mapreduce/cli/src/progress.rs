@@ -1,4 +1,4 @@
-//! How far a job is, on one line that is written again and again, if somebody looks.
+//! A job's progress line, redrawn in place if standard error is a terminal.
 
 use std::io::{IsTerminal, Write};
 
@@ -37,7 +37,7 @@ impl Progress {
         out.flush().ok();
     }
 
-    /// Says how the job ended.
+    /// Prints the job's result.
     pub(super) fn end(
         &self,
         status: std::result::Result<Status, JobError>,

@@ -1,4 +1,4 @@
-//! What is known of jobs.
+//! The commands that print the list, status and logs of jobs.
 
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::{table, write_raw};

@@ -1,45 +1,47 @@
-//! Every knob of a job.
+//! The settings of a job.
 
 use alloc::sync::Arc;
 use core::time::Duration;
 
 use synod_engine::{ConfigError, NodeId, Sound};
 
-/// What a job is made of, and when patience ends. Workers read only the nodes and the heartbeat.
+/// A job's tasks, timeouts and retry limits. Workers use only the node ids and the heartbeat.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
     /// This node.
     pub node: NodeId,
-    /// The one that coordinates; all others work.
+    /// The coordinator's id. All other nodes are workers.
     pub coordinator: NodeId,
-    /// One map task for each, with the size of its input in bytes.
+    /// The input size of each map task, in bytes.
     pub maps: Arc<[u64]>,
-    /// How many reduce tasks there are; with none, the outputs of the maps are the result.
+    /// Number of reduce tasks. With 0, the outputs of the maps are the result.
     pub reduces: u32,
-    /// Whether what maps put out outlives the worker that made it.
+    /// Whether map outputs outlive the worker that made them.
     pub storage: Storage,
-    /// A worker reports at least this often.
+    /// Maximum interval between a worker's reports.
     pub heartbeat_ms: u64,
-    /// A worker that was not heard for so long is dead: its tasks are issued again, its results refused.
+    /// The silence after which a worker is declared dead. Its tasks are reissued and its results
+    /// refused.
     pub silence_ms: u64,
     /// The job fails when one task has failed this often, as Hadoop's does.
     pub max_failures: u32,
-    /// The job fails when so many workers were lost at one task: it may be what kills them.
+    /// The job fails when this many workers were lost during one task, which may be killing them.
     pub max_deaths: u32,
-    /// Whether a slow task gets a second copy once no task waits.
+    /// Whether a slow task gets a backup attempt once no task is waiting.
     pub backups: bool,
-    /// A task is never called slow before this.
+    /// Minimum running time before a task counts as slow.
     pub backup_after_ms: u64,
-    /// The rules it keeps.
+    /// The safety rules in force.
     pub rules: R,
 }
 
-/// Where the outputs of map tasks are. Those of reduce tasks outlive every worker.
+/// The location of map outputs. Reduce outputs always outlive their worker.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Storage {
-    /// Where all workers find them, whoever dies: one machine, or a shared file system.
+    /// Storage that all workers can read and that survives them: one machine, or a shared file
+    /// system.
     Shared,
-    /// On the worker that made them, and gone with it.
+    /// The local storage of the worker that made them, which is lost with it.
     Own,
 }
 
@@ -56,7 +58,7 @@ impl Config<Sound> {
 }
 
 impl<R> Config<R> {
-    /// The same, keeping `rules`.
+    /// The default settings, with the given safety `rules`.
     pub fn with_rules(
         node: NodeId,
         coordinator: NodeId,
@@ -80,10 +82,10 @@ impl<R> Config<R> {
         }
     }
 
-    /// Checks the knobs against each other.
+    /// Checks that the settings are consistent.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         ConfigError::among([
             (self.maps.len() > u32::MAX as usize, "maps must be fewer than 2^32"),

@@ -15,17 +15,17 @@ use crate::{
     Source, Storage, Task, Tasks, Timer, Work,
 };
 
-/// What the coordinator knows. Only `tasks` survives it.
+/// The coordinator's state. Only `tasks` survives a restart.
 #[derive(Clone, Debug)]
 pub(crate) struct Coordinator<R: Rules> {
     config: Arc<Config<R>>,
     pub(crate) tasks: Tasks,
     pub(crate) crew: Crew,
-    /// Tasks without a result that nobody is at.
+    /// Tasks with no result and no running attempt.
     waiting: BTreeSet<Task>,
-    /// What reduces read, once it is known and as long as it stays so.
+    /// The cached inputs of the reduces. Cleared when a result changes.
     sources: Option<Arc<[Source]>>,
-    /// How many workers were lost at a task.
+    /// For each task, the number of workers lost while running it.
     deaths: BTreeMap<Task, u32>,
     issued: u32,
     looked: Instant,
@@ -50,7 +50,7 @@ impl<R: Rules> Coordinator<R> {
     pub(crate) fn start(&mut self, context: Lent<'_, '_, R>) {
         self.looked = context.now();
         if let Some(end) = self.tasks.end() {
-            // Whoever waits for the end may not have heard of it.
+            // Repeat the event: the user may have missed it before the restart.
             context.emit(Event::Ended(end.clone()));
             return;
         }
@@ -79,7 +79,7 @@ impl<R: Rules> Coordinator<R> {
         }
     }
 
-    /// A worker says what it is at.
+    /// Handles a worker's report.
     pub(crate) fn hear(&mut self, context: Lent<'_, '_, R>, holder: Holder, doing: Doing) {
         let node = holder.node;
         if self.crew.member(node).is_some_and(|known| known.life != holder.life) {
@@ -94,7 +94,7 @@ impl<R: Rules> Coordinator<R> {
             Doing::Free => {
                 let at = self.crew.member(node).and_then(|member| member.at.as_ref());
                 match at.map(|at| at.attempt) {
-                    // The order was lost, or is under way; a second one does no harm.
+                    // The order was lost or is in flight. Repeating it is harmless.
                     Some(attempt) if self.may_begin(attempt.task) => {
                         let work = self.work(attempt);
                         self.order(context, node, Order::Run(work));
@@ -132,8 +132,9 @@ impl<R: Rules> Coordinator<R> {
         self.dispatch(context);
     }
 
-    /// Whether this worker is to make this attempt. One that an earlier coordinator issued is adopted if nobody
-    /// else is at its task; results of those who were declared dead are not wanted.
+    /// Whether this worker should be running this attempt. An earlier coordinator's attempt is
+    /// adopted if no other worker has its task. Results from workers that were declared dead are
+    /// refused.
     fn is_wanted(&mut self, now: Instant, node: NodeId, attempt: Attempt) -> bool {
         if self.crew.is_at(node, attempt) {
             return true;
@@ -178,7 +179,7 @@ impl<R: Rules> Coordinator<R> {
         }
     }
 
-    /// The job is over; whoever works is told so.
+    /// Ends the job and orders all workers to leave.
     pub(crate) fn end(&mut self, context: Lent<'_, '_, R>, end: End) {
         if self.tasks.end().is_some() {
             return;
@@ -207,14 +208,15 @@ impl<R: Rules> Coordinator<R> {
         }
     }
 
-    /// Nobody is at this task any more, unless somebody else is.
+    /// Requeues a task, unless it has a result or another running attempt.
     fn wait_again(&mut self, task: Task) {
         if self.tasks.result(task).is_none() && self.crew.at_task(task).next().is_none() {
             self.waiting.insert(task);
         }
     }
 
-    /// The output of a map is gone, if that is still the one that counts.
+    /// Records the loss of a map's output and requeues the map, if this attempt is still its
+    /// result.
     fn lose(&mut self, context: Lent<'_, '_, R>, attempt: Attempt) {
         let result = self.tasks.result(attempt.task);
         if result.is_some_and(|(source, _)| source.attempt == attempt)
@@ -226,7 +228,7 @@ impl<R: Rules> Coordinator<R> {
         }
     }
 
-    /// A worker is gone, as its machine says. With `failure` what it was at has killed it.
+    /// Handles a worker's exit reported by its host. A `failure` means that its task killed it.
     pub(crate) fn gone(
         &mut self,
         context: Lent<'_, '_, R>,
@@ -244,7 +246,8 @@ impl<R: Rules> Coordinator<R> {
         self.dispatch(context);
     }
 
-    /// A worker is dead: others do what it was at, and what it had done if that died with it.
+    /// Removes a dead worker. Requeues its running task, and the maps whose output was lost with
+    /// it.
     fn bury(&mut self, context: Lent<'_, '_, R>, node: NodeId) {
         let Some(member) = self.crew.remove(node) else { return };
         if self.tasks.end().is_some() {
@@ -270,7 +273,7 @@ impl<R: Rules> Coordinator<R> {
         }
     }
 
-    /// Looks who was not heard for long.
+    /// Handles the periodic check: removes silent workers and assigns work.
     pub(crate) fn look(&mut self, context: Lent<'_, '_, R>) {
         let now = context.now();
         let silence = Duration::from_millis(self.config.silence_ms);
@@ -287,7 +290,7 @@ impl<R: Rules> Coordinator<R> {
         }
     }
 
-    /// Gives work to whoever has none.
+    /// Assigns tasks to idle workers.
     fn dispatch(&mut self, context: Lent<'_, '_, R>) {
         while self.tasks.end().is_none()
             && let Some(node) = self.crew.free()
@@ -302,7 +305,7 @@ impl<R: Rules> Coordinator<R> {
         }
     }
 
-    /// The next task to issue: maps, then reduces, then a second copy of what is slow.
+    /// The next task to issue: maps, then reduces, then a backup attempt of a slow task.
     fn next(&self, now: Instant) -> Option<Task> {
         let first = self.waiting.first().copied();
         let slowest = || {
@@ -314,7 +317,7 @@ impl<R: Rules> Coordinator<R> {
         first.or_else(|| self.config.backups.then(slowest).flatten().filter(may_begin))
     }
 
-    /// Whether all that a task reads is there.
+    /// Whether all inputs of a task exist.
     fn may_begin(&self, task: Task) -> bool {
         task.phase == Phase::Map
             || self.tasks.is_done(Phase::Map)

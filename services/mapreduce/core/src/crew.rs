@@ -1,4 +1,5 @@
-//! Who works, at what, since when, and who is slow. All of it is forgotten with the coordinator.
+//! The coordinator's table of workers, their running attempts, and straggler detection. This state
+//! is not durable.
 
 use alloc::collections::BTreeMap;
 use core::time::Duration;
@@ -7,35 +8,35 @@ use synod_engine::{Instant, NodeId};
 
 use crate::{Attempt, Holder, Phase, Task};
 
-/// How much longer than expected a task takes before a second copy pays.
+/// The factor by which a task must exceed its expected time to get a backup attempt.
 const SLOW: u32 = 2;
 
-/// A task must have been seen to move this often before its pace is believed: one that first waits, and then reads
-/// all its input at once, says nothing by standing still.
+/// Number of progress increases before a task's rate is trusted. A task may wait and then read all
+/// its input at once, so a lack of progress proves nothing.
 const MOVES: u32 = 3;
 
-/// A worker that was heard.
+/// A known worker.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Member {
     pub(crate) life: u64,
     heard: Instant,
-    /// What it was ordered to do, if that is not over.
+    /// The attempt assigned to the worker, if any.
     pub(crate) at: Option<At>,
-    /// Whether it said last that it has nothing to do.
+    /// Whether the worker last reported that it is idle.
     is_free: bool,
 }
 
-/// An attempt under way.
+/// A running attempt.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct At {
     pub(crate) attempt: Attempt,
     pub(crate) since: Instant,
-    /// Millionths.
+    /// Progress, in millionths.
     pub(crate) done: u32,
     moves: u32,
 }
 
-/// How long the tasks of a phase took so far.
+/// Running-time statistics of a phase's finished tasks.
 #[derive(Clone, Copy, Hash, Debug, Default)]
 struct Pace {
     count: u32,
@@ -61,7 +62,8 @@ impl Crew {
         self.members.iter().map(|(node, member)| (*node, member))
     }
 
-    /// A worker was heard, or must be heard soon since it holds something.
+    /// Adds a worker or resets its timeout. Also used after a restart for workers that hold map
+    /// output.
     pub(crate) fn hear(&mut self, holder: Holder, now: Instant) {
         let Holder { node, life } = holder;
         let new = Member { life, heard: now, at: None, is_free: false };
@@ -72,13 +74,13 @@ impl Crew {
         self.members.remove(&node)
     }
 
-    /// Whoever was not heard for so long.
+    /// A worker that has been silent for longer than `silence`, if any.
     pub(crate) fn silent(&self, now: Instant, silence: Duration) -> Option<NodeId> {
         let mut members = self.iter();
         members.find(|(_, member)| now.since(member.heard) > silence).map(|(node, _)| node)
     }
 
-    /// Nobody could be heard: the coordinator itself stood still.
+    /// Resets all timeouts after the coordinator itself was paused.
     pub(crate) fn excuse(&mut self, now: Instant) {
         self.members.values_mut().for_each(|member| member.heard = now);
     }
@@ -89,7 +91,7 @@ impl Crew {
         }
     }
 
-    /// Somebody who has nothing to do.
+    /// An idle worker, if any.
     pub(crate) fn free(&self) -> Option<NodeId> {
         let mut members = self.iter();
         members.find(|(_, member)| member.is_free && member.at.is_none()).map(|(node, _)| node)
@@ -118,7 +120,7 @@ impl Crew {
         }
     }
 
-    /// Who is at a task.
+    /// The workers that run a task, with their attempts.
     pub(crate) fn at_task(&self, task: Task) -> impl Iterator<Item = (NodeId, &At)> {
         let at = self.iter().filter_map(|(node, member)| Some((node, member.at.as_ref()?)));
         at.filter(move |(_, at)| at.attempt.task == task)
@@ -131,7 +133,7 @@ impl Crew {
         }
     }
 
-    /// A task of this size was done in this time.
+    /// Records the running time and input size of a finished task.
     pub(crate) fn took(&mut self, phase: Phase, took: Duration, bytes: u64) {
         let pace = self.pace(phase);
         pace.count += 1;
@@ -140,7 +142,8 @@ impl Crew {
         pace.bytes += bytes;
     }
 
-    /// The slowest task that would be done sooner if somebody began it anew. `after`: none is called slow before.
+    /// The slowest task that would finish sooner if it were restarted. Only tasks running for at
+    /// least `after` count.
     pub(crate) fn slowest(
         &self,
         now: Instant,
@@ -161,8 +164,8 @@ impl Crew {
 }
 
 impl Pace {
-    /// How long an attempt at a task of this size will still take, or has taken too long, if it is slow; `None` if it
-    /// is not, or nobody can tell.
+    /// For a slow attempt, its estimated remaining time or else its elapsed time. `None` if it is
+    /// not slow, or if no task has finished yet.
     fn lateness(&self, at: &At, elapsed: Duration, bytes: u64) -> Option<Duration> {
         let mean = self.total.checked_div(self.count)?;
         let by_size = self.total.as_nanos() * u128::from(bytes) / u128::from(self.bytes.max(1));

@@ -1,4 +1,4 @@
-//! What must always hold, numbered as in the guide.
+//! The invariant checker, with invariants numbered as in the guide.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;

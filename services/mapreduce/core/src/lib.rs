@@ -1,40 +1,44 @@
 //! MapReduce as a pure state machine: one coordinator, any number of workers, one job.
 //!
-//! A job has map tasks, one for each split of its input, and reduce tasks, one for each partition of what the maps
-//! put out. The coordinator hands them to workers and keeps doing so until each has one result, whatever dies. What
-//! a task does is the driver's: the engine knows its number, its size and who did it.
+//! A job has one map task for each split of its input, and one reduce task for each partition of
+//! the maps' output. The coordinator assigns tasks to workers until each has one result, despite
+//! crashes. The driver runs the tasks: the engine knows only a task's number, its size and its
+//! worker.
 //!
-//! | message | from, to | what it says |
+//! | message | from, to | meaning |
 //! |---|---|---|
-//! | `Report` | worker to coordinator | all that the worker is: free, at an attempt and how far, or done with one and its result. Sent at each change and each heartbeat, until an order takes it |
-//! | `Order::Run` | coordinator to worker | make this attempt |
-//! | `Order::Drop` | coordinator to worker | that attempt is taken, or no longer wanted; be free |
+//! | `Report` | worker to coordinator | the worker's whole state: idle, running an attempt with its progress, or finished with its result. Sent at each change and each heartbeat, until an order acknowledges it |
+//! | `Order::Run` | coordinator to worker | run this attempt |
+//! | `Order::Drop` | coordinator to worker | this attempt is recorded or no longer needed; become idle |
 //! | `Order::Leave` | coordinator to worker | the job is over |
 //!
-//! Reports are states, not events: one that is lost, late or doubled does no harm.
+//! Reports are states, not events, so a lost, late or duplicated one does no harm.
 //!
-//! # What survives the coordinator
+//! # Durable state
 //!
-//! Its records are [`Fact`]s, and [`Tasks`] is what they add up to: which tasks have a result, from which attempt,
-//! and what failed. `Tasks` is deterministic and knows no time, so that a replicated log can carry the same facts.
-//! Who does what right now is forgotten with a coordinator. The next one asks: attempts that still run are adopted.
+//! The coordinator's records are [`Fact`]s, and [`Tasks`] is the state built from them: which tasks
+//! have a result, from which attempt, and what failed. `Tasks` is deterministic and has no clock,
+//! so a replicated log can carry the same facts. The assignment of attempts to workers is lost with
+//! a coordinator. The next one learns it from the reports, and adopts the attempts that still run.
 //!
-//! # What holds
+//! # Invariants
 //!
-//! 1. A task has at most one result at a time. A map's changes only after it was lost, a reduce's never
-//!    ([`invariants`]).
+//! 1. A task has at most one result at a time. A map's result changes only after it was lost, a
+//!    reduce's never ([`invariants`]).
 //! 2. A reduce begins only when every map has a result ([`invariants`]).
-//! 3. A job that is done has each record of its input once in its output (`tests/simulation.rs`). Where map outputs
-//!    [die with their worker](Storage::Own) this takes map functions that say the same each time, as in the paper.
-//! 4. Counters count each task once, however often it ran: they are added up from the results.
-//! 5. A job whose workers live ends (`tests/simulation.rs`).
+//! 3. A finished job has each record of its input once in its output (`tests/simulation.rs`). If
+//!    map outputs [are lost with their worker](Storage::Own), this requires deterministic map
+//!    functions, as in the paper.
+//! 4. Counters count each task once, however often it ran: they are summed from the results.
+//! 5. A job ends if its workers stay alive (`tests/simulation.rs`).
 //!
-//! # Left out
+//! # Not implemented
 //!
-//! Several jobs that share workers: each job has a coordinator of its own, so that one that fails disturbs no other.
-//! Locality: any worker takes any task.
+//! Several jobs that share workers: each job has its own coordinator, so that a failure affects no
+//! other job. Locality: any worker takes any task.
 //!
-//! Paper: J. Dean and S. Ghemawat, *MapReduce: Simplified Data Processing on Large Clusters*, OSDI 2004.
+//! Paper: J. Dean and S. Ghemawat, *MapReduce: Simplified Data Processing on Large Clusters*, OSDI
+//! 2004.
 //!
 //! Read on: [`Tasks`], then `coordinator.rs`.
 

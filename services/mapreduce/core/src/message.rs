@@ -1,6 +1,6 @@
-//! What the coordinator and its workers say to each other, and the names of tasks.
+//! The messages between coordinator and workers, and the ids of tasks.
 //!
-//! Nothing is sent *now*: an order to reduce rests on results, which must be durable first.
+//! No message is sent *now*: an order to reduce depends on results, which must be durable first.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -13,86 +13,87 @@ use synod_engine::Class;
 
 use crate::Holder;
 
-/// What kind of task.
+/// The kind of a task.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Phase {
-    /// Takes a split of the input, puts out a partition for each reduce task.
+    /// Reads a split of the input, and writes a partition for each reduce task.
     Map,
-    /// Takes one partition of every map's output, puts out a part of the result.
+    /// Reads one partition of every map's output, and writes a part of the result.
     Reduce,
 }
 
-/// One task of the job, from 0 on in each phase.
+/// The id of a task.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Task {
-    /// Of which phase.
+    /// The task's phase.
     pub phase: Phase,
-    /// Which one.
+    /// The task's number in its phase, from 0.
     pub number: u32,
 }
 
-/// One try at a task. No two of a job have the same name, whoever coordinated them.
+/// The id of one execution of a task. Unique within a job, across coordinator restarts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Attempt {
-    /// At what.
+    /// The task.
     pub task: Task,
-    /// In which life of the coordinator it was issued, from 1 on.
+    /// The coordinator incarnation that issued the attempt, from 1.
     pub epoch: u32,
-    /// The number of the attempt in that life.
+    /// The attempt's number within that epoch.
     pub nth: u32,
 }
 
-/// How often things happened, by name.
+/// Named event counts.
 pub type Counters = BTreeMap<String, u64>;
 
-/// What an attempt came to.
+/// The result of a successful attempt.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Output {
-    /// Bytes of each part of its output: of a map, one for each reduce task.
+    /// The size of each part of the output, in bytes. A map has one part per reduce task.
     pub sizes: Vec<u64>,
-    /// What it counted.
+    /// The attempt's counters.
     pub counters: Counters,
 }
 
-/// Why an attempt came to nothing.
+/// The reason why an attempt failed.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Failure {
-    /// What the task runs has failed; another try may not.
+    /// The task's code failed. A retry may succeed.
     Task(String),
-    /// No other try would help.
+    /// A failure that no retry can fix.
     Fatal(String),
-    /// The output of this attempt at a map could not be read. It is made again.
+    /// The output of this map attempt could not be read. The map is run again.
     Missing(Attempt),
 }
 
 /// The output of a map, for a reduce task to read.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Source {
-    /// Which attempt made it.
+    /// The attempt that made the output.
     pub attempt: Attempt,
-    /// On which worker it is, if it does not outlive its worker.
+    /// The worker that holds the output, if it does not outlive its worker.
     pub holder: Option<Holder>,
 }
 
-/// What a worker is to do.
+/// An assignment for a worker.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Work {
-    /// The name of the attempt.
+    /// The id of the attempt.
     pub attempt: Attempt,
-    /// How often the task has failed: from the first time on, it pays to find out at which record.
+    /// Number of earlier failures of the task. After the first, it pays to search for the failing
+    /// record.
     pub failures: u32,
     /// Whether the job fails if this attempt does.
     pub is_last: bool,
-    /// What a reduce reads, by the number of the map; empty for a map.
+    /// The inputs of a reduce, by map number. Empty for a map.
     pub sources: Arc<[Source]>,
 }
 
-/// What a worker is at.
+/// The state of a worker.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Doing {
-    /// Nothing.
+    /// The worker is idle.
     Free,
-    /// At this attempt, so many millionths of which are done.
+    /// The worker runs this attempt, with its progress in millionths.
     Running(Attempt, u32),
     /// This attempt is done.
     Done(Attempt, Output),
@@ -100,22 +101,22 @@ pub enum Doing {
     Failed(Attempt, Failure),
 }
 
-/// What the coordinator wants of a worker.
+/// A command from the coordinator to a worker.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Order {
-    /// Make this attempt, if there is none under way.
+    /// Run this attempt, unless one is running.
     Run(Work),
-    /// This attempt is taken, or no longer wanted: be free.
+    /// This attempt is recorded or no longer needed. Become idle.
     Drop(Attempt),
     /// The job is over.
     Leave,
 }
 
-/// The two messages. Each names the life of the worker, drawn when it starts, so that none is taken for that of
-/// another life.
+/// A message between coordinator and worker. Each carries the worker's incarnation, chosen at
+/// random at its start, so that messages from before a restart are recognized.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
-    /// Worker to coordinator: what it is at.
+    /// Worker to coordinator: the worker's state.
     Report(u64, Doing),
     /// Coordinator to worker.
     Order(u64, Order),

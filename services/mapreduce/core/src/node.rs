@@ -11,7 +11,7 @@ use crate::rules::Rules;
 use crate::worker::Worker;
 use crate::{Config, End, Fact, Failure, Holder, Message, Output, Tasks, View, Work};
 
-/// One node of a job.
+/// A coordinator or worker of a job.
 #[derive(Clone, Debug)]
 pub struct Node<R: Rules = Sound> {
     config: Arc<Config<R>>,
@@ -29,28 +29,28 @@ enum Role<R: Rules> {
 pub enum Timer {
     /// A worker reports.
     Beat,
-    /// The coordinator looks who is silent or slow.
+    /// The coordinator checks for silent workers and slow tasks.
     Look,
 }
 
-/// What the local user may say. Nothing is answered.
+/// A request from the local user. Requests get no reply.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Request {
     /// To the coordinator: end the job.
     Cancel,
-    /// To the coordinator: this worker is gone, which the machine knows before silence tells; with a failure, what
-    /// it was at has killed it.
+    /// To the coordinator: this worker has exited, which its host knows before the timeout. A
+    /// failure means that its task killed it.
     Gone(NodeId, Option<Failure>),
-    /// To a worker: so many millionths of its task are done.
+    /// To a worker: the progress of its task, in millionths.
     Progress(u32),
 }
 
-/// What the local user is told.
+/// An event for the local user.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// By the coordinator: the job is over. Told again in each life that begins after the end.
+    /// From the coordinator: the job is over. Repeated after each later restart.
     Ended(End),
-    /// By a worker: it is no longer needed.
+    /// From a worker: it is no longer needed.
     Left,
 }
 
@@ -128,7 +128,7 @@ impl<R: Rules> Engine for Node<R> {
 }
 
 impl<R: Rules> Node<R> {
-    /// What is known for good of the job; `None` of a worker.
+    /// The job's durable state. `None` on a worker.
     #[must_use]
     pub fn tasks(&self) -> Option<&Tasks> {
         match &self.role {

@@ -1,4 +1,4 @@
-//! What a right result rests on, by name: see [`synod_engine::rules!`].
+//! The named safety rules of a job: see [`synod_engine::rules!`].
 
 synod_engine::rules! {
     /// The rules of a job. Each is cited where it is kept.

@@ -1,6 +1,7 @@
-//! What is known for good of a job: the sum of its facts.
+//! The durable state of a job, built from its facts.
 //!
-//! Deterministic and without time: a file carries the facts on one machine, a replicated log could on many.
+//! The state is deterministic and has no clock. A file carries the facts on one machine; a
+//! replicated log could on many.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -15,30 +16,30 @@ use synod_engine::{Corrupt, NodeId, Record};
 
 use crate::{Attempt, Counters, Failure, Output, Phase, Source, Task};
 
-/// One life of a worker, on which the output of a map is.
+/// The worker incarnation that holds a map's output.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Holder {
-    /// Which worker.
+    /// The worker's id.
     pub node: NodeId,
-    /// Which life of it.
+    /// The worker's incarnation.
     pub life: u64,
 }
 
-/// Something that happened and must not be forgotten.
+/// A durable record of the coordinator.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Fact {
     /// A coordinator began; the attempts that it issues have an epoch of their own.
     Begun,
-    /// An attempt has the result of its task.
+    /// An attempt produced the result of its task.
     Done {
-        /// Which one.
+        /// The attempt.
         attempt: Attempt,
-        /// On which worker the output is, if it dies with it.
+        /// The worker that holds the output, if the output is lost with it.
         holder: Option<Holder>,
-        /// What it came to.
+        /// The output's sizes and counters.
         output: Output,
     },
-    /// The output of this attempt at a map is gone.
+    /// The output of this map attempt is lost.
     Lost(Attempt),
     /// An attempt failed.
     Failed(Attempt, Failure),
@@ -46,14 +47,14 @@ pub enum Fact {
     Ended(End),
 }
 
-/// How a job ended.
+/// The way a job ended.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum End {
     /// Every task has its result.
     Done,
-    /// This attempt was one failure too many.
+    /// The job failed because of this attempt.
     Failed(Attempt, Failure),
-    /// Somebody wanted it to end.
+    /// The user cancelled the job.
     Cancelled,
 }
 
@@ -63,7 +64,7 @@ struct Done {
     output: Output,
 }
 
-/// What the facts of a job add up to.
+/// The state built from a job's facts.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Tasks {
     maps: Vec<Option<Done>>,
@@ -76,7 +77,7 @@ pub struct Tasks {
 }
 
 impl Tasks {
-    /// A job of which nothing is done.
+    /// Creates the state of a job with no results.
     #[must_use]
     pub fn new(maps: usize, reduces: u32) -> Self {
         Self {
@@ -90,10 +91,10 @@ impl Tasks {
         }
     }
 
-    /// Takes in a fact.
+    /// Applies a fact.
     ///
     /// # Errors
-    /// [`Corrupt`] if it cannot follow the ones before it; nothing is changed.
+    /// [`Corrupt`] if the fact cannot follow the earlier ones. The state is then unchanged.
     pub fn apply(&mut self, fact: Fact) -> Result<(), Corrupt> {
         match fact {
             Fact::Begun => self.epoch += 1,
@@ -141,25 +142,25 @@ impl Tasks {
         }
     }
 
-    /// How many coordinators began.
+    /// The number of coordinator starts.
     #[must_use]
     pub fn epoch(&self) -> u32 {
         self.epoch
     }
 
-    /// How the job ended, if it did.
+    /// The job's end, if it has ended.
     #[must_use]
     pub fn end(&self) -> Option<&End> {
         self.end.as_ref()
     }
 
-    /// How many tasks a phase has.
+    /// The number of tasks in a phase.
     #[must_use]
     pub fn len(&self, phase: Phase) -> usize {
         self.places(phase).len()
     }
 
-    /// How many tasks of a phase have a result.
+    /// The number of tasks in a phase that have a result.
     #[must_use]
     pub fn done(&self, phase: Phase) -> usize {
         match phase {
@@ -174,7 +175,7 @@ impl Tasks {
         self.done(phase) == self.len(phase)
     }
 
-    /// The result of a task: who made it, and what it came to.
+    /// The result of a task: its source and its output.
     #[must_use]
     pub fn result(&self, task: Task) -> Option<(Source, &Output)> {
         let done = self.places(task.phase).get(task.number as usize)?.as_ref()?;
@@ -192,13 +193,13 @@ impl Tasks {
         places.filter(|(place, _)| place.is_none()).map(move |(_, number)| Task { phase, number })
     }
 
-    /// What the reduces read.
+    /// The map outputs that the reduces read.
     #[must_use]
     pub fn sources(&self) -> Arc<[Source]> {
         self.results(Phase::Map).map(|(source, _)| source).collect()
     }
 
-    /// The size of what a reduce reads, in bytes.
+    /// The input size of a reduce, in bytes.
     #[must_use]
     pub fn partition_bytes(&self, number: u32) -> u64 {
         let sizes = self.results(Phase::Map);
@@ -216,7 +217,7 @@ impl Tasks {
         self.failures.values().flatten()
     }
 
-    /// What all results counted together: each task once, however often it ran.
+    /// The sum of all results' counters. Each task counts once, however often it ran.
     #[must_use]
     pub fn counters(&self) -> Counters {
         let mut sum = Counters::new();

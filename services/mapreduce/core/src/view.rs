@@ -1,4 +1,4 @@
-//! The read-only picture of a node: what progress bars, pages and traces show.
+//! The read-only view of a node, for progress bars, status pages and traces.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -18,34 +18,34 @@ pub enum View {
         maps: Tally,
         /// The reduce tasks.
         reduces: Tally,
-        /// Who is known to live, and at what.
+        /// The live workers and their running attempts.
         workers: Vec<(NodeId, Option<Running>)>,
     },
     /// A worker.
     Worker(Doing),
 }
 
-/// How far a phase is.
+/// The progress of a phase.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Tally {
-    /// How many tasks there are.
+    /// Number of tasks.
     pub tasks: usize,
-    /// How many have a result.
+    /// Number of tasks with a result.
     pub done: usize,
     /// Bytes of input, as far as they are known.
     pub bytes: u64,
-    /// Of these, what is done or read.
+    /// Bytes of input processed so far.
     pub bytes_done: u64,
 }
 
-/// An attempt under way.
+/// A running attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Running {
-    /// Which one.
+    /// The attempt's id.
     pub attempt: Attempt,
-    /// Since when, by the coordinator's clock.
+    /// The start time, by the coordinator's clock.
     pub since: Instant,
-    /// Millionths of it that are done.
+    /// Progress, in millionths.
     pub done: u32,
 }
 

@@ -5,13 +5,13 @@ use synod_engine::{Context, Input, TaskId};
 use crate::rules::Rules;
 use crate::{Config, Doing, Event, Message, Node, Order, Request, Timer};
 
-/// What a worker knows. All of it is lost with it.
+/// A worker's state. It is not durable.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Worker {
-    /// Drawn when it starts.
+    /// The incarnation, chosen at random at the start.
     life: u64,
     pub(crate) doing: Doing,
-    /// How many tasks were started: the name of the current one.
+    /// Number of tasks started, which is also the id of the current one.
     started: u64,
     has_left: bool,
 }
@@ -66,7 +66,7 @@ impl Worker {
         }
     }
 
-    /// Says all that it is, and will again.
+    /// Sends the worker's state, and schedules the next report.
     fn report<R: Rules>(&self, config: &Config<R>, context: Lent<'_, '_, R>) {
         if !self.has_left {
             context.send(config.coordinator, Message::Report(self.life, self.doing.clone()));
@@ -77,7 +77,8 @@ impl Worker {
     fn obey<R: Rules>(&mut self, config: &Config<R>, context: Lent<'_, '_, R>, order: Order) {
         match order {
             Order::Run(work) => {
-                // An order that comes twice finds the worker at it, or done.
+                // Ignore a duplicate order: the worker is then running the attempt or has finished
+                // it.
                 if self.doing == Doing::Free && !self.has_left {
                     self.started += 1;
                     self.doing = Doing::Running(work.attempt, 0);

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use synod_mapreduce::{Code, Emit, Failed, Items, JobError, MapReduce, Order, Spec, Values, run};
 
-/// How often each word occurs.
+/// Counts the occurrences of each word.
 struct Words;
 
 impl MapReduce for Words {

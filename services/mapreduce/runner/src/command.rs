@@ -12,8 +12,8 @@ pub(crate) fn is_plain(command: &str) -> bool {
     !command.contains(is_special)
 }
 
-/// Checks before anything is started that there is such a program. Of what only a shell understands nothing is
-/// known.
+/// Checks that a command's program exists before the job starts. Commands that need a shell are not
+/// checked.
 pub(crate) fn check(command: &str, cwd: &Path, shipped: &Shipped) -> Result<(), JobError> {
     let Some(program) = command.split_whitespace().next() else {
         return Err(JobError::usage("a command is empty"));

@@ -1,11 +1,11 @@
-//! Why a job came to nothing.
+//! The error of a job.
 
 use std::fmt;
 
 /// A job that has no result. Its output folder was not made.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JobError {
-    /// What kind of failure.
+    /// The kind of failure.
     pub kind: Kind,
     what: String,
 }
@@ -13,13 +13,13 @@ pub struct JobError {
 /// Kinds of failure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// What was asked for cannot be done; nothing was started.
+    /// The request is invalid. Nothing was started.
     Usage,
-    /// A task failed too often, or in a way that another try would not mend.
+    /// A task failed too often, or in a way that a retry cannot fix.
     Failed,
-    /// Somebody cancelled it.
+    /// The user cancelled the job.
     Cancelled,
-    /// The machine did not let the coordinator do its work.
+    /// The coordinator hit an operating system error.
     System,
 }
 
@@ -37,7 +37,7 @@ impl JobError {
         move |error| Self::usage(format!("cannot read {}: {error}", path.display()))
     }
 
-    /// Something that the system refused.
+    /// Converts an operating system error, for `map_err`.
     pub(crate) fn system(doing: impl fmt::Display) -> impl FnOnce(std::io::Error) -> Self {
         move |error| Self::new(Kind::System, format!("cannot {doing}: {error}"))
     }

@@ -1,14 +1,14 @@
-//! How tasks say what went wrong: whether another try may help, and whose disk is full.
+//! Converts I/O errors to task failures, and decides whether a retry may help.
 
 use std::io;
 use std::path::Path;
 
 use synod_jobs::Failure;
 
-/// What a task may come to.
+/// The result of a step in a task.
 pub(crate) type Try<T> = Result<T, Failure>;
 
-/// A file that cannot be written. On a full disk no other try would help.
+/// Converts a write error. A full disk is fatal, because no retry would help.
 pub(crate) fn cannot_write(path: &Path) -> impl Fn(io::Error) -> Failure + '_ {
     move |error| match error.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge => {
@@ -37,7 +37,7 @@ pub(crate) fn bad_input(error: &io::Error) -> Failure {
     }
 }
 
-/// A file of ours that does not say what we wrote.
+/// The error for a corrupt intermediate file.
 pub(crate) fn damaged() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "it is damaged")
 }

@@ -22,7 +22,7 @@ use crate::{JobError, Kind};
 const STATUS: &str = "status.json";
 const LOCK: &str = "lock";
 const CANCEL: &str = "cancel";
-/// So many jobs are remembered, and those that can be resumed.
+/// Number of recent jobs that are kept. Older jobs are kept only if they can be resumed.
 const MAX_JOBS: usize = 200;
 /// Maximum time to wait for commands that only test the lock of a job.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,12 +37,12 @@ pub struct Jobs {
 #[derive(Clone, Debug)]
 pub struct Job {
     pub(crate) folder: PathBuf,
-    /// Its number.
+    /// The job's number.
     pub id: String,
 }
 
 impl Default for Jobs {
-    /// Where `SYNOD_JOBS` says, else where the user's state belongs.
+    /// Uses the folder in `SYNOD_JOBS`, or else the user's state directory.
     fn default() -> Self {
         let named =
             |name: &str| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
@@ -67,7 +67,7 @@ impl Jobs {
     /// A folder for a new job.
     pub(crate) fn create(&self) -> Result<Job, JobError> {
         let making = |path: &Path| format!("make the folder {}", path.display());
-        // What jobs print concerns nobody else.
+        // The output of jobs is private to the user.
         let mut private = DirBuilder::new();
         private.recursive(true).mode(0o700);
         private.create(&self.folder).map_err(JobError::system(making(&self.folder)))?;
@@ -156,7 +156,7 @@ impl Job {
         Self { id: id.unwrap_or_default(), folder }
     }
 
-    /// How it is, or how it ended.
+    /// The job's current or final status.
     ///
     /// # Errors
     /// If its folder cannot be read.
@@ -184,7 +184,7 @@ impl Job {
         Ok(status)
     }
 
-    /// Says how it is. Nothing depends on it, so a full disk does not matter here.
+    /// Writes the status file. Errors are ignored, because the result does not depend on it.
     pub(crate) fn tell(&self, status: &Status) {
         let new = self.folder.join("status.new");
         if let Ok(text) = serde_json::to_vec(status) {
@@ -192,7 +192,7 @@ impl Job {
         }
     }
 
-    /// What its attempts printed: name and text, in the order of their names.
+    /// The name and log of each attempt, optionally of one task, sorted by name.
     ///
     /// # Errors
     /// If its folder cannot be read.
@@ -249,7 +249,7 @@ impl Job {
         self.lock()?.ok_or_else(|| JobError::usage(format!("job {} runs already", self.id)))
     }
 
-    /// Ends it, and gives back the room that it takes for what is half done. True if it still ran.
+    /// Cancels the job and frees its intermediate files. Returns true if it was still running.
     ///
     /// # Errors
     /// If it is over already, or its folder cannot be written.
@@ -271,7 +271,7 @@ impl Job {
         Ok(false)
     }
 
-    /// Whether somebody wants it to end; asked once.
+    /// Whether cancellation was requested. Consumes the request.
     pub(crate) fn is_cancelled(&self) -> bool {
         fs::remove_file(self.folder.join(CANCEL)).is_ok()
     }

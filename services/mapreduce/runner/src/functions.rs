@@ -6,7 +6,7 @@ use synod_jobs::{Counters, Failure};
 
 use crate::sort::source::Values;
 
-/// Why user code gives up a record; the task is tried again, and fails if this does not help.
+/// An error from user code. The task is retried, and the job fails if that does not help.
 pub type Failed = Box<dyn std::error::Error + Send + Sync>;
 
 /// A job in Rust. One value is made for each task, so that it may keep what it needs between records.
@@ -34,17 +34,18 @@ pub type Failed = Box<dyn std::error::Error + Send + Sync>;
 /// }
 /// ```
 pub trait MapReduce {
-    /// Takes one record: a line without its end, or a whole file if the job reads
-    /// [whole files](crate::Spec::whole_files).
+    /// Maps one record: a line without its line ending, or a whole file if the job reads [whole
+    /// files](crate::Spec::whole_files).
     ///
     /// # Errors
-    /// What is wrong with the record.
+    /// If the record cannot be processed.
     fn map(&mut self, record: &[u8], out: &mut Emit<'_>) -> Result<(), Failed>;
 
-    /// Takes many lines at once. Does as [`map`](Self::map) with each, unless there is a faster way.
+    /// Maps many lines at once. By default calls [`map`](Self::map) on each; override it if there
+    /// is a faster way.
     ///
     /// # Errors
-    /// What is wrong with a record.
+    /// If a record cannot be processed.
     fn map_lines(&mut self, lines: &[u8], out: &mut Emit<'_>) -> Result<(), Failed> {
         crate::functions::lines(lines).try_for_each(|line| {
             out.begin(line);
@@ -52,10 +53,10 @@ pub trait MapReduce {
         })
     }
 
-    /// Takes a key and all of its values. By default each value is put out with its key.
+    /// Reduces all values of a key. By default emits each value with its key.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// If the values cannot be processed.
     fn reduce(
         &mut self,
         key: &[u8],
@@ -68,25 +69,26 @@ pub trait MapReduce {
         Ok(())
     }
 
-    /// The last record of a map, or the last key of a reduce, was taken.
+    /// Called after the last record of a map or the last key of a reduce.
     ///
     /// # Errors
-    /// What is wrong.
+    /// If the task cannot be completed.
     fn end(&mut self, out: &mut Emit<'_>) -> Result<(), Failed> {
         let _ = out;
         Ok(())
     }
 
-    /// Whether [`combine`](Self::combine) may be called with some of the values of a key, again and again, before the
-    /// rest goes to the reduce: less has to be sorted and written.
+    /// Whether [`combine`](Self::combine) may be called, any number of times, on some of a key's
+    /// values before the reduce. This reduces the data to sort and write.
     fn combines(&self) -> bool {
         false
     }
 
-    /// Makes fewer values of some. By default as [`reduce`](Self::reduce), which fits sums and the like.
+    /// Combines some values of a key into fewer. By default calls [`reduce`](Self::reduce), which
+    /// suits sums and the like.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// If the values cannot be processed.
     fn combine(
         &mut self,
         key: &[u8],
@@ -96,7 +98,7 @@ pub trait MapReduce {
         self.reduce(key, values, out)
     }
 
-    /// Which of so many reduces gets a key. By default its hash decides.
+    /// Chooses the reduce task for a key, below `partitions`. By default uses the key's hash.
     fn partition(&self, key: &[u8], partitions: u32) -> u32 {
         by_hash(key, partitions)
     }
@@ -122,19 +124,19 @@ pub(crate) fn without_cr(line: &[u8]) -> &[u8] {
     line.strip_suffix(b"\r").unwrap_or(line)
 }
 
-/// Where records go.
+/// A destination for records.
 pub(crate) trait Sink {
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), Failure>;
 }
 
-/// What user code puts out, and what it may ask.
+/// The handle through which user code emits records, counts events and gets the current file.
 pub struct Emit<'a> {
     sink: &'a mut dyn Sink,
     counters: &'a mut Counters,
     file: Option<&'a Path>,
-    /// The first failure to write; what comes after it is lost anyway.
+    /// The first write failure. Later records are dropped.
     pub(crate) failure: Option<Failure>,
-    /// The beginning of the current record, for whoever has to name it.
+    /// The first bytes of the current record, for error messages.
     record: [u8; 80],
     record_bytes: usize,
     pub(crate) records: u64,
@@ -156,8 +158,8 @@ impl<'a> Emit<'a> {
         }
     }
 
-    /// Puts out a key and a value. To the output they are written as a line, with a tab between them if the value is
-    /// not empty.
+    /// Emits a key and a value. The output has them as one line, with a tab between them if the
+    /// value is not empty.
     #[inline]
     pub fn emit(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
         if self.failure.is_none()
@@ -167,7 +169,8 @@ impl<'a> Emit<'a> {
         }
     }
 
-    /// Counts something. The job tells the sum, in which each record counts once though tasks may run twice.
+    /// Adds to a named counter. The job reports the sum, in which each record counts once even if
+    /// tasks run twice.
     pub fn count(&mut self, name: &str, by: u64) {
         match self.counters.get_mut(name) {
             Some(count) => *count = count.saturating_add(by),
@@ -194,7 +197,7 @@ impl<'a> Emit<'a> {
         self.record[..shown].copy_from_slice(&record[..shown]);
     }
 
-    /// The current record, as far as it can be shown.
+    /// The start of the current record, quoted for an error message.
     pub(crate) fn record(&self) -> String {
         let shown = &self.record[..self.record_bytes.min(self.record.len())];
         let more = if self.record_bytes > shown.len() { "…" } else { "" };

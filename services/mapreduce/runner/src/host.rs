@@ -1,4 +1,5 @@
-//! Runs a node of a job in real time: gives it inputs, keeps its timers. What else it wants is left to the caller.
+//! Runs a node of a job in real time: feeds it inputs and keeps its timers. The caller handles all
+//! other effects.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -10,7 +11,7 @@ use synod_codec::{decode, encode, frame};
 use synod_engine::{Context, Corrupt, Effect, Engine, Input, Random, Token};
 use synod_jobs::{Config, Fact, Message, Node, Request, Timer, View};
 
-/// No message between a coordinator and a worker is longer.
+/// Maximum size of a message between coordinator and worker.
 const MAX_MESSAGE_BYTES: usize = 256 << 20;
 const MESSAGE: u8 = 1;
 
@@ -31,7 +32,7 @@ impl Host {
         self.node.replay(fact)
     }
 
-    /// How long ago an instant of the node was.
+    /// The time elapsed since an instant on the node's clock.
     pub(crate) fn ago(&self, instant: synod_engine::Instant) -> Duration {
         self.now().since(instant)
     }
@@ -40,7 +41,7 @@ impl Host {
         synod_engine::Instant::START + self.began.elapsed()
     }
 
-    /// Gives the node an input; what it wants besides timers comes back, in order.
+    /// Steps the node. Returns its effects in order, except for timers.
     pub(crate) fn step(&mut self, input: Input<Node>) -> Vec<Effect<Node>> {
         let mut effects = Vec::new();
         let now = self.now();
@@ -63,7 +64,7 @@ impl Host {
         self.step(Input::Request { token: Token(0), request })
     }
 
-    /// A timer whose time has come; it is no longer set.
+    /// Takes a timer that is due.
     pub(crate) fn due(&mut self) -> Option<Timer> {
         let now = Instant::now();
         let due = self.timers.iter().find(|(_, at)| **at <= now).map(|(timer, _)| *timer)?;
@@ -71,7 +72,7 @@ impl Host {
         Some(due)
     }
 
-    /// How long until the next timer, but no longer than this.
+    /// The time until the next timer, capped at `most`.
     pub(crate) fn patience(&self, most: Duration) -> Duration {
         let next = self.timers.values().min();
         next.map_or(most, |at| at.saturating_duration_since(Instant::now()).min(most))
@@ -82,14 +83,14 @@ impl Host {
     }
 }
 
-/// Says something to the other side.
+/// Sends a message to the peer.
 pub(crate) fn say(mut socket: &UnixStream, message: &Message) -> io::Result<()> {
     let mut out = Vec::new();
     frame::write(MESSAGE, 0, &mut out, |out| encode(message, out));
     socket.write_all(&out)
 }
 
-/// Calls `take` with all that the other side says, until it is gone or says what makes no sense.
+/// Calls `take` with each message from the peer, until the socket closes or a message is invalid.
 pub(crate) fn hear(mut socket: &UnixStream, mut take: impl FnMut(Message)) {
     let mut buffer = BytesMut::new();
     let mut chunk = vec![0; 64 << 10];

@@ -1,7 +1,7 @@
-//! A job on one machine: this process coordinates, others work.
+//! A job on one machine: this process coordinates, and child processes work.
 //!
-//! What must not be forgotten is appended to the file of [`records`]; workers are started and watched by [`crew`];
-//! the result is put in its place by [`result`], all of it at once.
+//! Durable state is appended to the file of [`records`]. The pool in [`crew`] starts and watches
+//! the workers. [`result`] publishes the output atomically.
 
 mod crew;
 mod records;
@@ -25,10 +25,10 @@ use crew::{Crew, Heard};
 pub(crate) use records::Records;
 pub(crate) use result::RESULT_FOLDER;
 
-/// How often the status is told.
+/// Interval between status updates.
 const TELL_EVERY: Duration = Duration::from_millis(200);
 
-/// Runs a job that was just planned, or goes on with it. `watch` is told how far it is.
+/// Runs a newly planned job, or resumes it. Reports progress to `watch`.
 pub(crate) fn run(
     job: &Job,
     _lock: std::fs::File,
@@ -36,7 +36,7 @@ pub(crate) fn run(
     watch: &mut dyn FnMut(&Status),
 ) -> Result<Status, JobError> {
     if !plan.scratch.exists() {
-        // What the records tell of is gone.
+        // The task outputs that the records refer to are gone.
         Records::forget(&job.folder)?;
     }
     std::fs::create_dir_all(&plan.scratch)
@@ -152,7 +152,8 @@ impl Local<'_> {
         Ok(())
     }
 
-    /// All workers leave; then the result is put in its place, or what is half done is looked after.
+    /// Stops all workers, and publishes the result if there is one. Intermediate files are kept
+    /// only if the job failed.
     fn finish(&mut self, ended: Result<End, JobError>) -> (Status, Result<(), JobError>) {
         self.crew.dismiss();
         let mut status = self.status();
@@ -228,8 +229,8 @@ impl Local<'_> {
     }
 }
 
-/// How long it will still take at the pace so far. What reduces read is known when the maps are done; until then half
-/// of the bytes are taken for theirs.
+/// Estimates the remaining time in milliseconds from the rate so far. Until the maps are done, the
+/// reduces' input is assumed to be half of the maps' input.
 fn left(status: &Status, elapsed: Duration) -> Option<u64> {
     let Status { maps, reduces, .. } = status;
     let is_mapped = maps.done == maps.tasks;
@@ -248,7 +249,7 @@ fn left(status: &Status, elapsed: Duration) -> Option<u64> {
     u64::try_from(left).ok()
 }
 
-/// What a job does, in a few words.
+/// A short description of a job.
 fn describe(spec: &Spec) -> String {
     match &spec.code {
         Code::Programs { map, reduce: Some(reduce), .. } => format!("{map} | sort | {reduce}"),
@@ -261,7 +262,7 @@ fn describe(spec: &Spec) -> String {
     }
 }
 
-/// Facts that a job which is resumed forgets: that it failed.
+/// Whether a resumed job keeps this fact. It forgets task failures and its end.
 pub(crate) fn is_kept(fact: &Fact) -> bool {
     match fact {
         Fact::Begun | Fact::Done { .. } | Fact::Lost(_) => true,

@@ -1,4 +1,4 @@
-//! The page of a job that runs: how far it is, who works, what failed. On loopback only.
+//! The status page of a running job: progress, workers and failures. Served on loopback only.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
@@ -8,7 +8,7 @@ use tiny_http::{Header, Request, Response, Server};
 use crate::Job;
 use crate::status::{Phase, Status, duration, size};
 
-/// Serves until it is dropped.
+/// The status page's HTTP server, which runs until it is dropped.
 pub(crate) struct Page {
     address: String,
     server: Arc<Server>,
@@ -47,7 +47,7 @@ impl Drop for Page {
 }
 
 fn answer(job: &Job, status: &Status, request: Request) {
-    // A name that somebody else gave this address would let a foreign page read it.
+    // Check the host name, so that a foreign page cannot read this one by DNS rebinding.
     let host = request.headers().iter().find(|header| header.field.equiv("Host"));
     let is_ours = host.is_none_or(|host| {
         let name =
@@ -73,7 +73,7 @@ fn answer(job: &Job, status: &Status, request: Request) {
     };
     let kind = format!("{kind}; charset=utf-8");
     let header = Header::from_bytes("Content-Type", kind).expect("it is plain text");
-    // Whoever asked may have gone.
+    // The client may have disconnected.
     request.respond(Response::from_string(text).with_header(header).with_status_code(code)).ok();
 }
 

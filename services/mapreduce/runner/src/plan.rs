@@ -1,4 +1,4 @@
-//! A job as its workers read it: what is to be done, cut into tasks, and where everything is.
+//! The plan of a job: its specification, its tasks and its paths.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::input::{InputFile, Mode, Reader, Split};
 use crate::{Code, Spec};
 
-/// All that is decided before the first task. Every worker reads it.
+/// Everything that is decided before the first task. Every worker reads it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Plan {
     pub(crate) id: String,
@@ -17,7 +17,7 @@ pub(crate) struct Plan {
     pub(crate) splits: Vec<Split>,
     pub(crate) reduces: u32,
     pub(crate) workers: u32,
-    /// Memory for sorting, of each worker.
+    /// Memory for sorting, per worker.
     pub(crate) worker_bytes: u64,
     /// For a total order: the first key of each partition but the first.
     pub(crate) cuts: Vec<Vec<u8>>,
@@ -27,24 +27,25 @@ pub(crate) struct Plan {
     /// The folder in which programs run, if shipped files make it differ from `cwd`.
     #[serde(default, with = "crate::stored_path")]
     pub(crate) work_folder: Option<PathBuf>,
-    /// What tasks put out, beside the output, until the job is over.
+    /// The folder for task outputs until the job is over, beside the output.
     #[serde(with = "crate::stored_path")]
     pub(crate) scratch: PathBuf,
-    /// The job's folder: its plan, its records, what its tasks printed.
+    /// The job's folder, with its plan, records and task logs.
     #[serde(with = "crate::stored_path")]
     pub(crate) folder: PathBuf,
-    /// The program that works, and its arguments.
+    /// The worker program and its arguments.
     pub(crate) worker: Vec<String>,
-    /// The folders of jobs that the same program ran before, which its workers come to first.
+    /// The folders of the jobs that the same program ran before. Its workers pass through those
+    /// calls first.
     #[serde(with = "crate::stored_path")]
     pub(crate) earlier: Vec<PathBuf>,
 }
 
 impl Plan {
-    /// Where the job says what it is.
+    /// The name of the plan's file in the job's folder.
     pub(crate) const FILE: &'static str = "job.json";
 
-    /// Bytes that a split has, as they are stored.
+    /// The stored size of a split, in bytes.
     pub(crate) fn split_bytes(&self, number: u32) -> u64 {
         self.splits[number as usize].iter().map(|piece| piece.bytes).sum()
     }
@@ -54,22 +55,22 @@ impl Plan {
         Reader::new(&self.files, &self.splits[number as usize], Mode::of(&self.spec), read)
     }
 
-    /// Where an attempt puts its output.
+    /// The path of an attempt's output.
     pub(crate) fn output_of(&self, attempt: synod_jobs::Attempt) -> PathBuf {
         self.scratch.join(attempt.to_string())
     }
 
-    /// Where is kept what an attempt printed.
+    /// The path of an attempt's log.
     pub(crate) fn log_of(&self, attempt: synod_jobs::Attempt) -> PathBuf {
         self.folder.join("tasks").join(format!("{attempt}.log"))
     }
 
-    /// Whether lines are passed on as programs print them.
+    /// Whether the job runs external programs.
     pub(crate) fn has_programs(&self) -> bool {
         matches!(self.spec.code, Code::Programs { .. })
     }
 
-    /// The program of a phase, if it is one.
+    /// The external program of a phase, if it has one.
     pub(crate) fn program(&self, phase: synod_jobs::Phase) -> Option<&str> {
         match (&self.spec.code, phase) {
             (Code::Programs { map, .. }, synod_jobs::Phase::Map) => Some(map),

@@ -1,4 +1,4 @@
-//! From what somebody asks for to a plan: everything that can be wrong is found before anything is started.
+//! Turns a job's specification into a plan, and checks it before anything is started.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
@@ -10,15 +10,15 @@ use crate::plan::Plan;
 use crate::remote::Remote;
 use crate::{Code, Job, JobError, Order, Spec, builtin, command};
 
-/// Memory for sorting of each worker, unless told otherwise.
+/// Default memory for sorting, per worker.
 const WORKER_BYTES: u64 = 128 << 20;
-/// Sorting needs at least so much.
+/// Minimum memory for sorting, per worker.
 const MIN_WORKER_BYTES: u64 = 1 << 20;
-/// To cut a total order into even parts, so many places of the input are looked at.
+/// Number of input samples taken to divide a total order into even partitions.
 const SAMPLES: usize = 64;
 const SAMPLE_BYTES: u64 = 16 << 10;
 
-/// Plans a job; `create` makes its folder once nothing else can be wrong.
+/// Plans a job. `create` makes its folder after all checks have passed.
 pub(crate) fn plan(
     mut spec: Spec,
     worker: Vec<String>,
@@ -34,9 +34,9 @@ pub(crate) fn plan(
     let workers = spec.workers.unwrap_or(cores).max(1);
     let reduces = match spec.code {
         Code::Grep { .. } => 0,
-        // One reduce sees all counts.
+        // A single reduce must see all counts.
         Code::Top(..) => 1,
-        // What is printed is in order.
+        // A single reduce keeps the printed output sorted.
         Code::Count(_) if spec.output.is_none() => 1,
         _ => spec.reduces.unwrap_or(workers),
     };
@@ -113,14 +113,15 @@ fn check(spec: &Spec, cwd: &Path, shipped: &Shipped) -> Result<(), JobError> {
     Ok(())
 }
 
-/// Beside the output, so that it can be moved there at once.
+/// The scratch folder's path. It is beside the output, so that the result can be renamed into
+/// place.
 fn scratch(output: Option<&Path>, cwd: &Path, id: &str) -> Option<PathBuf> {
     let output = cwd.join(output?);
     let name = output.file_name()?.to_string_lossy().into_owned();
     Some(output.with_file_name(format!(".{name}.job-{id}")))
 }
 
-/// Keys that cut the input into even parts, as far as a sample tells.
+/// Estimates from a sample the keys that divide the input into even partitions.
 fn sample(files: &[InputFile], splits: &[Split], order: Order, reduces: u32) -> Vec<Vec<u8>> {
     use std::io::Read;
     let pieces: Vec<_> = splits.iter().flatten().collect();
@@ -129,7 +130,7 @@ fn sample(files: &[InputFile], splits: &[Split], order: Order, reduces: u32) -> 
         let Some(piece) = pieces.get(sample * pieces.len() / SAMPLES) else { break };
         let mut piece = **piece;
         if files[piece.file as usize].is_splittable() && piece.bytes > SAMPLE_BYTES {
-            // Samples of one piece are from different places.
+            // Take samples of the same piece at different offsets.
             let room = piece.bytes - SAMPLE_BYTES;
             piece.offset += room * (sample as u64 * 7 % SAMPLES as u64) / SAMPLES as u64;
             piece.bytes = SAMPLE_BYTES;
@@ -137,7 +138,7 @@ fn sample(files: &[InputFile], splits: &[Split], order: Order, reduces: u32) -> 
         let read = AtomicU64::new(0);
         let mut text = Vec::new();
         let mut reader = Reader::new(files, std::slice::from_ref(&piece), Mode::Lines, &read);
-        // What cannot be read is told by the task that has to.
+        // Ignore read errors here: the map task reports them.
         reader.by_ref().take(SAMPLE_BYTES).read_to_end(&mut text).ok();
         let whole = memchr::memrchr(b'\n', &text).map_or(text.len(), |end| end + 1);
         let lines = crate::functions::lines(&text[..whole]);

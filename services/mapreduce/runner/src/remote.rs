@@ -9,13 +9,14 @@ use synod_files::{Change, Client, Error, File, Layout, Options, Path, Refusal};
 use tokio::runtime::{Builder, Runtime};
 
 const SCHEME: &str = "synod://";
-/// Reads begin small, for those who only look for the end of a line, and double up to a piece.
+/// Size of the first read, small for callers that only look for a line end. Reads double up to
+/// `PIECE_BYTES`.
 const FIRST_READ_BYTES: u64 = 64 << 10;
 const PIECE_BYTES: u64 = 8 << 20;
 
 static RUNTIME: LazyLock<io::Result<Runtime>> =
     LazyLock::new(|| Builder::new_current_thread().enable_all().build());
-/// By address. A client that is kept knows the other nodes when that one dies.
+/// Clients by address. A cached client knows the other nodes if that node dies.
 static CLIENTS: Mutex<BTreeMap<String, Client>> = Mutex::new(BTreeMap::new());
 
 fn wait<T>(request: impl Future<Output = Result<T, Error>>) -> io::Result<T> {
@@ -44,7 +45,8 @@ impl<'a> Remote<'a> {
         Ok((client.clone(), self.path.parse().map_err(io::Error::other)?))
     }
 
-    /// The files at or below it, by name, without what begins with `.` or `_`.
+    /// The files at or below this path, sorted by name. Names that begin with `.` or `_` are
+    /// skipped.
     pub(crate) fn files(&self) -> io::Result<Vec<PathBuf>> {
         let (client, root) = self.resolve()?;
         wait(async {
@@ -83,7 +85,7 @@ impl<'a> Remote<'a> {
         }
     }
 
-    /// Makes a directory of these local files, which appears all at once.
+    /// Uploads local files into a new directory, which appears atomically.
     pub(crate) fn publish(&self, results: &[PathBuf]) -> io::Result<()> {
         let (client, to) = self.resolve()?;
         let draft = to
@@ -120,7 +122,7 @@ fn upload(from: &std::fs::File, to: &File) -> io::Result<()> {
 pub(crate) struct RemoteFile {
     file: File,
     window: io::Cursor<Vec<u8>>,
-    /// Where the window begins in the file.
+    /// The file offset of the window.
     start: u64,
 }
 

@@ -1,4 +1,4 @@
-//! One task of a job alone, for whoever looks for what is wrong with it.
+//! Reruns a single task of a job, for debugging.
 
 use std::path::PathBuf;
 
@@ -10,8 +10,8 @@ use crate::work::{Desk, Progress};
 use crate::{Job, JobError, Kind};
 
 impl Job {
-    /// Has the program of a task, `map-3` for one, do it again: what it puts out goes to standard output, what it
-    /// complains of to standard error. Nothing of the job changes.
+    /// Reruns the program of a task, such as `map-3`. Its output goes to standard output and its
+    /// errors to standard error. The job does not change.
     ///
     /// # Errors
     /// If there is no such task, or it fails.
@@ -44,7 +44,7 @@ impl Job {
 fn parse(name: &str) -> Option<Task> {
     let (phase, number) = name.split_once('-')?;
     let phase = [Phase::Map, Phase::Reduce].into_iter().find(|it| it.to_string() == phase)?;
-    // An attempt is named by its task first.
+    // Also accept an attempt's name, which starts with its task.
     let number = number.split('.').next()?.parse().ok()?;
     Some(Task { phase, number })
 }

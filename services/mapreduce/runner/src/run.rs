@@ -1,4 +1,4 @@
-//! How jobs are started: by a program with functions of its own, or by one that only says what is to be done.
+//! The entry points that start and resume jobs, with or without Rust functions.
 
 use std::cell::RefCell;
 
@@ -8,12 +8,13 @@ use crate::{Job, JobError, Jobs, Spec, State, Status, local, prepare, replan, wo
 
 /// Runs a job of this program's own functions; `make` is called for each task.
 ///
-/// More processes of this program are started, with the same arguments. They come to this call too, and never return
-/// from it: whatever the program does before it, each of them does. A program may run several jobs, one after the
-/// other and by the same thread: in the workers of a later one, the earlier ones return at once what they came to.
+/// The workers are more processes of this program, with the same arguments. They reach this call
+/// too and never return from it, so each repeats whatever the program does before it. A program may
+/// run several jobs in sequence on the same thread: in the workers of a later job, the earlier
+/// calls return their status at once.
 ///
 /// # Errors
-/// Why there is no result.
+/// If the job is invalid, fails or is cancelled.
 pub fn run(spec: Spec, make: impl Fn() -> Box<dyn MapReduce> + Sync) -> Result<Status, JobError> {
     let program = std::env::current_exe().map_err(JobError::system("find this program"))?;
     let program = program.to_string_lossy().into_owned();
@@ -33,33 +34,33 @@ thread_local! {
 /// Starts jobs whose workers are another program, or this one with other arguments.
 #[derive(Clone, Debug)]
 pub struct Launch {
-    /// Where the jobs have their folders.
+    /// The folder that holds the jobs.
     pub jobs: Jobs,
-    /// A program and its arguments that comes to [`Launch::serve`], or to the same
+    /// The worker program and its arguments. It must call [`Launch::serve`], or reach the same
     /// [`run_functions`](Launch::run_functions).
     pub worker: Vec<String>,
 }
 
 impl Launch {
-    /// What a worker does: tasks, until its coordinator has no more.
+    /// Runs this process as a worker until its coordinator has no more tasks.
     pub fn serve() -> ! {
         worker::serve(None)
     }
 
-    /// Runs a job to its end. `watch` is told how far it is, some times each second.
+    /// Runs a job to its end. Reports progress to `watch` several times per second.
     ///
     /// # Errors
-    /// Why there is no result.
+    /// If the job is invalid, fails or is cancelled.
     pub fn run(&self, spec: Spec, watch: &mut dyn FnMut(&Status)) -> Result<Status, JobError> {
         let plan = prepare::plan(spec, self.worker.clone(), Vec::new(), || self.jobs.create());
         let (job, plan) = plan?;
         local::run(&job, job.lock_or_refuse()?, &plan, watch)
     }
 
-    /// As [`run`](fn@run), and tells `watch` how far it is.
+    /// Like [`run`](fn@run), but reports progress to `watch`.
     ///
     /// # Errors
-    /// Why there is no result.
+    /// If the job is invalid, fails or is cancelled.
     pub fn run_functions(
         &self,
         spec: Spec,
@@ -81,11 +82,11 @@ impl Launch {
         local::run(&job, job.lock_or_refuse()?, &plan, watch)
     }
 
-    /// Goes on with a job that was interrupted or has failed. The result is that of the input as it is now:
+    /// Resumes a job that was interrupted or has failed. The result reflects the current input:
     /// finished tasks are kept unless their input has changed.
     ///
     /// # Errors
-    /// Why there is no result.
+    /// If the job cannot be resumed, fails or is cancelled.
     pub fn resume(&self, job: &Job, watch: &mut dyn FnMut(&Status)) -> Result<Status, JobError> {
         if job.status()?.state == State::Done {
             return Err(JobError::usage(format!("job {} is done", job.id)));

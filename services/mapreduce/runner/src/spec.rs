@@ -1,4 +1,4 @@
-//! What a job is: everything that its workers must know, as data.
+//! The specification of a job, as serializable data for its workers.
 
 use std::path::PathBuf;
 
@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::hadoop::keys::KeyOptions;
 
-/// A job to be done. Begin with [`Spec::new`] and change what differs.
+/// The specification of a job. Start from [`Spec::new`] and change the fields that differ.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Spec {
-    /// What is done with the input.
+    /// The processing to apply to the input.
     pub code: Code,
     /// Files, folders and patterns; `synod://HOST:PORT/PATH` is a file or directory of synod's file system.
     pub inputs: Vec<String>,
@@ -20,12 +20,12 @@ pub struct Spec {
     /// A folder that does not exist yet, here or in synod's file system. With none, the result goes to standard output.
     #[serde(default, with = "crate::stored_path")]
     pub output: Option<PathBuf>,
-    /// How many reduce tasks, and so files of output; by default as many as workers. With 0, what the maps put out is
-    /// the result.
+    /// Number of reduce tasks, and so of output files. The default is the number of workers. With
+    /// 0, the maps' output is the result.
     pub reduces: Option<u32>,
-    /// How many processes work at a time; by default one for each core.
+    /// Number of worker processes. The default is one per core.
     pub workers: Option<u32>,
-    /// How much memory all workers together take for sorting, in bytes; by default 128 MiB for each.
+    /// Total memory for sorting across all workers. The default is 128 MiB per worker.
     pub memory_bytes: Option<u64>,
     /// Large files are cut into pieces of this size.
     pub split_bytes: u64,
@@ -33,19 +33,19 @@ pub struct Spec {
     pub whole_files: bool,
     /// The job fails when one task has failed this often.
     pub max_attempts: u32,
-    /// How many records that crash a task may be left out in each.
+    /// Maximum number of failing records that each task may skip.
     pub skip_records: u64,
-    /// Whether slow tasks get a second copy.
+    /// Whether slow tasks get a backup attempt.
     pub backups: bool,
-    /// Whether it is right that the maps put out nothing.
+    /// Whether empty map output is accepted.
     pub may_be_empty: bool,
     /// Added to the environment of programs.
     pub env: Vec<(String, String)>,
-    /// What separates the key from the value in lines of programs.
+    /// The separator between key and value in the lines of programs.
     pub separator: u8,
-    /// How many fields are the key of a line that a mapper prints.
+    /// Number of fields that form the key of a mapper's line.
     pub key_fields: u32,
-    /// How many of these decide which reduce gets it; by default all.
+    /// Number of key fields that choose the reduce task. The default is all.
     pub partition_fields: Option<u32>,
     /// Files that programs find in their working folder, each as `PATH` or `PATH#NAME`.
     #[serde(default)]
@@ -57,60 +57,62 @@ pub struct Spec {
     pub(crate) keys: KeyOptions,
 }
 
-/// What is done with the input.
+/// The processing that a job applies to its input.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Code {
-    /// Any programs: lines come in by standard input and go out by standard output, a key and a tab before the value.
+    /// External programs, which read lines on standard input and print lines of a key, a tab and a
+    /// value.
     Programs {
-        /// Gets lines of the input.
+        /// The command that reads the input's lines.
         map: String,
-        /// Gets what a map task put out, sorted, before it is written.
+        /// The command that reads a map task's sorted output before it is written.
         combine: Option<String>,
-        /// Gets lines sorted by their key; without it, the sorted lines are the result.
+        /// The command that reads the lines sorted by key. Without it, the sorted lines are the
+        /// result.
         reduce: Option<String>,
     },
     /// The [`MapReduce`](crate::MapReduce) of the program that runs the job.
     Functions,
-    /// How often each item occurs.
+    /// Counts the occurrences of each item.
     Count(Items),
-    /// The items that occur most often, at most so many.
+    /// Finds the most frequent items, at most this many.
     Top(Items, usize),
-    /// All lines in order.
+    /// Sorts all lines.
     Sort(Order),
-    /// The lines in which a pattern is found, or is not.
+    /// Selects the lines that match a pattern, or those that do not.
     Grep {
         /// A regular expression.
         pattern: String,
-        /// Whether lines without it are wanted.
+        /// Whether to select the lines that do not match.
         is_inverted: bool,
     },
 }
 
-/// What is counted.
+/// The items that a job counts.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Items {
-    /// All that is between white space.
+    /// Words separated by white space.
     Words,
     /// Whole lines.
     Lines,
-    /// One field of each line, from 1 on, between white space or this byte.
+    /// A field of each line, numbered from 1. Fields are separated by this byte, or by white space.
     Field(u32, Option<u8>),
-    /// The first group of a regular expression, or all that matches it, as often as it does.
+    /// Each match of a regular expression, or its first group if it has one.
     Matches(String),
 }
 
-/// How lines are sorted. All bytes count as they are.
+/// The sort order of lines. Text is compared byte by byte.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Order {
-    /// By this field, from 1 on, then by the whole line.
+    /// Sort by this field, numbered from 1, and then by the whole line.
     pub field: Option<u32>,
-    /// What is between fields, if not white space.
+    /// The field separator. `None` means white space.
     pub separator: Option<u8>,
-    /// By the number that it begins with.
+    /// Whether to sort by the leading number.
     pub is_numeric: bool,
-    /// The last first.
+    /// Whether to sort in descending order.
     pub is_reversed: bool,
-    /// Of equal lines only one.
+    /// Whether to keep only one of equal lines.
     pub is_unique: bool,
 }
 

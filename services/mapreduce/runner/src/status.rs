@@ -1,4 +1,4 @@
-//! How far a job is, for people and programs.
+//! The status of a job, as data and as text.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,95 +12,95 @@ pub const WARNING: &str = "warning: ";
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Status {
-    /// Its name for `synod job status` and the like.
+    /// The job's id, as used by `synod job status` and similar commands.
     pub id: String,
-    /// What it does, in a few words.
+    /// A short description of the job.
     pub what: String,
-    /// Whether it runs, and how it ended.
+    /// Whether the job runs, or how it ended.
     pub state: State,
     /// The map tasks.
     pub maps: Phase,
     /// The reduce tasks.
     pub reduces: Phase,
-    /// What the workers are at.
+    /// The workers and their attempts.
     pub workers: Vec<Worker>,
-    /// The last failures of tasks, the newest last.
+    /// The failed attempts, grouped by task.
     pub failures: Vec<Failed>,
-    /// What its tasks counted, each once.
+    /// The sums of the tasks' counters. Each task counts once.
     pub counters: BTreeMap<String, u64>,
-    /// When it began, in seconds since 1970.
+    /// The start time, in seconds since 1970.
     pub began_s: u64,
-    /// For how long it has run, without the times when nobody coordinated it.
+    /// The running time, excluding periods without a coordinator.
     pub elapsed_ms: u64,
-    /// How long it will still take, if that can be told.
+    /// The estimated remaining time, if known.
     pub left_ms: Option<u64>,
-    /// Its page, as long as it runs.
+    /// The URL of the status page, while the job runs.
     pub page: Option<String>,
-    /// Where the result is, or will be.
+    /// The path of the result.
     #[serde(default, with = "crate::stored_path")]
     pub output: Option<PathBuf>,
     /// Bytes of the result.
     pub output_bytes: u64,
 }
 
-/// Whether a job runs.
+/// The state of a job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
-    /// It runs.
+    /// The job is running.
     #[default]
     Running,
-    /// Its coordinator is gone; it can be resumed.
+    /// The coordinator is gone. The job can be resumed.
     Interrupted,
-    /// Its result is whole.
+    /// The result is complete.
     Done,
-    /// It failed; it can be resumed.
+    /// The job failed. It can be resumed.
     Failed,
-    /// Somebody cancelled it.
+    /// The user cancelled the job.
     Cancelled,
 }
 
-/// How far a phase is.
+/// The progress of a phase.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Phase {
-    /// How many tasks it has.
+    /// Number of tasks.
     pub tasks: u64,
-    /// How many are done.
+    /// Number of finished tasks.
     pub done: u64,
     /// Bytes of its input, as far as they are known.
     pub bytes: u64,
-    /// Of these, what was read.
+    /// Bytes of input read so far.
     pub bytes_done: u64,
 }
 
 /// A worker.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Worker {
-    /// Its number.
+    /// The worker's number.
     pub number: u64,
-    /// Its process.
+    /// The worker's process id.
     pub pid: u32,
-    /// The attempt that it makes.
+    /// The running attempt, if any.
     pub attempt: Option<String>,
-    /// Hundredths of it that are done.
+    /// The attempt's progress, in percent.
     pub percent: u32,
-    /// For how long it has been at it.
+    /// The attempt's running time.
     pub elapsed_ms: u64,
-    /// Whether somebody else makes the same, since it is slow.
+    /// Whether the task is slow and has a backup attempt.
     pub is_slow: bool,
 }
 
 /// A task that failed.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Failed {
-    /// Which attempt.
+    /// The name of the attempt.
     pub attempt: String,
-    /// Why, with the last lines that it printed.
+    /// The reason, with the last lines that the attempt printed.
     pub why: String,
 }
 
 impl Phase {
-    /// Hundredths that are done.
+    /// The phase's progress, in percent.
     #[must_use]
     pub fn percent(&self) -> u64 {
         match (self.tasks, self.done) {
@@ -111,7 +111,7 @@ impl Phase {
 }
 
 impl Status {
-    /// The first line that says how far it is: what a progress bar shows.
+    /// A one-line summary of the progress, for a progress bar.
     #[must_use]
     pub fn line(&self) -> String {
         let phase = |name: &str, phase: &Phase| {
@@ -128,7 +128,7 @@ impl Status {
     }
 }
 
-/// A time as people say it.
+/// Formats a duration for display.
 #[must_use]
 pub fn duration(ms: u64) -> String {
     match ms / 1_000 {
@@ -139,7 +139,7 @@ pub fn duration(ms: u64) -> String {
     }
 }
 
-/// A size as people say it.
+/// Formats a size for display.
 #[must_use]
 pub fn size(bytes: u64) -> String {
     let units = ["B", "KiB", "MiB", "GiB", "TiB"];

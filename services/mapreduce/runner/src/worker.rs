@@ -1,5 +1,5 @@
-//! A worker: a process that does one task at a time, as its coordinator says over the socket that is its standard
-//! input. It ends when the coordinator does.
+//! The worker process, which runs one task at a time. It receives orders over the socket on its
+//! standard input, and ends when the coordinator does.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -19,7 +19,7 @@ use crate::host::{Host, hear, say};
 use crate::plan::Plan;
 use crate::work::{Desk, Maker, Progress};
 
-/// In the environment of a worker: the folder of its job, and its number.
+/// The environment variable with a worker's job folder. `NUMBER` has the worker's number.
 pub(crate) const FOLDER: &str = "SYNOD_JOB_FOLDER";
 pub(crate) const NUMBER: &str = "SYNOD_JOB_WORKER";
 
@@ -31,7 +31,7 @@ enum Heard {
     Alone,
 }
 
-/// The plan of the job that this process was started to work for, if it was.
+/// The plan of this worker's job, or `None` if this process is not a worker.
 pub(crate) fn plan() -> Option<Result<Plan, JobError>> {
     std::env::var_os(FOLDER).map(|folder| Plan::read(Path::new(&folder)))
 }
@@ -41,7 +41,7 @@ pub(crate) fn serve(maker: Option<&Maker<'_>>) -> ! {
     match prepare() {
         Ok((plan, node, socket)) => work(&plan, node, &socket, maker),
         Err(what) => {
-            // Whoever reads may have gone.
+            // The reader may have closed standard error.
             writeln!(io::stderr(), "a worker cannot begin: {what}").ok();
             std::process::exit(2)
         }
@@ -85,7 +85,7 @@ fn make(
     maker: Option<&Maker<'_>>,
     progress: &Progress,
 ) -> Result<Output, Failure> {
-    // What functions print belongs to their task.
+    // Redirect the output of Rust functions to their task's log.
     let log = plan.log_of(work.attempt);
     if plan.program(work.attempt.task.phase).is_none()
         && let Ok(log) = File::create(&log)
@@ -97,7 +97,8 @@ fn make(
     Desk { plan, work, maker, progress, log }.make()
 }
 
-/// The loop of a worker. It leaves by the way of the process: a thread that works cannot be stopped.
+/// The main loop of a worker. It ends by exiting the process, because a running task thread cannot
+/// be stopped.
 fn attend(
     mut host: Host,
     socket: &UnixStream,
@@ -146,7 +147,7 @@ fn leave(signal: Signal) -> ! {
     std::process::exit(0);
 }
 
-/// Different in each process.
+/// A random seed that differs between processes.
 pub(crate) fn seed() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::SystemTime::UNIX_EPOCH);
     let now = now.map_or(0, |now| now.as_nanos() as u64);

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use synod_mapreduce::{Code, Emit, Failed, Jobs, Kind, Launch, MapReduce, Spec, Status, Values};
 
-/// Counts words. It fails at some lines, if it is told to.
+/// Counts words, and panics on lines that match `is_bad`.
 struct Words {
     is_bad: fn(&[u8]) -> bool,
 }
@@ -47,12 +47,12 @@ struct Story<'a> {
 }
 
 impl Story<'_> {
-    /// Where its files are: the same in all of its processes.
+    /// The job's folder, which is the same in all of its processes.
     fn place(&self) -> PathBuf {
         Path::new(env!("CARGO_TARGET_TMPDIR")).join(self.test)
     }
 
-    /// Runs the job; in a worker, works.
+    /// Runs the job, or serves as its worker in a worker process.
     fn run(&self) -> Result<Status, (Kind, String)> {
         let place = self.place();
         let (input, output) = (place.join("input"), place.join("output"));
@@ -73,7 +73,7 @@ impl Story<'_> {
         done.map_err(|error| (error.kind, error.to_string()))
     }
 
-    /// The counts that it wrote.
+    /// The counts in the job's output.
     fn counts(&self) -> BTreeMap<String, u64> {
         let parts = fs::read_dir(self.place().join("output")).unwrap();
         let parts = parts.map(|part| fs::read_to_string(part.unwrap().path()).unwrap());

@@ -1,5 +1,5 @@
-//! What workers work on in the simulator: maps that deal records out to partitions, reduces that gather them, and a
-//! shared place that remembers who made what.
+//! The simulated workload: maps that distribute records to partitions, reduces that gather them,
+//! and shared storage that records each attempt's output.
 
 #![allow(unreachable_pub, reason = "a module of a test")]
 
@@ -24,14 +24,14 @@ type Item = (u32, u64);
 const COORDINATOR: NodeId = NodeId(1);
 const ITEMS: u64 = 7;
 
-/// Everything on disks, and how tasks are.
+/// The simulated storage, and the behavior of tasks.
 #[derive(Debug)]
 pub struct Place {
     reduces: u32,
     storage: Storage,
-    /// Whether maps deal their records out anew each time.
+    /// Whether maps are nondeterministic, and partition their records differently on each attempt.
     is_moody: bool,
-    /// Of a million tasks, how many fail, and how many take many times as long.
+    /// Tasks per million that fail. `slow_ppm` is the share that takes many times as long.
     fail_ppm: u32,
     slow_ppm: u32,
     /// The outputs of maps: where each is, and its partitions.
@@ -39,7 +39,7 @@ pub struct Place {
     reduced: BTreeMap<Attempt, Vec<Item>>,
 }
 
-/// A machine: what it holds goes with it, unless all share it.
+/// A simulated machine. Its map outputs are lost with it, unless storage is shared.
 pub struct Machine {
     node: NodeId,
     place: Rc<RefCell<Place>>,
@@ -128,11 +128,11 @@ impl<R: Rules> App<Node<R>> for Machine {
     fn call(&mut self, _: &mut Desk<'_, Node<R>, Self>, _: Caller, (): ()) {}
 }
 
-/// Looks at what the job came to.
+/// The checker of a job's result.
 pub struct Judge {
     place: Rc<RefCell<Place>>,
     maps: u32,
-    /// The results that count, and what they counted.
+    /// The attempts that produced the final results, and the job's counters.
     results: Option<(Vec<Attempt>, Counters)>,
 }
 

@@ -1,4 +1,4 @@
-//! How often each item occurs: counted in memory by each map, so that little has to be sorted.
+//! The count and top jobs. Each map counts in memory, so that little has to be sorted.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -15,8 +15,8 @@ pub(super) struct Count {
     table: Table,
     warnings: Warnings,
     max_bytes: usize,
-    /// If only the most frequent are wanted: how many, and the best so far. Of equally frequent ones the first in
-    /// order are wanted.
+    /// For a top job, the number of items wanted; `best` holds the leaders so far. Ties go to the
+    /// item that sorts first.
     most: Option<usize>,
     best: BinaryHeap<Reverse<(u64, Reverse<Vec<u8>>)>>,
 }

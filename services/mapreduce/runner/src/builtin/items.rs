@@ -1,4 +1,4 @@
-//! Finds what is to be counted in lines.
+//! Extracts the items to count from lines.
 
 use super::known_good;
 use super::pattern::Pattern;
@@ -48,7 +48,7 @@ const fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t'..=b'\r')
 }
 
-/// Whether each byte is white space, to be looked up.
+/// A lookup table of the white space bytes.
 static SPACE: [bool; 256] = {
     let mut table = [false; 256];
     let mut byte = 0;
@@ -70,8 +70,8 @@ fn words(text: &[u8], mut take: impl FnMut(&[u8])) {
     }
 }
 
-/// Where the next white space is, from `at` on. Eight bytes are looked at together: white space is among those that
-/// are not above the space.
+/// The offset of the next white space from `at` on. Scans eight bytes at a time for bytes up to the
+/// space character, which include all white space.
 #[inline]
 fn space_after(text: &[u8], mut at: usize) -> usize {
     const ONES: u64 = u64::MAX / 255;

@@ -12,7 +12,8 @@ use self::pattern::Pattern;
 use crate::functions::MapReduce;
 use crate::{Code, JobError};
 
-/// The code of a built-in job for one task, which may take so much memory; `None` if it is not built in.
+/// Creates a built-in job's code for one task, limited to `max_bytes` of memory. `None` if the job
+/// is not built in.
 pub(crate) fn make(code: &Code, max_bytes: usize) -> Option<Box<dyn MapReduce>> {
     Some(match code {
         Code::Programs { .. } | Code::Functions => return None,
@@ -25,7 +26,7 @@ pub(crate) fn make(code: &Code, max_bytes: usize) -> Option<Box<dyn MapReduce>> 
     })
 }
 
-/// Checks what a user wrote.
+/// Checks the user's pattern and field numbers.
 pub(crate) fn check(code: &Code) -> Result<(), JobError> {
     let pattern = match code {
         Code::Grep { pattern, .. }

@@ -1,7 +1,8 @@
-//! Counts by item, in memory.
+//! An in-memory hash table of counts by item.
 //!
-//! Most items are words of up to 15 bytes. These are kept as two numbers beside their count, so that one look into
-//! memory tells all: a table of hundreds of thousands of words is larger than the caches, and waits for memory most of the time.
+//! Most items are words of up to 15 bytes. These are stored inline as two numbers beside their
+//! count, so that a lookup takes one memory access. A table of hundreds of thousands of words
+//! exceeds the caches, so memory latency dominates.
 
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
@@ -9,13 +10,13 @@ use synod_codec::hash;
 
 use crate::functions::Emit;
 
-/// Items of at most so many bytes are short.
+/// Maximum length of an item that is stored inline, in bytes.
 const SHORT: usize = 15;
 const FIRST_SLOTS: usize = 1 << 12;
 
 #[derive(Default)]
 pub(super) struct Table {
-    /// A power of two of them; of those that are taken, no two have the same item.
+    /// The open-addressing table of short items. Its length is a power of two.
     slots: Vec<Slot>,
     taken: usize,
     long: HashTable<Long>,
@@ -23,7 +24,7 @@ pub(super) struct Table {
     bytes: Vec<u8>,
 }
 
-/// A short item and how often it occurred; none if that is 0.
+/// A short item and its count. A count of 0 marks a free slot.
 #[derive(Clone, Copy, Default)]
 struct Slot {
     item: Packed,
@@ -84,7 +85,7 @@ impl Table {
         self.slots.len() * size_of::<Slot>() + long
     }
 
-    /// Puts out all counts.
+    /// Emits all counts and empties the table.
     pub(super) fn empty(&mut self, out: &mut Emit<'_>) {
         let mut digits = String::new();
         let mut put = |item: &[u8], count: u64| {
@@ -104,7 +105,7 @@ impl Table {
     }
 }
 
-/// The slot of an item, or the one where it belongs. Half of the slots are free.
+/// Finds an item's slot, or the free slot for it. At least half of the slots are free.
 #[inline]
 fn find(slots: &mut [Slot], item: Packed) -> &mut Slot {
     let last = slots.len() - 1;
@@ -141,7 +142,7 @@ impl Packed {
 
     #[inline]
     fn hash(self) -> u64 {
-        // Two numbers without a pattern: the digits of pi.
+        // Arbitrary constants: the digits of pi.
         let one = self.0 ^ 0x243f_6a88_85a3_08d3;
         let other = self.1 ^ 0x1319_8a2e_0370_7345;
         let product = u128::from(one) * u128::from(other);

@@ -1,4 +1,4 @@
-//! What built-in jobs make of lines.
+//! Tests of the built-in jobs.
 
 use synod_jobs::{Counters, Failure};
 

@@ -1,4 +1,4 @@
-//! The processes that work: started until there are enough, buried when they die.
+//! The pool of worker processes. Dead workers are reaped and replaced.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,11 +21,11 @@ use crate::work::timeout;
 use crate::worker::{FOLDER, NUMBER};
 use crate::{JobError, Kind};
 
-/// A worker that takes no order for so long is dead.
+/// Write timeout for an order. A worker that exceeds it is killed.
 const SAY_WITHIN: Duration = Duration::from_secs(5);
-/// A worker that the coordinator does not know by then is dead, or was given up.
+/// The age after which a worker that the coordinator does not list is killed.
 const SILENCE: Duration = Duration::from_secs(11);
-/// After so many workers that ended before they said a word, it makes no sense to start more.
+/// Number of consecutive workers that may exit before their first message. The job then fails.
 const MAX_STILLBORN: u32 = 3;
 
 pub(super) enum Heard {
@@ -53,13 +53,13 @@ impl<'a> Crew<'a> {
         Self { plan, tell, hands: BTreeMap::new(), started: 0, stillborn: 0 }
     }
 
-    /// Starts workers until there are as many as there should be.
+    /// Starts workers until the pool has its target size.
     pub(super) fn fill(&mut self, host: &Host) -> Result<(), JobError> {
         let missing = host.node.tasks().map_or(0, |tasks| {
             let phases = [synod_jobs::Phase::Map, synod_jobs::Phase::Reduce];
             phases.map(|phase| tasks.len(phase) - tasks.done(phase)).into_iter().max().unwrap_or(0)
         });
-        // One more than there are tasks left, for a copy of a slow one.
+        // Allow one more worker than there are tasks left, for a backup attempt.
         let wanted = (self.plan.workers as usize).min(missing + 1);
         while self.hands.len() < wanted {
             if self.stillborn >= MAX_STILLBORN {
@@ -89,7 +89,7 @@ impl<'a> Crew<'a> {
         let mut command = Command::new(program);
         command.args(arguments).env(FOLDER, &self.plan.folder).env(NUMBER, node.0.to_string());
         command.stdin(Stdio::from(OwnedFd::from(theirs))).stdout(Stdio::null()).stderr(log);
-        // Its programs are in its group, and end with it.
+        // The worker's programs share its process group, and are killed with it.
         command.process_group(0).current_dir(&self.plan.cwd);
         let child = command.spawn().map_err(JobError::system(starting()))?;
         let socket = Arc::new(ours);
@@ -103,7 +103,7 @@ impl<'a> Crew<'a> {
         Ok(())
     }
 
-    /// A worker has said something.
+    /// Records that a worker has sent a message.
     pub(super) fn began(&mut self, node: NodeId) {
         if let Some(hand) = self.hands.get_mut(&node) {
             hand.has_begun = true;
@@ -115,12 +115,13 @@ impl<'a> Crew<'a> {
         if let Some(hand) = self.hands.get(&node)
             && say(&hand.socket, message).is_err()
         {
-            // Its end is heard by whoever listens to it.
+            // The worker's reader thread then reports its exit.
             hand.end();
         }
     }
 
-    /// A worker is gone: what it was doing has killed it, unless somebody else did.
+    /// Reaps a worker. Returns a task failure, unless the worker exited cleanly or was killed from
+    /// outside.
     pub(super) fn bury(&mut self, node: NodeId, host: &Host) -> Option<Failure> {
         let mut hand = self.hands.remove(&node)?;
         hand.end();
@@ -149,7 +150,7 @@ impl<'a> Crew<'a> {
         }))
     }
 
-    /// Ends workers that the coordinator has given up: they hold memory, and perhaps a processor.
+    /// Kills the workers that the coordinator has given up, to free their memory and CPU.
     pub(super) fn end_the_silent(&mut self, host: &Host) {
         let View::Job { workers, .. } = host.view() else { return };
         let is_known = |node: NodeId| workers.iter().any(|(known, _)| *known == node);
@@ -164,7 +165,7 @@ impl<'a> Crew<'a> {
         self.hands.get(&node).map_or(0, |hand| hand.child.id())
     }
 
-    /// The job is over: everybody was told to leave. Whoever is still at something is ended.
+    /// Kills and reaps all workers at the end of the job.
     pub(super) fn dismiss(&mut self) {
         for hand in self.hands.values_mut() {
             hand.end();
@@ -175,7 +176,8 @@ impl<'a> Crew<'a> {
 }
 
 impl Hand {
-    /// Ends the process and the programs that it runs. Not waited for yet, its number is still its own.
+    /// Kills the worker's process group. The child is not reaped yet, so its pid cannot have been
+    /// reused.
     fn end(&self) {
         if let Some(group) = Pid::from_raw(self.child.id() as i32) {
             kill_process_group(group, Signal::KILL).ok();
@@ -183,7 +185,7 @@ impl Hand {
     }
 }
 
-/// Whether somebody sends this signal, rather than the process earning it.
+/// Whether this signal is normally sent by another process, rather than caused by a fault.
 fn is_outside(signal: i32) -> bool {
     [Signal::KILL, Signal::TERM, Signal::INT, Signal::HUP].iter().any(|it| it.as_raw() == signal)
 }

@@ -23,7 +23,7 @@ pub(crate) struct Records {
 }
 
 impl Records {
-    /// The job begins anew.
+    /// Removes the records, so that the job starts from the beginning.
     pub(super) fn forget(folder: &Path) -> Result<(), JobError> {
         let path = folder.join(FILE);
         match std::fs::remove_file(&path) {
@@ -34,7 +34,8 @@ impl Records {
         }
     }
 
-    /// Reads what an earlier coordinator wrote, as far as it is whole; it comes back as it is written.
+    /// Replays an earlier coordinator's records, up to the first incomplete one. Returns the kept
+    /// records, encoded.
     pub(crate) fn read(
         folder: &Path,
         mut replay: impl FnMut(Fact) -> Result<(), Corrupt>,
@@ -73,7 +74,7 @@ impl Records {
         written.map_err(JobError::system(format!("write {}", path.display())))
     }
 
-    /// Reads them, and goes on from there.
+    /// Replays the records and opens the file for appending.
     pub(super) fn open(
         folder: &Path,
         replay: impl FnMut(Fact) -> Result<(), Corrupt>,

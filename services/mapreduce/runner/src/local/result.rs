@@ -1,4 +1,4 @@
-//! The end of a job: its result appears all at once, or it is told why there is none.
+//! The end of a job: publishes its result atomically, or reports why there is none.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -16,7 +16,7 @@ use crate::{JobError, Kind};
 /// The folder in the scratch folder where the result is put together.
 pub(crate) const RESULT_FOLDER: &str = "result";
 
-/// Puts the results of the last phase in their place; how many bytes they are.
+/// Publishes the outputs of the last phase. Returns their size in bytes.
 pub(super) fn publish(plan: &Plan, host: &Host) -> Result<u64, JobError> {
     let tasks = host.node.tasks().expect("this node coordinates");
     let phase = if plan.reduces == 0 { Phase::Map } else { Phase::Reduce };
@@ -49,14 +49,14 @@ pub(super) fn publish(plan: &Plan, host: &Host) -> Result<u64, JobError> {
     }
     let whole = plan.scratch.join(RESULT_FOLDER);
     if output.exists() && !whole.exists() && !results.iter().any(|path| path.exists()) {
-        // An earlier coordinator had just put it there.
+        // An earlier coordinator has already published the result.
         return Ok(bytes);
     }
     fs::create_dir_all(&whole).map_err(JobError::system(placing()))?;
     for (from, number) in results.iter().zip(0..) {
         let to = whole.join(format!("mr-out-{number}"));
         match fs::rename(from, &to) {
-            // An earlier coordinator came so far.
+            // An earlier coordinator has already moved this file.
             Err(error) if error.kind() == ErrorKind::NotFound && to.exists() => {}
             moved => moved.map_err(JobError::system(placing()))?,
         }
@@ -65,10 +65,10 @@ pub(super) fn publish(plan: &Plan, host: &Host) -> Result<u64, JobError> {
     Ok(bytes)
 }
 
-/// Moves a folder to where nothing is.
+/// Renames a folder, and fails if the target exists.
 fn place(from: &Path, to: &Path) -> io::Result<()> {
     match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
-        // Not every file system knows how to leave alone what is there.
+        // Not every file system supports `NOREPLACE`.
         Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOSYS) if !to.exists() => {
             fs::rename(from, to)
         }
@@ -92,7 +92,7 @@ fn print(path: &Path, ends_line: bool, out: &mut impl Write) -> Result<bool, Job
     }
 }
 
-/// Says what failed, and how to try that task alone.
+/// Builds the error of a failed job, with advice on how to rerun the task alone.
 pub(super) fn failed(plan: &Plan, attempt: Attempt, failure: &Failure) -> JobError {
     let Plan { id, .. } = plan;
     let task = attempt.task;

@@ -1,7 +1,7 @@
-//! Many sorted runs, read as one.
+//! Merges many sorted runs into one stream.
 //!
-//! A tree of losers: each new record meets only those that lost on its way up, so log2 k comparisons for k runs. Equal
-//! keys come in the order of their runs, so that the same input gives the same output whoever worked.
+//! A loser tree needs log2 k comparisons per record for k runs. Equal keys come in the order of
+//! their runs, so that the same input gives the same output on any worker.
 
 use std::cmp::Ordering;
 
@@ -11,10 +11,11 @@ use super::prefix;
 use super::run::Cursor;
 use super::source::Source;
 
-/// Nobody yet: beats everyone, and is gone once all have played.
+/// The initial value of the tree's slots. It wins every comparison, and is gone once all runs have
+/// entered.
 const NOBODY: u32 = u32::MAX;
 
-/// What becomes of a run that cannot be read: its number, and why.
+/// Converts a run's index and read error to a failure.
 pub(crate) type Unreadable<'a> = Box<dyn Fn(usize, &std::io::Error) -> Failure + Send + 'a>;
 
 /// All records of many runs, in order.

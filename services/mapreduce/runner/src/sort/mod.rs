@@ -1,4 +1,4 @@
-//! Sorting what does not fit into memory, and reading it back in order.
+//! External sorting: sorts more records than fit in memory, and reads them back in order.
 //!
 //! ```text
 //!   emit ─▶ Sorter ── full? ─▶ run ─┐
@@ -7,8 +7,8 @@
 //!   a reduce task: that partition of every file ─▶ Merge ─▶ groups of equal keys
 //! ```
 //!
-//! [`sorter`] gathers records in memory, [`run`] is the file that they are written to, [`merge`] reads many runs as
-//! one, [`source`] is what all of them look like to whoever reads in order.
+//! [`sorter`] gathers records in memory, [`run`] is their file format, [`merge`] reads many runs as
+//! one, and [`source`] is the common interface for reading in order.
 
 pub(crate) mod key;
 pub(crate) mod merge;

@@ -23,20 +23,20 @@ use synod_jobs::Failure;
 use super::source::Source;
 use crate::failure::{cannot_write, damaged};
 
-/// A block is full from here on.
+/// The size at which a block is ended.
 pub(crate) const BLOCK_BYTES: usize = 64 << 10;
 const HEADER_BYTES: usize = 16;
 /// A file is written in pieces of this size.
 const PIECE_BYTES: usize = 512 << 10;
-/// After a block that did not shrink, so many are stored as they are.
+/// Number of blocks stored uncompressed after a block that did not shrink.
 const INCOMPRESSIBLE: u32 = 15;
 
-/// Where a partition is.
+/// The byte range of a partition in its file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Part {
     pub(crate) begin: u64,
     pub(crate) end: u64,
-    /// Before compression.
+    /// The size before compression.
     pub(crate) bytes: u64,
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct Writer {
     written: u64,
     block: Vec<u8>,
     parts: Vec<Part>,
-    /// So many blocks are not worth compressing.
+    /// Number of further blocks to store uncompressed.
     plain: u32,
 }
 
@@ -112,7 +112,7 @@ impl Writer {
         Ok(())
     }
 
-    /// What comes next is of the next partition.
+    /// Ends the current partition and begins the next.
     pub(crate) fn end_part(&mut self) -> Result<(), Failure> {
         self.end_block()?;
         let end = self.written + self.out.len() as u64;
@@ -123,7 +123,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Ends the file. Every partition was ended.
+    /// Writes the index and ends the file. Every partition must have been ended.
     pub(crate) fn finish(mut self) -> Result<Run, Failure> {
         self.parts.pop();
         let index = self.written + self.out.len() as u64;
@@ -148,7 +148,7 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// Reads the index of the run at `path`, which has so many partitions.
+    /// Reads the index of the run at `path`, which has `partitions` partitions.
     pub(crate) fn open(path: &Path, partitions: usize) -> io::Result<Self> {
         let file = File::open(path)?;
         let length = file.metadata()?.len();
@@ -186,11 +186,12 @@ pub(crate) struct Cursor {
     end: u64,
     stored: Vec<u8>,
     block: Vec<u8>,
-    /// Where the next record begins in the block, and where the current key and value do.
+    /// The offset of the next record in the block. `key` and `value` are the offsets of the current
+    /// record's parts.
     next: usize,
     key: usize,
     value: usize,
-    /// Bytes that were read, before compression, if somebody counts them.
+    /// An optional counter of the uncompressed bytes read.
     read: Option<Arc<AtomicU64>>,
 }
 
@@ -201,7 +202,7 @@ impl Cursor {
         Self { file, at: begin, end, stored, block, next: 0, key: 0, value: 0, read: None }
     }
 
-    /// Adds to this what it reads, before compression.
+    /// Makes the cursor add the uncompressed bytes that it reads to `read`.
     pub(crate) fn counting(self, read: Arc<AtomicU64>) -> Self {
         Self { read: Some(read), ..self }
     }
@@ -238,7 +239,7 @@ impl Cursor {
         self.at += HEADER_BYTES as u64;
         let length = number(&header) as u32 as usize;
         let stored = (number(&header) >> 32) as usize;
-        // LZ4 shrinks by no more than this.
+        // LZ4 compresses by a factor of at most 256.
         let is_possible = stored as u64 <= self.end - self.at && length / 256 <= stored;
         if !is_possible || length == 0 {
             return Err(damaged());
@@ -265,7 +266,7 @@ impl Cursor {
     }
 }
 
-/// One run alone, as a source; what it reads has just been written here.
+/// A single run as a source. The run was just written by this task.
 impl Source for Cursor {
     fn advance(&mut self) -> Result<bool, Failure> {
         Self::advance(self).map_err(|error| Failure::Task(format!("a sorted run: {error}")))

@@ -12,19 +12,19 @@ use super::run::{BLOCK_BYTES, Cursor, Run, Writer};
 use super::source::{Source, Values, by_key};
 use crate::failure::{Try, cannot_write};
 
-/// What becomes of all values of a key before they leave the map: fewer of them, as a rule.
+/// A combiner: processes a key's values before they leave the map, usually into fewer.
 pub(crate) type Combine<'a> = dyn FnMut(&[u8], &mut Values<'_>, &mut Writer) -> Try<()> + 'a;
 
 /// Bytes before each record in memory: the length of its value.
 const HEADER_BYTES: usize = 4;
-/// Bytes that a record costs besides, with room to grow.
+/// The index memory per record, including spare capacity.
 const ENTRY_BYTES: usize = 24;
-/// No run takes part in a merge with less.
+/// Minimum memory per run in a merge.
 const CURSOR_BYTES: usize = 3 * BLOCK_BYTES;
-/// Files that one process has open at a time.
+/// Maximum number of files that a process has open at a time.
 const MAX_OPEN: usize = 400;
 
-/// Where a record is, and the beginning of its key.
+/// A record's offset, key length and key prefix.
 #[derive(Clone, Copy)]
 struct Entry {
     prefix: u64,
@@ -58,7 +58,8 @@ pub(crate) struct Sorter<'a> {
 }
 
 impl<'a> Sorter<'a> {
-    /// Will write the run at `path`, with so many partitions. Other files beside it are gone in the end.
+    /// Creates a sorter that writes a run with `partitions` partitions at `path`. Its temporary
+    /// files beside it are removed at the end.
     pub(crate) fn new(
         path: &Path,
         partitions: usize,
@@ -98,14 +99,15 @@ impl<'a> Sorter<'a> {
             let run = self.write(&path)?;
             self.runs.push(run);
         }
-        // A record that is larger than all memory allowed is taken alone, up to what a file can say of it.
+        // A record larger than the memory limit is accepted alone, up to the limit of the file
+        // format.
         let fits = needed < u32::MAX as usize / 2;
         let what =
             || Failure::Fatal(format!("a record of {needed} bytes, where 2 GiB are possible"));
         if fits { Ok(()) } else { Err(what()) }
     }
 
-    /// Sorts what is in memory and writes it.
+    /// Sorts the records in memory and writes them as a run.
     fn write(&mut self, path: &Path) -> Try<Run> {
         let mut writer = Writer::create(path)?;
         let bytes = &self.bytes;
@@ -142,7 +144,7 @@ impl<'a> Sorter<'a> {
         writer.finish()
     }
 
-    /// The one run with everything.
+    /// Writes the final run with all records.
     pub(crate) fn finish(mut self) -> Try<Run> {
         let path = self.path.clone();
         if self.runs.is_empty() {
@@ -157,7 +159,8 @@ impl<'a> Sorter<'a> {
     }
 }
 
-/// Merges runs of our own into one at `path`, in as many steps as memory asks for; they are gone in the end.
+/// Merges temporary runs into one at `path`, in as many passes as the memory limit requires, and
+/// removes them.
 fn merge_runs(
     mut runs: Vec<Run>,
     path: &Path,
@@ -174,7 +177,7 @@ fn merge_runs(
     };
     let mut merged = 0;
     while runs.len() > at_once {
-        // Neighbours, so that equal keys stay in the order of the input.
+        // Merge adjacent runs, so that equal keys stay in input order.
         let next = runs.chunks(at_once).map(|some| {
             merged += 1;
             merge(some, &beside(path, &format!("merge{merged}")))
@@ -184,7 +187,7 @@ fn merge_runs(
     merge(&runs, path)
 }
 
-/// A file of this name more, for what is not the whole yet.
+/// The path of a temporary file: `path` with the suffix `more`.
 pub(crate) fn beside(path: &Path, more: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".");
@@ -192,7 +195,7 @@ pub(crate) fn beside(path: &Path, more: &str) -> PathBuf {
     name.into()
 }
 
-/// How many runs can be merged at once within this memory.
+/// The number of runs that can be merged at once within `max_bytes`.
 pub(crate) fn at_once(max_bytes: usize) -> usize {
     (max_bytes / CURSOR_BYTES).clamp(2, MAX_OPEN)
 }

@@ -2,13 +2,13 @@
 
 use synod_jobs::Failure;
 
-/// Sorted records, one at a time. Which one is current is said by [`advance`](Self::advance).
+/// A cursor over sorted records. [`advance`](Self::advance) selects the current one.
 pub(crate) trait Source {
-    /// Goes to the next record, at first to the first; false if there is none.
+    /// Moves to the next record, or to the first on the first call. Returns false at the end.
     fn advance(&mut self) -> Result<bool, Failure>;
     /// The key of the current record.
     fn key(&self) -> &[u8];
-    /// Its value.
+    /// The value of the current record.
     fn value(&self) -> &[u8];
 }
 
@@ -22,11 +22,11 @@ pub struct Values<'a> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// The current record is of this key and was not given yet.
+    /// The current record has this key and was not returned yet.
     Ready,
-    /// It was given.
+    /// The current record was returned.
     Given,
-    /// The current record, if there is one, is of another key.
+    /// The key's values have ended. The flag is whether a record of another key follows.
     Over(bool),
 }
 

@@ -42,7 +42,7 @@ impl Lines {
         Ok(())
     }
 
-    /// How many bytes were written.
+    /// Flushes the file. Returns the number of bytes written.
     pub(super) fn finish(mut self) -> Try<u64> {
         self.flush()?;
         Ok(self.written)

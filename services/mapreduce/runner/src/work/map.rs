@@ -15,7 +15,7 @@ use crate::sort::run::{Run, Writer};
 use crate::sort::sorter::{Combine, Sorter};
 use crate::sort::source::Values;
 
-/// No line may be longer.
+/// Maximum length of a line.
 pub(super) const MAX_LINE_BYTES: usize = 64 << 20;
 
 pub(super) fn run(desk: &Desk<'_>) -> Try<Output> {
@@ -46,10 +46,10 @@ pub(super) fn sizes(run: &Run) -> Vec<u64> {
     run.parts.iter().map(|part| part.bytes).collect()
 }
 
-/// What a function does with the values of a key before they leave the map.
+/// Wraps the user's `combine` function as a combiner for the sorter.
 fn combine_with<'a>(mut code: Box<dyn MapReduce + 'a>) -> Box<Combine<'a>> {
     Box::new(move |key: &[u8], values: &mut Values<'_>, writer: &mut Writer| {
-        // What is counted here would be counted again.
+        // Discard the combiner's counters, which would count records twice.
         let mut counters = Counters::new();
         let mut out = Emit::new(writer, &mut counters);
         code.combine(key, values, &mut out).map_err(|error| Failure::Task(error.to_string()))?;
@@ -63,7 +63,7 @@ impl Sink for Writer {
     }
 }
 
-/// Deals records out to partitions.
+/// Distributes records to partitions.
 struct Dealer<'a> {
     sorter: Sorter<'a>,
     code: Box<dyn MapReduce>,
@@ -86,7 +86,7 @@ impl Sink for Dealer<'_> {
     }
 }
 
-/// Has the code take the whole split.
+/// Runs the map function over the whole split.
 fn read_all(desk: &Desk<'_>, sink: &mut dyn Sink, counters: &mut Counters) -> Try<()> {
     let plan = desk.plan;
     let mut reader = plan.reader(desk.work.attempt.task.number, &desk.progress.read);
@@ -121,7 +121,7 @@ fn read_all(desk: &Desk<'_>, sink: &mut dyn Sink, counters: &mut Counters) -> Tr
     out.failure.take().map_or(Ok(()), Err)
 }
 
-/// Has the code take these lines, but for those that it fails at, if some may be left out.
+/// Maps these lines, skipping those that fail as far as the job allows.
 fn take_lines<'a>(
     desk: &Desk<'_>,
     code: &mut dyn MapReduce,

@@ -13,7 +13,7 @@ use crate::sort::run::{Cursor, Run, Writer};
 use crate::sort::sorter::{at_once, beside};
 use crate::sort::source::Source;
 
-/// A sorted run of this partition, and the map that made it, if it is not one of our own.
+/// A sorted run of this partition, and the map attempt that made it. Intermediate merges have none.
 struct Part {
     run: Run,
     number: usize,
@@ -56,7 +56,7 @@ pub(super) fn open(desk: &Desk<'_>) -> Try<Merge<'static>> {
         parts = merged;
     }
     let merge = merge(&parts, &progress.read)?;
-    // They stay readable as long as they are open.
+    // Removed files stay readable while they are open.
     let old = parts.iter().filter(|part| part.made_by.is_none()).map(|part| &part.run.path);
     old.into_iter().try_for_each(|path| fs::remove_file(path).map_err(cannot_write(path)))?;
     Ok(merge)

@@ -1,7 +1,7 @@
-//! What a worker does with one task.
+//! The execution of one task in a worker.
 //!
-//! [`map`] reads a split and writes a sorted run, [`reduce`] merges its partition of all runs and writes a part of the
-//! result, [`program`] has a program do either.
+//! [`map`] reads a split and writes a sorted run. [`reduce`] merges its partition of all runs and
+//! writes a part of the result. [`program`] runs an external program for either.
 
 mod lines;
 mod map;
@@ -27,18 +27,18 @@ use crate::plan::Plan;
 /// Makes the code of a task.
 pub(crate) type Maker<'a> = dyn Fn() -> Box<dyn MapReduce> + Sync + 'a;
 
-/// One attempt, and how far it is.
+/// The context of a running attempt.
 pub(crate) struct Desk<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) work: &'a Work,
-    /// The functions of the program that works, if the job is made of them.
+    /// The factory of the user's Rust functions, if the job has them.
     pub(crate) maker: Option<&'a Maker<'a>>,
     pub(crate) progress: &'a Progress,
-    /// Where is kept what a program complains of.
+    /// The path of the log for a program's standard error.
     pub(crate) log: PathBuf,
 }
 
-/// Bytes of the input that were read, of so many.
+/// An attempt's progress: input bytes read, out of a total.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     pub(crate) read: Arc<AtomicU64>,
@@ -50,13 +50,13 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Nothing of the next task is done.
+    /// Resets the progress for a new task.
     pub(crate) fn begin(&self) {
         self.read.store(0, Ordering::Relaxed);
         self.total.store(0, Ordering::Relaxed);
     }
 
-    /// The same task is done once more.
+    /// Resets the progress for a rerun of the same task.
     pub(crate) fn begin_again(&self) {
         self.read.store(0, Ordering::Relaxed);
     }
@@ -74,7 +74,7 @@ impl Progress {
         result
     }
 
-    /// Millionths that are done; the last is kept for the end.
+    /// The progress in millionths, capped just below completion.
     pub(crate) fn millionths(&self) -> u32 {
         let total = u128::from(self.total.load(Ordering::Relaxed).max(1));
         let read = u128::from(self.read.load(Ordering::Relaxed));
@@ -83,7 +83,7 @@ impl Progress {
 }
 
 impl Desk<'_> {
-    /// Makes the attempt.
+    /// Runs the attempt.
     pub(crate) fn make(&self) -> Try<Output> {
         timeout::supervise(self, || match self.work.attempt.task.phase {
             Phase::Map => map::run(self),
@@ -91,24 +91,25 @@ impl Desk<'_> {
         })
     }
 
-    /// Has a program do the task; what it puts out goes to standard output.
+    /// Runs the task's program with its output on standard output.
     pub(crate) fn show(&self, command: &str) -> Try<()> {
         program::show(self, command)
     }
 
-    /// Leaves out the record at which functions have just failed, if the job allows another one.
+    /// Skips the record at which a function has just failed, if the job allows another skip.
     fn may_leave_out(&self, out: &mut Emit<'_>, failure: &Failure) -> bool {
         let may = matches!(failure, Failure::Task(_)) && out.left_out < self.plan.spec.skip_records;
         if may {
             out.left_out += 1;
             out.count("records left out", 1);
-            // Standard error is the log of the task; a full disk takes the line, not the task.
+            // Standard error is the task's log. A full disk loses the line but does not fail the
+            // task.
             writeln!(io::stderr(), "left out: {failure}").ok();
         }
         may
     }
 
-    /// New code for this task.
+    /// Creates a new instance of the job's code.
     fn code(&self) -> Box<dyn MapReduce> {
         let built_in = builtin::make(&self.plan.spec.code, self.memory() / 4);
         let own = || self.maker.map(|make| make());

@@ -1,5 +1,5 @@
-//! A task that is done by a program, as with Hadoop Streaming: lines come in by standard input and go out by standard
-//! output; standard error is kept, but for `reporter:` lines.
+//! Tasks run by an external program, as with Hadoop Streaming. Lines go to its standard input and
+//! come from its standard output. Standard error is logged, except for `reporter:` lines.
 
 mod hunt;
 mod listen;
@@ -30,11 +30,11 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// Whether a program took all of its input.
 enum Fed {
     All,
-    /// It stopped reading after so many bytes.
+    /// The program stopped reading after this many bytes.
     Part(u64),
 }
 
-/// What a program came to.
+/// The result of running a program.
 struct Ran<T> {
     taken: T,
     counters: Counters,
@@ -60,7 +60,7 @@ fn run<T>(
         });
         let taken = take(output);
         if taken.is_err() {
-            // What it still has to say is not wanted; it may have ended by itself.
+            // The program's remaining output is not needed. It may have exited already.
             child.kill().ok();
         }
         let status = child.wait();
@@ -116,7 +116,7 @@ fn start(desk: &Desk<'_>, command: &str, stdout: Stdio) -> Try<Child> {
         path.push(":.");
         program.env("PATH", path);
     }
-    // As Hadoop names them, for programs that ask.
+    // Set the environment variables that Hadoop sets.
     program.env("mapreduce_job_id", &plan.id);
     program.env("mapreduce_task_id", task.to_string());
     program.env("mapreduce_task_attempt_id", work.attempt.to_string());
@@ -143,14 +143,14 @@ fn feed(desk: &Desk<'_>, out: &mut dyn Write, ration: Option<&Ration<'_>>) -> Tr
     }
 }
 
-/// What is offered to a program, which may stop reading.
+/// A writer to a program that may stop reading.
 struct Offer<'a> {
     out: &'a mut dyn Write,
     offered: u64,
 }
 
 impl Offer<'_> {
-    /// False if it has stopped.
+    /// Writes bytes. Returns false if the program has stopped reading.
     fn offer(&mut self, bytes: &[u8]) -> Try<bool> {
         match self.out.write_all(bytes) {
             Ok(()) => {
@@ -163,7 +163,7 @@ impl Offer<'_> {
     }
 }
 
-/// The lines of a split.
+/// Feeds a program the lines of a split.
 fn feed_split(desk: &Desk<'_>, out: &mut Offer<'_>, ration: Option<&Ration<'_>>) -> Try<Fed> {
     let mut reader = desk.plan.reader(desk.work.attempt.task.number, &desk.progress.read);
     let mut buffer = vec![0; CHUNK_BYTES];
@@ -185,7 +185,7 @@ fn feed_split(desk: &Desk<'_>, out: &mut Offer<'_>, ration: Option<&Ration<'_>>)
     }
 }
 
-/// Sorted records as lines.
+/// Feeds a program sorted records as lines.
 fn feed_sorted(
     spec: &Spec,
     source: &mut dyn Source,
@@ -222,7 +222,7 @@ fn feed_sorted(
     Ok(Fed::All)
 }
 
-/// A map task: the program gets the lines of the split, its own are sorted.
+/// Runs a map task: the program reads the split's lines, and its output is sorted.
 pub(super) fn map(desk: &Desk<'_>, command: &str, path: &Path) -> Try<Output> {
     hunt::or_without(desk, command, |ration| {
         if desk.plan.reduces == 0 {
@@ -280,7 +280,7 @@ fn take_lines(
     }
 }
 
-/// Has a program make fewer lines of the sorted output of a map, before it is written for good.
+/// Runs a combiner program over a map's sorted output, and writes the final run.
 fn combine(desk: &Desk<'_>, command: &str, run: &Run, path: &Path) -> Try<(Run, Counters)> {
     let feed = |stdin: &mut ChildStdin| {
         for part in 0..run.parts.len() {
@@ -299,12 +299,12 @@ fn combine(desk: &Desk<'_>, command: &str, run: &Run, path: &Path) -> Try<(Run, 
     Ok((ran.taken, ran.counters))
 }
 
-/// A reduce task: the program gets sorted lines, its own are the result.
+/// Runs a reduce task: the program reads sorted lines, and its output is the result.
 pub(super) fn reduce(desk: &Desk<'_>, command: &str, path: &Path) -> Try<Output> {
     hunt::or_without(desk, command, |ration| straight_to_file(desk, command, path, ration))
 }
 
-/// Has a program do the task, and print what it puts out.
+/// Runs the task's program with its output on standard output.
 pub(super) fn show(desk: &Desk<'_>, command: &str) -> Try<()> {
     let feed = |stdin: &mut ChildStdin| feed(desk, stdin, None);
     run(desk, command, Stdio::inherit(), feed, |_| Ok(())).map(drop)
@@ -328,7 +328,7 @@ fn straight_to_file(
     let feed = |stdin: &mut ChildStdin| feed(desk, stdin, ration);
     let ran = run(desk, command, file.into(), feed, |_| Ok(()));
     let ran = ran.map_err(|failure| match failure {
-        // The program has met a full disk, and may have no words for it.
+        // The program hit a full disk, and may not have reported that.
         Failure::Task(what) if has_no_room(&ours) => {
             Failure::Fatal(format!("no room to write {}: {what}", path.display()))
         }

@@ -2,7 +2,7 @@
 
 use std::io::{self, ErrorKind, Read};
 
-/// So much is read at a time, at most.
+/// Minimum free space for each read.
 const CHUNK_BYTES: usize = 512 << 10;
 
 #[derive(Default)]
@@ -12,7 +12,7 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// Reads on; how much was read.
+    /// Reads more bytes into the buffer. Returns their number.
     pub(super) fn read(&mut self, from: &mut dyn Read) -> io::Result<usize> {
         if self.bytes.len() < self.filled + CHUNK_BYTES {
             self.bytes.resize(self.filled * 2 + CHUNK_BYTES, 0);
@@ -28,18 +28,18 @@ impl Window {
         }
     }
 
-    /// What was read and not taken yet.
+    /// The bytes read and not yet consumed.
     pub(super) fn text(&self) -> &[u8] {
         &self.bytes[..self.filled]
     }
 
-    /// How long the whole lines are together, if `new` bytes are new.
+    /// The total length of the complete lines, if the last `new` bytes contain a line end.
     pub(super) fn whole_lines(&self, new: usize) -> Option<usize> {
         let begin = self.filled - new;
         memchr::memrchr(b'\n', &self.text()[begin..]).map(|end| begin + end + 1)
     }
 
-    /// The first bytes were taken.
+    /// Consumes the first `bytes` bytes.
     pub(super) fn take(&mut self, bytes: usize) {
         self.bytes.copy_within(bytes..self.filled, 0);
         self.filled -= bytes;

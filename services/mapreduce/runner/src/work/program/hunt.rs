@@ -14,7 +14,8 @@ use super::{feed, run};
 use crate::failure::Try;
 use crate::work::Desk;
 
-/// The records that a program gets: lines of a map, keys with their values of a reduce, from 0 on.
+/// A selection of the records that a program gets, numbered from 0: lines for a map, keys with
+/// their values for a reduce.
 pub(super) struct Ration<'a> {
     range: Range<u64>,
     without: &'a BTreeSet<u64>,
@@ -25,15 +26,15 @@ impl Ration<'_> {
         self.range.contains(&record) && !self.without.contains(&record)
     }
 
-    /// Offers those parts of a text that are wanted; `line` is the number of the line that it begins in. False once
-    /// nobody takes them.
+    /// Passes the selected parts of `text` to `offer`. `line` is the number of the line in which
+    /// the text begins. Returns false once the program stops reading.
     pub(super) fn lines(
         &self,
         text: &[u8],
         line: &mut u64,
         mut offer: impl FnMut(&[u8]) -> Try<bool>,
     ) -> Try<bool> {
-        // Neighbours go together.
+        // Adjacent selected lines are written together.
         let (mut begin, mut at) = (0, 0);
         while at < text.len() {
             let end = memchr::memchr(b'\n', &text[at..]).map_or(text.len(), |end| at + end + 1);
@@ -50,8 +51,8 @@ impl Ration<'_> {
     }
 }
 
-/// Makes an attempt. If a program fails, and will not be tried again or may leave records out, looks for the record at
-/// which it does; goes on without it if it may.
+/// Runs an attempt. If the program fails on the last attempt, or may skip records, searches for the
+/// failing record. Continues without that record if skipping is allowed.
 pub(super) fn or_without(
     desk: &Desk<'_>,
     command: &str,
@@ -84,7 +85,7 @@ pub(super) fn or_without(
             return Err(Failure::Task(what));
         }
         let log = std::fs::File::options().create(true).append(true).open(&desk.log);
-        // What is left out is counted in any case.
+        // A skipped record is counted even if the log cannot be written.
         log.and_then(|mut log| writeln!(log, "left out record {}: {text}", record + 1)).ok();
         without.insert(record);
     }
@@ -92,7 +93,7 @@ pub(super) fn or_without(
 
 /// The first record that makes the program fail alone.
 fn find(desk: &Desk<'_>, command: &str, without: &BTreeSet<u64>) -> Try<Option<u64>> {
-    // What it complains of meanwhile was heard before.
+    // Discard the program's errors during the search. They are already logged.
     let log = "/dev/null".into();
     let Desk { plan, work, maker, progress, .. } = *desk;
     let quiet = Desk { plan, work, maker, progress, log };
@@ -105,7 +106,7 @@ fn find(desk: &Desk<'_>, command: &str, without: &BTreeSet<u64>) -> Try<Option<u
             Err(failure @ Failure::Missing(_)) => Err(failure),
         }
     };
-    // What comes before `good` does not fail; up to `bad` something does.
+    // Records before `good` pass. The search widens until `good..bad` fails, then bisects.
     let (mut good, mut bad) = (0, 1);
     while !fails(good..bad)? {
         if is_over(desk, bad)? {
@@ -128,7 +129,7 @@ fn is_over(desk: &Desk<'_>, record: u64) -> Try<bool> {
     Ok(counted.bytes == 0)
 }
 
-/// A record as far as it can be shown.
+/// The start of a record, quoted for a message.
 fn shown(desk: &Desk<'_>, record: u64) -> Try<String> {
     let mut counted = Counted { bytes: 0, first: Vec::new() };
     let ration = Ration { range: record..record + 1, without: &BTreeSet::new() };
@@ -145,7 +146,7 @@ fn shown(desk: &Desk<'_>, record: u64) -> Try<String> {
     Ok(format!("{:?}{more}{file}", text.trim_end_matches('\n')))
 }
 
-/// Takes everything, and keeps the beginning.
+/// A writer that counts all bytes and keeps the first 200.
 struct Counted {
     bytes: usize,
     first: Vec<u8>,

@@ -1,4 +1,4 @@
-//! What a program prints on standard error: counters and status for us, the rest for people.
+//! Reads a program's standard error: `reporter:` lines update counters, and the rest is logged.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -9,13 +9,13 @@ use synod_jobs::Counters;
 
 use crate::work::Progress;
 
-/// No more is kept of one attempt.
+/// Maximum size of an attempt's log.
 const MAX_LOG_BYTES: u64 = 4 << 20;
 /// A longer line is cut.
 const MAX_LINE_BYTES: u64 = 16 << 10;
 const LAST_LINES: usize = 12;
 
-/// What was heard.
+/// The information gathered from standard error.
 #[derive(Default)]
 pub(super) struct Heard {
     pub(super) counters: Counters,
@@ -23,7 +23,7 @@ pub(super) struct Heard {
     pub(super) last: String,
 }
 
-/// Reads until the program closes it. What cannot be written to `log` is lost; the program goes on.
+/// Reads until the program closes its standard error. Errors in writing `log` are ignored.
 pub(super) fn listen(stderr: impl Read, log: &Path, progress: &Progress) -> Heard {
     let mut stderr = BufReader::new(stderr);
     let mut file: Option<File> = None;
