@@ -1,4 +1,4 @@
-//! One call on its way, and the only places where it ends.
+//! A pending call, and the functions that end it with an error.
 
 use synod_kv::message::{Answer, Op, Query, Revision, SessionId, Written};
 use synod_kv::wire::NodeReport;
@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::error::{ReadError, Reason, WriteError};
 
-/// What a caller asked for, and where the result goes.
+/// A caller's request, with the channel for its result.
 #[derive(Debug)]
 pub(crate) enum Work {
     Write {
@@ -25,16 +25,16 @@ pub(crate) enum Work {
     },
 }
 
-/// A call that somebody waits for.
+/// A pending call.
 #[derive(Debug)]
 pub(crate) struct Call {
     pub(crate) work: Work,
     pub(crate) deadline: Instant,
     /// The session and number under which its command is sent, once it has them.
     pub(crate) number: Option<(SessionId, u64)>,
-    /// Whether a copy was sent whose fate is not known.
+    /// Whether a copy was sent whose outcome is unknown.
     pub(crate) in_doubt: bool,
-    /// Its place among the calls under way, given back when it ends.
+    /// The call's in-flight permit, released when the call ends.
     _place: OwnedSemaphorePermit,
 }
 
@@ -43,12 +43,12 @@ impl Call {
         Self { work, deadline, number: None, in_doubt: false, _place: place }
     }
 
-    /// Retries by rising number, then new calls in the order of their arrival.
+    /// The send order: retries by rising number, then new calls in arrival order.
     pub(crate) fn order(&self) -> (SessionId, u64) {
         self.number.unwrap_or((SessionId(u64::MAX), u64::MAX))
     }
 
-    /// Whether nobody waits for it any more.
+    /// Whether the caller has dropped the call.
     pub(crate) fn is_abandoned(&self) -> bool {
         match &self.work {
             Work::Write { result, .. } => result.is_closed(),
@@ -57,23 +57,23 @@ impl Call {
         }
     }
 
-    /// Whether its time is up, or nobody waits for it.
+    /// Whether the call has timed out or is abandoned.
     pub(crate) fn is_over(&self, now: Instant) -> bool {
         self.deadline <= now || self.is_abandoned()
     }
 
-    /// Ends it without success: unknown if a copy may still take effect or did.
+    /// Fails the call. A write is reported as unknown if a copy may take or have taken effect.
     pub(crate) fn fail(self, reason: Reason) {
         let in_doubt = self.in_doubt;
         self.end_in_error(reason, in_doubt);
     }
 
-    /// Ends it without success, where the reason itself proves that no copy took or will take effect.
+    /// Fails the call for a reason that proves that no copy took or will take effect.
     pub(crate) fn fail_for_certain(self, reason: Reason) {
         self.end_in_error(reason, false);
     }
 
-    // Sending fails only when the caller has gone, who then does not care.
+    // Sending fails only if the caller has dropped the receiver.
     fn end_in_error(self, reason: Reason, in_doubt: bool) {
         match self.work {
             Work::Write { result, .. } if in_doubt => {

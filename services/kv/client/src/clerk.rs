@@ -1,4 +1,4 @@
-//! The handle that programs hold.
+//! The client handle, `Clerk`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -27,35 +27,35 @@ pub struct Clerk {
     asks: mpsc::UnboundedSender<Ask>,
     aside: Arc<Aside>,
     places: Arc<Semaphore>,
-    /// The newest revision that the clerk has been told of.
+    /// The newest revision that the clerk has received.
     seen: Arc<AtomicU64>,
     limit: Limit,
     reads: Reads,
 }
 
-/// When calls end.
+/// The time limits of calls.
 #[derive(Clone, Copy, Debug)]
 struct Limit {
-    /// How long each may take.
+    /// Timeout of each call.
     timeout: Duration,
-    /// When all must have ended.
+    /// Common deadline of all calls.
     deadline: Option<Instant>,
 }
 
-/// What reads promise, and who answers them.
+/// The consistency of reads, and the nodes that serve them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Reads {
-    /// They reflect every write that was answered before them. The leader answers.
+    /// Reads reflect every write acknowledged before them. The leader serves them.
     #[default]
     Linearizable,
-    /// The same promise, through any node. A node that cannot keep it names one that can.
+    /// Linearizable reads through any node. A node that cannot serve them redirects the clerk.
     LinearizableAnywhere,
-    /// They may be old; but never older than what this clerk or a clone of it has read, written or
-    /// been told before. Any node answers, at once.
+    /// Reads may be stale, but never older than a revision that this clerk or a clone has seen. Any
+    /// node serves them immediately.
     Stale,
 }
 
-/// The second driver, which talks to any node; made when it is first needed.
+/// The second driver, which connects to any node. Started on first use.
 #[derive(Debug)]
 struct Aside {
     options: Arc<Options>,
@@ -65,7 +65,7 @@ struct Aside {
     watches: AtomicU64,
 }
 
-/// What a compare-and-swap did.
+/// The result of a compare-and-swap.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Swap {
     /// The key was as expected and has the new value.
@@ -85,34 +85,34 @@ pub enum Swap {
 pub struct Range {
     /// The revision of the store.
     pub revision: Revision,
-    /// The keys and what they hold, in order.
+    /// The keys and their entries, in order.
     pub entries: Vec<(Bytes, Entry)>,
     /// Whether there are more than the bounds allowed.
     pub more: bool,
 }
 
-/// What happened to some keys after a revision.
+/// The events of some keys after a revision.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Changes {
-    /// This.
+    /// The requested events.
     Happened(Happened),
-    /// It is forgotten, up to this revision.
+    /// The requested events are no longer retained.
     Compacted {
-        /// The revision.
+        /// The last compacted revision.
         compacted: Revision,
     },
 }
 
 impl Clerk {
-    /// A clerk of the cluster whose servers are at `addresses` (`host:port`). Some suffice: the others
-    /// are learned from them, and so are those that take their place later. Spawns one task on the
-    /// current tokio runtime.
+    /// Connects to the cluster with servers at `addresses` (`host:port`). A subset is enough: the
+    /// clerk discovers the other members, including later ones. Spawns one task on the current
+    /// tokio runtime.
     ///
-    /// Takes no longer than a call may: several servers are asked at a time, and those that are silent again and
-    /// again. If all turn it away, it ends at once.
+    /// Takes at most the call timeout. Several servers are tried concurrently, and silent ones are
+    /// retried. Fails immediately if all refuse.
     ///
     /// # Errors
-    /// [`ConnectError`] if no server welcomed it.
+    /// [`ConnectError`] if no server completed the handshake.
     pub async fn connect<A: Into<String>>(
         addresses: impl IntoIterator<Item = A>,
         options: Options,
@@ -146,27 +146,27 @@ impl Clerk {
         Self { asks, aside: Arc::new(aside), places, seen, limit, reads: Reads::default() }
     }
 
-    /// The same clerk with another promise for what it reads.
+    /// Clones the clerk with another read consistency.
     #[must_use]
     pub fn with_reads(&self, reads: Reads) -> Self {
         Self { reads, ..self.clone() }
     }
 
-    /// The newest revision that this clerk and its clones have been told of.
+    /// The newest revision that this clerk and its clones have received.
     #[must_use]
     pub fn seen(&self) -> Revision {
         self.seen.load(Ordering::Relaxed)
     }
 
-    /// The same clerk with another time limit for each call.
+    /// Clones the clerk with another timeout per call.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         let limit = Limit { timeout: bounded(timeout), ..self.limit };
         Self { limit, ..self.clone() }
     }
 
-    /// The same clerk, of which no call takes longer than until `deadline`, nor than its time limit. For
-    /// several calls, and whatever came before them, that are to end in time together.
+    /// Clones the clerk with a deadline for all calls, in addition to the timeout per call. Use it
+    /// to bound the total time of several steps.
     #[must_use]
     pub fn with_deadline(&self, deadline: std::time::Instant) -> Self {
         let limit = Limit { deadline: Some(deadline.into()), ..self.limit };
@@ -241,7 +241,7 @@ impl Clerk {
         }
     }
 
-    /// What a key holds.
+    /// Reads the entry of a key.
     ///
     /// # Errors
     /// [`ReadError`]
@@ -272,7 +272,7 @@ impl Clerk {
         }
     }
 
-    /// How the node is that this clerk talks to.
+    /// Returns the status of the connected node.
     ///
     /// # Errors
     /// [`ReadError`]
@@ -282,7 +282,7 @@ impl Clerk {
         answer.await.unwrap_or(Err(ReadError(Reason::Closed)))
     }
 
-    /// What happened to some keys after a revision: a watch in single steps.
+    /// Returns the events of `keys` after a revision: a polling form of a watch.
     ///
     /// # Errors
     /// [`ReadError`]
@@ -301,17 +301,17 @@ impl Clerk {
         }
     }
 
-    /// Watches what happens, at any node. Returns once a server has taken the watch, and the revision
-    /// from which on everything is told.
+    /// Starts a watch at any node. Once a server has accepted it, returns the watcher and the first
+    /// revision that it covers.
     ///
     /// # Errors
-    /// [`WatchError`], if what is wanted is compacted, or no server takes it within the clerk's time
-    /// limit.
+    /// [`WatchError`] if the start revision is compacted, or no server accepts the watch within the
+    /// clerk's timeout.
     pub async fn watch(&self, options: WatchOptions) -> Result<(Watcher, Revision), WatchError> {
         let deadline = self.limit.ends_at();
         if options.from.is_none() {
-            // A node that has not loaded its state would tell old writes as news. It answers no read before it has,
-            // and the watch begins behind the revision of the answer.
+            // A node that has not loaded its state would report old writes as new. It answers reads
+            // only after loading, so read first and start the watch after that revision.
             let read = self.with_reads(Reads::Stale).get(Bytes::new()).await;
             read.map_err(|ReadError(why)| WatchError::not_taken(why))?;
         }
@@ -352,7 +352,8 @@ impl Clerk {
     async fn write(&self, op: Op) -> Result<Written, WriteError> {
         let (result, answer) = oneshot::channel();
         self.ask(Work::Write { op, result }).await.map_err(WriteError::NotDone)?;
-        // The driver ends every call that it took; without a driver nothing says what became of it.
+        // The driver ends every call that it accepted. If the driver is gone, the outcome is
+        // unknown.
         answer.await.unwrap_or(Err(WriteError::Unknown(Reason::Closed)))
     }
 
@@ -363,7 +364,7 @@ impl Clerk {
         answer.await.unwrap_or(Err(ReadError(Reason::Closed)))
     }
 
-    /// Hands a call to the driver once there is a place for it.
+    /// Waits for an in-flight permit, then passes the call to the driver.
     async fn ask(&self, work: Work) -> Result<(), Reason> {
         let deadline = self.limit.ends_at();
         let is_read = matches!(work, Work::Read { .. });
@@ -401,7 +402,7 @@ impl Clerk {
 }
 
 impl Limit {
-    /// When a call ends that is made now.
+    /// The deadline of a call that starts now.
     fn ends_at(self) -> Instant {
         let ends_at = Instant::now() + self.timeout;
         self.deadline.map_or(ends_at, |deadline| ends_at.min(deadline))
@@ -419,12 +420,12 @@ fn stored(written: &Written) -> Result<Revision, WriteError> {
     }
 }
 
-/// The server answered a read as no read of that kind is answered.
+/// The error for an answer that does not match the kind of read.
 fn misread() -> ReadError {
     ReadError(Reason::BadRequest(MISFIT.into()))
 }
 
-/// The server answered a write as no write of that kind is answered.
+/// The error for a response that does not match the kind of write.
 fn misfit() -> WriteError {
     WriteError::Unknown(Reason::BadRequest(MISFIT.into()))
 }

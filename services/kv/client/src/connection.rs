@@ -1,4 +1,4 @@
-//! One connection to one server: bytes in, bytes out, the hello.
+//! A connection to one server: handshake and buffered I/O.
 
 use std::future::poll_fn;
 use std::io;
@@ -20,31 +20,31 @@ const READ_BYTES: usize = 64 << 10;
 /// Bytes that wait to be sent before more calls are held back.
 const MAX_UNSENT_BYTES: usize = 256 << 10;
 
-/// Why a server could not be talked to.
+/// An error in connecting to or communicating with a server.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// No connection, or it broke.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// It did not answer in time.
+    /// The server did not answer in time.
     #[error("no answer in time")]
     Timeout,
-    /// It parted.
+    /// The server closed the connection with a reason.
     #[error("{0}")]
     Goodbye(Goodbye),
-    /// It belongs to another cluster.
+    /// The server belongs to another cluster.
     #[error("the server belongs to cluster {id:016x}", id = .0.0)]
     OtherCluster(ClusterId),
-    /// It does not speak the clerk's protocol.
+    /// The server does not use the clerk's protocol.
     #[error("not a server of this protocol: {0}")]
     Garbled(#[from] Garbled),
-    /// It welcomed twice, or said something else first.
+    /// The server sent an unexpected message, such as a second welcome.
     #[error("not a server of this protocol: it welcomes at the wrong time")]
     NoWelcome,
 }
 
 impl OpenError {
-    /// Whether one side does not accept the other: its certificate, its password, or that it lacks a right.
+    /// Whether access was denied because of a certificate, a password or a missing permission.
     #[must_use]
     pub fn is_denial(&self) -> bool {
         matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::PermissionDenied)
@@ -61,18 +61,18 @@ pub(crate) struct Connection {
     stream: Stream,
     input: BytesMut,
     output: Vec<u8>,
-    /// How much of the output the kernel has taken.
+    /// Bytes of `output` already written to the socket.
     taken: usize,
-    /// Bytes ever taken by the kernel.
+    /// Total bytes written to the socket.
     sent: u64,
     pub(crate) welcome: Welcome,
     pub(crate) address: String,
-    /// When the server last said something, or was last asked after a time of rest.
+    /// Time of the last input from the server, or of the first request after an idle period.
     pub(crate) heard: Instant,
 }
 
 impl Connection {
-    /// Opens one and waits for the welcome.
+    /// Connects and waits for the welcome.
     pub(crate) async fn open(address: String, options: &Options) -> Result<Self, OpenError> {
         let cluster = options.cluster;
         let shake_hands = async {
@@ -143,7 +143,7 @@ impl Connection {
         self.output.len() - self.taken < MAX_UNSENT_BYTES
     }
 
-    /// Appends a request; tells where in the stream it ends.
+    /// Appends a request. Returns the stream offset of its end.
     pub(crate) fn write(&mut self, request: impl FnOnce(&mut Vec<u8>)) -> u64 {
         if self.taken >= MAX_UNSENT_BYTES {
             self.output.drain(..self.taken);
@@ -159,7 +159,7 @@ impl Connection {
         ends_at <= self.sent
     }
 
-    /// Hands the kernel as much as it takes now.
+    /// Writes as much as the socket accepts without blocking.
     pub(crate) fn flush(&mut self) -> io::Result<()> {
         while self.taken < self.output.len() {
             match self.stream.try_write(&self.output[self.taken..]) {

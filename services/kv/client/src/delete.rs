@@ -8,33 +8,34 @@ use synod_kv::message::{Action, Done, Revision, Span, Txn, TxnDone};
 use crate::clerk::Clerk;
 use crate::error::{ReadError, WriteError};
 
-/// So many keys at a time: no write then keeps others waiting for long.
+/// Keys per batch. Small enough that one write does not delay others for long.
 const PIECE: u64 = 1_000;
 
-/// What became of many keys.
+/// The result of deleting many keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Deleted {
-    /// How many there were, and are no more.
+    /// The number of deleted keys.
     pub count: u64,
-    /// When the last of them went; `None` if there were none.
+    /// The revision of the last deletion; `None` if there were no keys.
     pub revision: Option<Revision>,
 }
 
 /// Not all keys are deleted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NotAllDeleted {
-    /// Those that are.
+    /// The deletions that succeeded.
     pub deleted: Deleted,
-    /// What became of the next piece.
+    /// The error of the next batch.
     pub why: WriteError,
 }
 
 impl Clerk {
-    /// Deletes all keys that begin so, the first ones first; tells after each piece how many are gone. A thousand small
-    /// ones go at one revision: others may see some of them gone and some not yet.
+    /// Deletes all keys with `prefix` in ascending order, and calls `tell` with the running count
+    /// after each batch. A batch deletes up to a thousand small keys at one revision, so other
+    /// clients may see a partial deletion.
     ///
     /// # Errors
-    /// [`NotAllDeleted`], if reading or deleting a piece fails.
+    /// [`NotAllDeleted`] if reading or deleting a batch fails.
     pub async fn delete_prefix(
         &self,
         prefix: impl Into<Bytes>,

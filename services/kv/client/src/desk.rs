@@ -1,6 +1,6 @@
-//! The calls of a clerk: which wait, which are under way, and what each reply means for them.
+//! Tracks a clerk's queued and in-flight calls, and matches replies to them.
 //!
-//! No I/O beyond appending to a connection's output; the [driver](crate::driver) does the rest.
+//! This module only appends to a connection's output; the [driver](crate::driver) does the I/O.
 
 use std::collections::VecDeque;
 
@@ -33,7 +33,7 @@ pub(crate) struct Desk {
     reads: VecDeque<Call>,
     under_way: Table<UnderWay>,
     session: SessionState,
-    /// What to tell calls whose time is up.
+    /// The reason reported to calls that time out.
     pub(crate) why: Reason,
     doubt: Doubt,
     low: Option<Low>,
@@ -45,9 +45,9 @@ enum UnderWay {
     Open,
     KeepAlive(SessionId),
     Close,
-    /// Whether the server is still there, and has a leader.
+    /// A status request that checks that the server is alive and has a leader.
     Ping,
-    /// Whether the server still leads, or who does.
+    /// A status request that finds the current leader.
     WhoLeads,
 }
 
@@ -73,17 +73,17 @@ impl Desk {
         }
     }
 
-    /// Calls that wait or are under way.
+    /// The number of queued and in-flight requests.
     pub(crate) fn len(&self) -> usize {
         self.writes.len() + self.reads.len() + self.under_way.len()
     }
 
-    /// Whether the server owes an answer.
+    /// Whether any request is in flight.
     pub(crate) fn is_waiting(&self) -> bool {
         self.under_way.len() > 0
     }
 
-    /// Takes in a new call.
+    /// Queues a new call.
     pub(crate) fn accept(&mut self, call: Call) {
         match call.work {
             Work::Write { .. } => self.writes.push_back(call),
@@ -91,7 +91,7 @@ impl Desk {
         }
     }
 
-    /// Writes what waits to `connection`, as far as there is room.
+    /// Writes queued calls to `connection` while it has room.
     pub(crate) fn send(&mut self, connection: &mut Connection, now: Instant) {
         if self.doubt == Doubt::Raised {
             self.doubt = Doubt::Asked;
@@ -180,7 +180,7 @@ impl Desk {
         self.under_way.insert(what, ends_at);
     }
 
-    /// Keeps the session alive if it is time; tells when it will be time again.
+    /// Sends a keepalive if one is due. Returns the time of the next one.
     pub(crate) fn keep_alive(
         &mut self,
         connection: &mut Connection,
@@ -199,7 +199,7 @@ impl Desk {
         }
     }
 
-    /// Asks the server for a sign of life.
+    /// Sends a liveness probe.
     pub(crate) fn ping(&mut self, connection: &mut Connection) {
         self.send_status(connection, UnderWay::Ping);
     }
@@ -226,7 +226,7 @@ impl Desk {
         self.len() == 0 && matches!(self.session, SessionState::Absent)
     }
 
-    /// The connection is gone: what it carried waits again.
+    /// Requeues the in-flight calls of a lost connection.
     pub(crate) fn on_lost(&mut self, connection: &Connection) {
         self.doubt = Doubt::None;
         for Sent { what, ends_at } in self.under_way.drain(|_| true) {
@@ -242,7 +242,7 @@ impl Desk {
         }
     }
 
-    /// Ends the calls whose time is up and drops those that nobody waits for; tells the next deadline.
+    /// Ends timed-out and abandoned calls. Returns the next deadline.
     pub(crate) fn expire(&mut self, now: Instant) -> Option<Instant> {
         let is_over = |call: &Call| call.is_over(now);
         let mut over = Vec::new();
@@ -256,7 +256,7 @@ impl Desk {
         let is_call_over = |what: &UnderWay| matches!(what, UnderWay::Call(call) if is_over(call));
         for Sent { what, .. } in self.under_way.drain(is_call_over) {
             if let UnderWay::Call(mut call) = what {
-                // What the kernel has not taken yet may still be sent: the connection lives on.
+                // The connection stays open, so buffered bytes may still be sent.
                 call.in_doubt = true;
                 over.push(call);
             }
@@ -274,7 +274,7 @@ impl Desk {
         waiting.chain(under_way).map(|call| call.deadline).min()
     }
 
-    /// Ends a call whose time is up, or for which nobody waits.
+    /// Ends a timed-out or abandoned call.
     fn end(&mut self, call: Call) {
         self.settle(&call);
         let is_write = matches!(call.work, Work::Write { .. });
@@ -295,8 +295,8 @@ impl Desk {
         }
     }
 
-    /// Puts a call back among those that wait. A number of a session that is over is worth nothing:
-    /// without a copy in doubt the call gets a new one, otherwise nobody will ever know.
+    /// Requeues a call. If its session has ended, the call gets a new number, unless a copy is in
+    /// doubt: then it fails as unknown.
     fn requeue(&mut self, mut call: Call) {
         let is_open = |id| matches!(&self.session, SessionState::Open(open) if open.id == id);
         if call.number.is_some_and(|(session, _)| !is_open(session)) {
@@ -337,7 +337,7 @@ impl Desk {
     }
 }
 
-/// What the store would say, if it got the command.
+/// The error that an oversized command would get from the server.
 fn oversized(op: &Op, max_bytes: u64) -> Reason {
     match op {
         Op::Put { value, .. } | Op::Append { value, .. } | Op::Cas { value, .. }

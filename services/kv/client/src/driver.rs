@@ -1,4 +1,4 @@
-//! The one task of a clerk: it owns the connection and moves bytes, time and servers.
+//! The clerk's background task. Owns the connection, and handles I/O, timeouts and failover.
 
 use std::io;
 use std::pin::pin;
@@ -20,33 +20,33 @@ use crate::search::{Search, Whom};
 use crate::watch::WatchError;
 use crate::watching::{NewWatch, Watching};
 
-/// How long nothing is sent to a server that has too much to do.
+/// Pause before sending to an overloaded server again.
 const BUSY_PAUSE: Duration = Duration::from_millis(5);
-/// How long a clerk that nobody holds any more may take to end its session.
+/// Time allowed for closing the session after the last handle is dropped.
 const FAREWELL: Duration = Duration::from_secs(1);
-/// Calls taken in at a time, so that answers are read between.
+/// Maximum calls accepted per batch, so that replies are read in between.
 const BATCH: usize = 1_024;
-/// How long a call that nobody waits for may hold its number.
+/// Maximum time for which an abandoned call holds its number.
 const ABANDONED: Duration = Duration::from_millis(500);
-/// Nothing is due before this; then the driver looks again.
+/// Maximum sleep of the driver when no timer is due.
 const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
 
-/// What reaches the driver from the clones of the clerk.
+/// A request from a clerk handle to the driver.
 #[derive(Debug)]
 pub(crate) enum Ask {
     Call(Call),
-    /// End the session once all calls have ended, and tell.
+    /// Close the session after all calls have ended, then signal `done`.
     Close {
         deadline: Instant,
         done: oneshot::Sender<()>,
     },
-    /// Tell this watcher what happens.
+    /// Start a watch.
     Watch(NewWatch),
-    /// A watcher that was too slow has taken all that it was told.
+    /// Resume a paused watch, whose watcher has drained its backlog.
     Resume(u64),
     /// A watcher is gone.
     Unwatch(u64),
-    /// What keeps calls, or a watch, from being served.
+    /// Report why calls or watches are not being served.
     Why(oneshot::Sender<Reason>),
 }
 
@@ -56,13 +56,13 @@ pub(crate) struct Driver {
     desk: Desk,
     watching: Watching,
     whom: Whom,
-    /// The newest revision that the clerk has been told of.
+    /// The newest revision that the clerk has received.
     seen: Arc<AtomicU64>,
     route: Route,
     link: Link,
-    /// Nothing is sent before this.
+    /// The driver sends nothing before this time.
     paused_until: Instant,
-    /// When to look at deadlines again; never later than the next of them.
+    /// Time of the next deadline check. Never later than the earliest deadline.
     wake: Instant,
     closing: Option<Closing>,
 }
@@ -107,14 +107,14 @@ impl Driver {
         }
     }
 
-    /// The same, with what a search has found to begin with.
+    /// Starts with the connection that `search` found.
     pub(crate) fn connected(mut self, search: Search, connection: Connection) -> Self {
         self.link = Link::Searching(Box::new(search));
         self.on_event(Event::Found(Some(Box::new(connection))));
         self
     }
 
-    /// Until the clerk is closed, or all its clones are gone.
+    /// Runs until the clerk is closed or all its clones are dropped.
     pub(crate) async fn run(mut self) {
         let mut alarm = pin!(sleep_until(self.wake));
         let mut arrived = Vec::new();
@@ -140,7 +140,7 @@ impl Driver {
         }
     }
 
-    /// Does all that can be done without waiting. False when there is nothing left to do, ever.
+    /// Does all work that needs no waiting. Returns false when the driver should exit.
     fn turn(&mut self, now: Instant) -> bool {
         if let Link::Down { until } = self.link {
             if until <= now {
@@ -171,7 +171,7 @@ impl Driver {
             self.desk.close(connection);
         }
         if !self.watching.is_empty() && !self.desk.is_waiting() {
-            // A server that has nothing to tell is as silent as one that is gone.
+            // Only a ping distinguishes a server without events from a dead one.
             let ping_at = connection.heard + self.options.stall_timeout() / 2;
             if ping_at <= now {
                 self.desk.ping(connection);
@@ -188,8 +188,7 @@ impl Driver {
         flushed
     }
 
-    /// Ends calls whose time is up, gives up a server that owes an answer and has been silent for too
-    /// long, and finds out when to look again.
+    /// Ends timed-out calls, drops a stalled connection, and schedules the next check.
     fn look_at_deadlines(&mut self, now: Instant) {
         self.wake = now + LONGEST_SLEEP;
         self.learn_trouble();
@@ -208,8 +207,8 @@ impl Driver {
         }
     }
 
-    /// What keeps the search from finding a server is what to tell calls whose time is up. That a server knew no
-    /// leader says more than that others are gone, as long as it may answer again.
+    /// Records the search's problem as the reason for timeouts. An earlier "no leader" takes
+    /// precedence over unreachable servers while some server may still answer.
     fn learn_trouble(&mut self) {
         let knew_no_leader = self.desk.why == Reason::Deadline(Trouble::NoLeader);
         if let Link::Searching(search) = &self.link
@@ -220,7 +219,8 @@ impl Driver {
         }
     }
 
-    /// Calls have deadlines, but a watch would wait for ever for a cluster that another has replaced.
+    /// Ends all watches if another cluster has replaced this one. Watches have no deadline and
+    /// would wait forever.
     fn mind_other_cluster(&mut self) {
         if let Link::Searching(search) = &self.link
             && let Some(other) = search.other_cluster()
@@ -245,7 +245,7 @@ impl Driver {
             Ask::Unwatch(id) => self.watching.forget(id, self.link.connection_mut()),
             Ask::Why(tell) => {
                 self.learn_trouble();
-                // Whoever asked may have gone.
+                // The requester may have dropped the receiver.
                 tell.send(self.desk.why.clone()).ok();
             }
         }
@@ -277,7 +277,7 @@ impl Driver {
         }
     }
 
-    /// Takes in all messages that have come; tells what the gravest of them means.
+    /// Handles all received messages. Returns the most severe resulting action.
     fn on_input(&mut self) -> Result<Next, OpenError> {
         let Link::Up(connection) = &mut self.link else { return Ok(Next::GoOn) };
         let mut next = Next::GoOn;
@@ -317,7 +317,7 @@ impl Driver {
         Ok(next)
     }
 
-    /// The connection broke, or the server parted or spoke nonsense.
+    /// Drops the connection after an I/O error, a goodbye or invalid input.
     fn lost(&mut self) {
         let pause = self.route.failed();
         self.down(pause);

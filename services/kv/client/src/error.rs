@@ -1,4 +1,4 @@
-//! How calls fail. Each error says whether anything changed.
+//! Errors of calls. Each error states whether anything changed.
 
 use std::fmt;
 
@@ -7,13 +7,13 @@ use synod_kv::message::Rejected;
 
 use crate::connection::OpenError;
 
-/// A write that did not end as done.
+/// A write that was not confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// It did not take effect and never will.
+    /// The write did not take effect and never will.
     #[error("not done: {0}; nothing was changed")]
     NotDone(Reason),
-    /// It took effect once, or will, or never. Read before writing again.
+    /// The write may have taken effect, or still may, at most once. Read before writing again.
     #[error("unknown: {0}; the write may or may not have taken effect, read to find out")]
     Unknown(Reason),
 }
@@ -23,14 +23,15 @@ pub enum WriteError {
 #[error("not read: {0}")]
 pub struct ReadError(pub Reason);
 
-/// Why a call was not done.
+/// The reason why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// Its time was up.
+    /// The call timed out.
     Deadline(Trouble),
-    /// The cluster refused it, and would again; or, for want of disk space, as long as that lasts.
+    /// The cluster refused the call and would refuse it again. A disk-full refusal lasts until
+    /// space is freed.
     Refused(Refusal),
-    /// The store did not apply it, and would not if it were asked again.
+    /// The store rejected the command and would reject a retry.
     Rejected(Rejected),
     /// The store had ended the session before a copy of the command was answered.
     SessionLost,
@@ -40,21 +41,21 @@ pub enum Reason {
     Closed,
 }
 
-/// What kept a call from being done in time, as far as the clerk knows.
+/// The cause of a timeout, as far as the clerk knows.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub enum Trouble {
     /// The cluster did not answer in time.
     #[default]
     Silence,
-    /// No server could be reached, or not the one that leads; this is what the last one tried said.
+    /// No server was reachable, or the leader was not. Contains the error of the last server tried.
     Unreachable(String),
     /// Servers were reached, and none knew a leader: most likely no majority is up.
     NoLeader,
-    /// Too much was under way.
+    /// Too many requests were in flight.
     Busy,
     /// As many sessions are open as the store allows.
     TooManySessions {
-        /// The bound.
+        /// The limit on open sessions.
         max_sessions: u64,
     },
 }
@@ -62,12 +63,12 @@ pub enum Trouble {
 /// No server could be reached. Nothing was changed.
 #[derive(Debug)]
 pub struct ConnectError {
-    /// What each server said.
+    /// The address and error of each server.
     pub attempts: Vec<(String, OpenError)>,
 }
 
 impl WriteError {
-    /// Why.
+    /// The reason for the failure.
     #[must_use]
     pub fn reason(&self) -> &Reason {
         match self {

@@ -1,16 +1,16 @@
-//! The clerk: what a program uses to talk to a replicated key-value cluster.
+//! The clerk: the client library of the replicated key-value store.
 //!
-//! A [`Clerk`] finds the leader by itself, sends each command again under the same number until it
-//! is answered, and keeps many calls under way over one connection. Every call ends in one of three
-//! ways, however often nodes crash and leaders change meanwhile:
+//! A [`Clerk`] finds the leader, resends each command under the same number until it is answered,
+//! and pipelines calls over one connection. Despite crashes and leader changes, every write ends in
+//! one of three ways:
 //!
-//! | the call returns | what happened |
+//! | the call returns | meaning |
 //! |---|---|
-//! | `Ok` | it took effect, once |
-//! | [`WriteError::NotDone`] | it did not take effect and never will |
-//! | [`WriteError::Unknown`] | it took effect once, or will, or never: read to find out |
+//! | `Ok` | the write took effect once |
+//! | [`WriteError::NotDone`] | the write did not take effect and never will |
+//! | [`WriteError::Unknown`] | the write may take or have taken effect, at most once: read to find out |
 //!
-//! A read that fails changed nothing, so [`ReadError`] has one shape.
+//! A failed read changes nothing, so [`ReadError`] has no such distinction.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -25,25 +25,28 @@
 //! # }
 //! ```
 //!
-//! **How.** All clones of a clerk share one driver task with one connection. Calls
-//! reach it through a bounded channel and are written in batches; each waits for its own answer.
-//! Dropping the future of a call abandons it: it may still take effect, and the clerk goes on.
+//! **Design.** All clones of a clerk share one driver task with one connection. Calls reach the
+//! driver through a bounded channel and are written in batches; each waits for its own reply.
+//! Dropping a call's future abandons the call. It may still take effect, and the clerk stays
+//! usable.
 //!
-//! **Exactly once.** Writes go through a session, opened before the first of them. The store keeps
-//! the answer to each number until the clerk acknowledges it, so a copy of a command is answered like
-//! the first. A number counts as acknowledged only when its fate is known or nobody waits for it.
-//! When the store has ended the session (the process was suspended beyond the lease), a write of
-//! which no copy was ever sent unanswered moves to a new session; the others are unknown.
+//! **Exactly once.** Writes use a session, which is opened before the first write. The store caches
+//! the response to each number until the clerk acknowledges it, so a retry gets the original
+//! response. The clerk acknowledges a number only when its outcome is known or the call is
+//! abandoned. If the session has expired (the process was suspended beyond the lease), writes
+//! without an unanswered copy move to a new session. The others end as unknown.
 //!
-//! **Watches and stale reads** go through a second driver, whose connection is to any node; it is made
-//! when it is first needed. A [`Watcher`] is told every event once and in order, whatever breaks; the
-//! clerk resumes it at another server from the revision that it was told last.
+//! **Watches and stale reads** use a second driver, which connects to any node on first use. A
+//! [`Watcher`] receives every event once and in order. After a failure, the clerk resumes the watch
+//! at another server from the last delivered revision.
 //!
-//! **TLS and users.** A clerk connects, for as long as it lives, by the [`Connector`](synod_tls::Connector) that is
-//! current when it is made. A call that its user has no right to ends as [`Reason::BadRequest`], which names the right.
+//! **TLS and users.** A clerk always uses the [`Connector`](synod_tls::Connector) that was current
+//! at its creation. A call without permission fails with [`Reason::BadRequest`], which names the
+//! missing permission.
 //!
-//! Reading order: [`clerk`](Clerk), `call`, `session`, `route`, `search`, `connection`, `desk`, `driver`; [`watch`](Watcher), `watching`;
-//! for operators `operator`, [`survey`], [`Nodes`], [`Operator`]; for people [`script`].
+//! Reading order: [`clerk`](Clerk), `call`, `session`, `route`, `search`, `connection`, `desk`,
+//! `driver`; [`watch`](Watcher), `watching`; for operators `operator`, [`survey`], [`Nodes`],
+//! [`Operator`]; for the text syntax of transactions [`script`].
 
 mod admin;
 mod call;

@@ -1,7 +1,7 @@
-//! Changes who belongs to a cluster, and who leads it.
+//! Changes the membership and the leader of a cluster.
 //!
-//! Each change is a wish that may be repeated: whoever leads is asked until it is fulfilled, and a wish that is fulfilled
-//! already is done.
+//! Each change is idempotent. The request is retried at the current leader until it succeeds, and a
+//! change that is already in effect counts as success.
 
 use std::time::{Duration, Instant};
 
@@ -15,36 +15,37 @@ use crate::nodes::Nodes;
 use crate::operator::{Operated, leader_of, operate, status_of};
 use crate::options::{Options, bounded};
 
-/// Between two attempts.
+/// Pause between two attempts.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
-/// How long one server may take to answer.
+/// Timeout for one server's answer.
 pub(crate) const ANSWER: Duration = Duration::from_secs(2);
 
-/// How long a node that was just started may take until it answers.
+/// Time allowed for a newly started node to begin answering.
 const BEGINS: Duration = Duration::from_secs(3);
 
-/// How many entries a node may lack that is as good as the others: what comes in while it is asked.
+/// Lag in entries at which a node counts as caught up. Allows for writes that arrive during the
+/// check.
 const CLOSE: u64 = 1_000;
 
-/// How long a node may not get on with catching up until it is given up. A large snapshot comes in one piece.
+/// Timeout for a catching-up node that makes no progress. A large snapshot counts as one step.
 const STANDSTILL: Duration = Duration::from_secs(60);
 
-/// What an operator asked for is not done.
+/// An operator request that was not completed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotOperated {
-    /// Nobody who could do it can be reached; nothing was changed.
+    /// No node that could execute the request is reachable. Nothing was changed.
     #[error("{0}")]
     Unreachable(String),
-    /// It did not take effect and never will.
+    /// The request did not take effect and never will.
     #[error("{0}")]
     NotDone(String),
-    /// It may or may not have taken effect; it is safe to try again.
+    /// The request may or may not have taken effect. Retrying is safe.
     #[error("{0}")]
     Unknown(String),
 }
 
-/// Who looks after a cluster.
+/// A client for administering a cluster.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), synod_clerk::NotOperated> {
@@ -59,33 +60,33 @@ pub enum NotOperated {
 pub struct Operator {
     /// Servers of the cluster.
     pub(crate) addresses: Vec<String>,
-    /// Where nodes serve clients, as far as a configuration says so.
+    /// Client addresses of nodes, from a configuration.
     known: Vec<(String, NodeId)>,
     options: Options,
-    /// When all must be done.
+    /// The deadline of all operations.
     pub(crate) deadline: Instant,
-    /// Whether a node that catches up is waited for as long as it gets on.
+    /// Whether the deadline is extended while a catching-up node makes progress.
     is_patient: bool,
     lacks: Box<dyn FnMut(NodeId, u64) + Send + Sync>,
 }
 
-/// As what a node joins.
+/// The role in which a node joins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Joining {
-    /// It votes once it has caught up.
+    /// The node votes once it has caught up.
     Voter,
-    /// It receives the log and has no vote.
+    /// The node receives the log and has no vote.
     Learner,
-    /// It votes and never gets the log.
+    /// The node votes and never receives the log.
     Arbiter,
 }
 
-/// The least that a node has lacked.
+/// The smallest lag of a node seen so far.
 #[derive(Default)]
 struct Least(Option<u64>);
 
 impl Least {
-    /// Whether it has never lacked less.
+    /// Records a lag. Returns whether it is a new minimum.
     fn gets_on(&mut self, behind: u64) -> bool {
         let gets_on = self.0.is_none_or(|least| behind < least);
         self.0 = Some(self.0.map_or(behind, |least| least.min(behind)));
@@ -94,7 +95,8 @@ impl Least {
 }
 
 impl Operator {
-    /// Of the cluster to which these servers belong; done within the time of one call.
+    /// Creates an operator for the cluster of these servers. The deadline is one call timeout from
+    /// now.
     pub fn new<A: Into<String>>(addresses: impl IntoIterator<Item = A>, options: Options) -> Self {
         Self {
             addresses: addresses.into_iter().map(A::into).collect(),
@@ -106,40 +108,40 @@ impl Operator {
         }
     }
 
-    /// Who also knows where these nodes serve clients.
+    /// Adds known client addresses of nodes.
     #[must_use]
     pub fn knowing(mut self, known: impl IntoIterator<Item = (String, NodeId)>) -> Self {
         self.known.extend(known);
         self
     }
 
-    /// Who is done by then, whatever comes.
+    /// Sets the deadline of all operations.
     #[must_use]
     pub fn until(self, deadline: Instant) -> Self {
         Self { deadline, ..self }
     }
 
-    /// Who waits longer for a node that catches up, for as long as it gets on.
+    /// Extends the deadline for as long as a catching-up node makes progress.
     #[must_use]
     pub fn patient(self) -> Self {
         Self { is_patient: true, ..self }
     }
 
-    /// Who tells how many entries a node lacks that catches up.
+    /// Sets a callback that receives the lag of a catching-up node, in entries.
     #[must_use]
     pub fn telling(self, lacks: impl FnMut(NodeId, u64) + Send + Sync + 'static) -> Self {
         Self { lacks: Box::new(lacks), ..self }
     }
 
-    /// How all nodes are; waits no longer than `most`.
+    /// Returns the status of all nodes, waiting at most `most`.
     pub async fn nodes(&self, most: Duration) -> Nodes {
         Nodes::ask(&self.addresses, &self.known, &self.rest(most)).await
     }
 
-    /// How all nodes are, once one of them leads.
+    /// Waits for a leader, then returns the status of all nodes.
     ///
     /// # Errors
-    /// [`NotOperated`] if none does in time.
+    /// [`NotOperated`] if no node leads before the deadline.
     pub async fn led(&self) -> Result<Nodes, NotOperated> {
         loop {
             let nodes = self.nodes(ANSWER).await;
@@ -151,8 +153,8 @@ impl Operator {
         }
     }
 
-    /// Takes in the node that serves clients at `address`, and waits until it is ready. Clients are not sent to one that
-    /// is `hidden`, and it never leads.
+    /// Adds the node with client address `address`, and waits until it is ready. A `hidden` node is
+    /// not advertised to clients and never leads.
     ///
     /// # Errors
     /// [`NotOperated`].
@@ -177,8 +179,9 @@ impl Operator {
         self.ready(address).await
     }
 
-    /// Lets the node at `address` take the seat of `old`, which may be the same node with a new directory, and waits until
-    /// it is ready. Who hid, or was an arbiter, is followed by one.
+    /// Replaces `old` with the node at `address`, and waits until that node is ready. It may be the
+    /// same node with a new directory. The replacement of a hidden node or an arbiter inherits that
+    /// role.
     ///
     /// # Errors
     /// [`NotOperated`].
@@ -195,8 +198,8 @@ impl Operator {
             self.change(vec![Change::AddArbiter { node: new, contact }]).await?;
         } else if new == old {
             let seated = members.member(old).and_then(|member| member.contact.as_ref());
-            // With the same directory it keeps its seat, and is found at its new address. Whether that is
-            // so of a founder, the leader knows.
+            // A node with the same directory keeps its role and only changes its address. For a
+            // founding member, only the leader knows whether the directory is the same.
             let has_moved = match seated {
                 Some(seated) => seated.incarnation == contact.incarnation,
                 None => !contact.incarnation.is_newcomer(),
@@ -221,11 +224,11 @@ impl Operator {
         self.ask(Operation::Change(wishes)).await
     }
 
-    /// Waits until every service has the members of the cluster. They take them over by themselves, whether anybody waits or
-    /// not. A node that does not host a service holds up nobody.
+    /// Waits until every service has adopted the cluster's membership. Services do so whether or
+    /// not a caller waits. Nodes that do not host a service are ignored for it.
     ///
     /// # Errors
-    /// [`NotOperated`] if one has not in time.
+    /// [`NotOperated`] if a service has not done so by the deadline.
     pub async fn followed(&self) -> Result<(), NotOperated> {
         loop {
             let nodes = self.nodes(ANSWER).await;
@@ -260,14 +263,14 @@ impl Operator {
         Options { timeout_ms: left.as_millis() as u64, ..self.options.clone() }
     }
 
-    /// Who serves at `address`, in its own words.
+    /// Asks the node at `address` for its id and contact details.
     async fn newcomer(&self, address: &str) -> Result<(NodeId, Contact), NotOperated> {
         let begin = Instant::now();
         loop {
             let options = self.rest(ANSWER);
             match status_of(address, &options).await {
                 Ok(report) => return Ok((report.log.node, report.contact)),
-                // It may just have been started.
+                // The node may have just been started.
                 Err(_) if options.timeout_ms > 0 && begin.elapsed() < BEGINS => sleep(PAUSE).await,
                 Err(error) => {
                     return Err(NotOperated::Unreachable(format!(
@@ -279,7 +282,7 @@ impl Operator {
         }
     }
 
-    /// Asks whoever leads, until it is done or can never be.
+    /// Retries `operation` at the current leader until success, a final refusal or the deadline.
     async fn ask(&mut self, operation: Operation) -> Result<(), NotOperated> {
         let (mut least, mut is_unknown, mut is_unreachable) = (Least::default(), false, false);
         let mut trouble = String::from("nobody answered");
@@ -298,7 +301,7 @@ impl Operator {
                 Ok(Operated::Done) => return Ok(()),
                 Ok(Operated::Refused { refusal, .. }) => match refusal {
                     Refusal::BadChange(BadChange::Unchanged) => return Ok(()),
-                    // It was slow, and may still take over.
+                    // The transfer target was slow and may still take over.
                     Refusal::NoSuccessor if self.has_successor(&operation).await => {
                         (is_unknown, trouble) = (true, refusal.to_string());
                     }
@@ -335,8 +338,8 @@ impl Operator {
         })
     }
 
-    /// Whether a voter is there that may lead, and to which this hands over. Writes wait during each attempt, so none
-    /// is repeated for a node that is gone.
+    /// Whether an eligible transfer target is reachable. Each attempt blocks writes, so a transfer
+    /// to a dead node is not retried.
     async fn has_successor(&self, operation: &Operation) -> bool {
         let Operation::Transfer(named) = operation else { return false };
         let nodes = self.nodes(ANSWER).await;
@@ -347,7 +350,7 @@ impl Operator {
         })
     }
 
-    /// Waits until the node at `address`, which was taken in, has applied what the others have.
+    /// Waits until the newly added node at `address` has caught up.
     async fn ready(&mut self, address: &str) -> Result<(), NotOperated> {
         let mut least = Least::default();
         loop {
@@ -373,7 +376,7 @@ impl Operator {
         }
     }
 
-    /// Tells how far a node is. As long as it gets on, a patient operator waits.
+    /// Reports a node's lag. If `is_patient` is set, progress extends the deadline.
     fn catches_up(&mut self, least: &mut Least, node: NodeId, behind: u64) {
         (self.lacks)(node, behind);
         if least.gets_on(behind) && self.is_patient {
@@ -383,7 +386,7 @@ impl Operator {
 }
 
 impl NotOperated {
-    /// The same, with more to say.
+    /// Appends `more` to the message.
     fn and(self, more: &str) -> Self {
         match self {
             Self::Unreachable(what) => Self::Unreachable(format!("{what}; {more}")),
@@ -393,7 +396,7 @@ impl NotOperated {
     }
 }
 
-/// Makes a node a learner. Who is hidden from clients must not lead, or they would not find the leader.
+/// The changes that add a learner. A hidden node must not lead, because clients could not find it.
 fn add(node: NodeId, contact: Contact) -> Vec<Change> {
     let never = (!contact.serves_clients()).then_some(Change::Prioritise { node, priority: 0 });
     [Change::Add { node, contact }].into_iter().chain(never).collect()

@@ -1,4 +1,4 @@
-//! What the nodes of a cluster say of themselves, all asked at once, put together.
+//! The combined status reports of all nodes of a cluster, requested concurrently.
 
 use std::sync::Arc;
 
@@ -15,41 +15,41 @@ use crate::survey::{Surveyed, survey};
 #[derive(Debug)]
 pub struct Nodes {
     nodes: Vec<Node>,
-    /// The members, as the node knows them that knows most.
+    /// The membership according to the most up-to-date node.
     pub members: Arc<Membership>,
 }
 
-/// One of them.
+/// A surveyed node.
 #[derive(Debug)]
 pub struct Node {
-    /// Who it is; `None` if it did not answer, and nobody says.
+    /// The node's id; `None` if it did not answer and no other source names it.
     pub id: Option<NodeId>,
-    /// Where it was asked.
+    /// The address that was contacted.
     pub address: String,
-    /// What it said.
+    /// The node's status report, or the error.
     pub report: Result<NodeReport, OpenError>,
-    /// The services that it hosts, as it says; a server of an old version says nothing.
+    /// The services that the node reports. Empty for servers of old versions.
     pub services: Vec<ServiceReport>,
 }
 
-/// What a node is to its cluster, and how it is.
+/// A node's readiness and relation to its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum State {
-    /// It serves clients.
+    /// The node serves clients.
     Ready,
-    /// It catches up, or its disk is low.
+    /// The node is catching up, or is low on disk space.
     NotReady,
-    /// It votes, and has no log.
+    /// The node votes and has no log.
     Arbiter,
-    /// It was a member.
+    /// The node is no longer a member.
     Removed,
-    /// It waits to be taken in.
+    /// The node is waiting to be added.
     Stranger,
 }
 
 impl Nodes {
-    /// Asks those at `addresses` and all whom they name, as [`survey`] does. `known` are nodes of which a configuration
-    /// says where they serve clients: those that do not answer are told by it.
+    /// Queries the nodes at `addresses` and all members that they name, as [`survey`] does. `known`
+    /// lists configured client addresses, which identify nodes that do not answer.
     pub async fn ask(addresses: &[String], known: &[(String, NodeId)], options: &Options) -> Self {
         let nodes = survey(addresses.iter().cloned(), options).await;
         let nodes = nodes.into_iter().map(Node::from).collect();
@@ -59,7 +59,7 @@ impl Nodes {
         nodes
     }
 
-    /// Finds out who did not answer, from what the others and the configuration say.
+    /// Identifies unresponsive nodes from the membership and the configuration.
     fn identify(&mut self, configured: &[(String, NodeId)]) {
         let members = self.members.iter();
         let said = members.filter_map(|it| Some((&it.contact.as_ref()?.client_address, it.node)));
@@ -69,14 +69,14 @@ impl Nodes {
             let known = known.iter().find(|(address, _)| **address == node.address);
             node.id = known.map(|(_, id)| *id);
         }
-        // Who moved answers where it is now.
+        // Drop the old address of a node that answers at a new one.
         let here: Vec<_> = self.reports().map(|report| report.log.node).collect();
         let is_elsewhere = |node: &Node| node.id.is_some_and(|id| here.contains(&id));
         self.nodes.retain(|node| node.report.is_ok() || !is_elsewhere(node));
         self.nodes.sort_by_key(|node| (node.id.is_none(), node.id));
     }
 
-    /// All of them.
+    /// Iterates over all nodes.
     pub fn iter(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter()
     }
@@ -85,32 +85,32 @@ impl Nodes {
         self.nodes.iter().filter_map(|node| node.report.as_ref().ok())
     }
 
-    /// What a node says of itself.
+    /// The status report of `node`, if it answered.
     #[must_use]
     pub fn report(&self, node: NodeId) -> Option<&NodeReport> {
         self.reports().find(|report| report.log.node == node)
     }
 
-    /// What the node says that knows most.
+    /// The report of the most up-to-date node.
     fn newest(&self) -> Option<&NodeReport> {
         self.reports().max_by_key(|report| (report.log.epoch, report.log.commit))
     }
 
-    /// Who leads, by its own word.
+    /// The report of the node that claims leadership in the highest epoch.
     #[must_use]
     pub fn leader(&self) -> Option<&NodeReport> {
         let leaders = self.reports().filter(|report| report.log.role == Role::Leader);
         leaders.max_by_key(|report| report.log.epoch)
     }
 
-    /// How many committed entries a node has not applied yet.
+    /// The number of committed entries that a node has not applied yet.
     #[must_use]
     pub fn lag(&self, report: &NodeReport) -> u64 {
         let commit = self.reports().map(|report| report.log.commit.0).max();
         commit.unwrap_or(0).saturating_sub(report.log.applied.0)
     }
 
-    /// What a node is to the cluster, by its own report.
+    /// Derives a node's state from its report.
     #[must_use]
     pub fn state(&self, report: &NodeReport) -> State {
         let (node, members) = (report.log.node, &self.members);
@@ -134,27 +134,27 @@ impl Nodes {
         !self.members.is_empty() && node.id.is_some_and(|id| !self.members.contains(id))
     }
 
-    /// Whether whoever knows most follows a leader.
+    /// Whether the most up-to-date node knows a leader.
     #[must_use]
     pub fn follows_somebody(&self) -> bool {
         self.newest().is_some_and(|report| report.log.leader.is_some())
     }
 
-    /// Whether the leader hears a node.
+    /// Whether the leader is receiving messages from `node`.
     #[must_use]
     pub fn is_heard(&self, node: NodeId) -> bool {
         let mut peers = self.reports().flat_map(|report| &report.log.peers);
         peers.any(|peer| peer.node == node && peer.heard)
     }
 
-    /// The members that hide from clients and were not asked.
+    /// The members that are hidden from clients and have no report.
     pub fn hidden(&self) -> impl Iterator<Item = &Member> {
         let hides = |contact: &Contact| !contact.serves_clients();
         let hidden = self.members.iter().filter(move |it| it.contact.as_ref().is_some_and(hides));
         hidden.filter(|member| self.report(member.node).is_none())
     }
 
-    /// Fails if nobody leads, and says why that is as far as the nodes know.
+    /// Checks that a node leads. The error explains why none does, as far as the reports show.
     ///
     /// # Errors
     /// [`NotOperated::Unreachable`] and [`NotOperated::NotDone`].
@@ -194,7 +194,7 @@ impl From<Surveyed> for Node {
 }
 
 impl State {
-    /// In words.
+    /// The state's display name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

@@ -1,8 +1,8 @@
-//! What an operator asks of a whole group, who belongs to it and who leads, and of one node, how it is and
-//! what it holds.
+//! Single operator requests: membership and leader changes of a group, and the status and data of
+//! one node.
 //!
-//! Only the leader can do it; whoever else is asked says who leads. A change that is made already is
-//! refused as unchanged, so asking again does no harm.
+//! Only the leader executes changes; other nodes name the leader. A change that is already in
+//! effect is refused as unchanged, so retries are safe.
 
 use synod_consensus::Refusal;
 use synod_kv::message::{Answer, Query, Revision};
@@ -17,26 +17,26 @@ use crate::error::{ReadError, Reason};
 use crate::options::Options;
 use crate::search::{Search, Whom};
 
-/// How an operation ended.
+/// The outcome of an operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Operated {
-    /// It took effect.
+    /// The operation took effect.
     Done,
-    /// It did not take effect and never will.
+    /// The operation did not take effect and never will.
     Refused {
-        /// Why.
+        /// The reason for the refusal.
         refusal: Refusal,
-        /// Where clients find the leader, if this server is not it and knows.
+        /// The leader's client address, if another node leads and the server knows it.
         leader: Option<String>,
     },
-    /// It may or may not take effect.
+    /// The operation may or may not take effect.
     Unknown,
 }
 
-/// How the node at `address` is, whoever leads.
+/// Returns the status of the node at `address`, which need not be the leader.
 ///
 /// # Errors
-/// [`OpenError`] if it cannot be reached or does not answer in time.
+/// [`OpenError`] if the node cannot be reached or does not answer in time.
 pub async fn status_of(address: &str, options: &Options) -> Result<NodeReport, OpenError> {
     match ask(address, options, |out| write_status(0, out)).await? {
         Outcome::Status(report) => Ok(report),
@@ -44,11 +44,11 @@ pub async fn status_of(address: &str, options: &Options) -> Result<NodeReport, O
     }
 }
 
-/// What the node at `address`, and no other, answers from what it has applied; `None` if it has not come
-/// as far as revision `at_least`.
+/// Reads from the applied state of the node at `address` only. Returns `None` if the node has not
+/// reached revision `at_least`.
 ///
 /// # Errors
-/// [`OpenError`] if it cannot be reached or does not answer in time.
+/// [`OpenError`] if the node cannot be reached or does not answer in time.
 pub async fn look(
     address: &str,
     query: &Query,
@@ -62,10 +62,10 @@ pub async fn look(
     }
 }
 
-/// Where the leader of a cluster serves clients, given where some of its servers do.
+/// Finds the leader's client address, starting from some of the cluster's servers.
 ///
 /// # Errors
-/// [`ReadError`] if it could not be found, or not be reached, by now.
+/// [`ReadError`] if the leader was not found or not reached in time.
 pub async fn leader_of<A: Into<String>>(
     addresses: impl IntoIterator<Item = A>,
     options: &Options,
@@ -100,7 +100,7 @@ pub async fn operate(
     }
 }
 
-/// Asks one thing over a connection of its own, within the time of one call.
+/// Sends one request over a new connection, within the call timeout.
 async fn ask(
     address: &str,
     options: &Options,
@@ -130,7 +130,7 @@ async fn ask(
     timeout(options.timeout(), answer).await.unwrap_or(Err(OpenError::Timeout))
 }
 
-/// A connection to the server at `address`, which is called again if a packet may have been lost.
+/// Connects to `address`, with further attempts in case a packet was lost.
 pub(crate) async fn open(address: &str, options: &Options) -> Result<Connection, OpenError> {
     let mut search = Search::new(Whom::Anyone, vec![address.to_owned()], options.clone().into());
     match search.found().await {

@@ -1,4 +1,4 @@
-//! Every knob of a clerk.
+//! The settings of a clerk.
 
 use std::time::Duration;
 
@@ -6,29 +6,30 @@ use synod_engine::ClusterId;
 use synod_kv::limits::MAX_UNANSWERED;
 use tokio::sync::Semaphore;
 
-/// How a clerk behaves. The defaults suit a cluster on one continent.
+/// The settings of a clerk. The defaults suit a cluster on one continent.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The cluster that it must be; `None`: whichever answers.
+    /// The expected cluster; `None` accepts any.
     pub cluster: Option<ClusterId>,
-    /// How long a call may take before it ends as not done or unknown. 5 s: long enough to sit out a
-    /// change of leader several times over.
+    /// Timeout of a call, after which it fails as not done or unknown. The default of 5 s covers
+    /// several leader changes.
     pub timeout_ms: u64,
-    /// How long opening a connection may take, its welcome included, whichever server it is to: several
-    /// are asked at a time. 1 s: what needs longer is better begun anew.
+    /// Timeout for opening a connection to any server, including the handshake. Several servers are
+    /// tried concurrently. The default is 1 s: a slower attempt is better restarted.
     pub open_timeout_ms: u64,
-    /// How long a server with calls under way may stay silent before the clerk asks another. 2 s: a
-    /// suspended leader is given up before calls reach their deadline.
+    /// Time for which a server with calls in flight may be silent before the clerk switches
+    /// servers. The default of 2 s abandons a suspended leader before calls time out.
     pub stall_timeout_ms: u64,
-    /// Calls under way at a time, over all clones of the clerk, at least one; beyond it, calls wait for
-    /// a place. 2,048: as many writes as the store takes from one session before it is answered.
+    /// Maximum calls in flight over all clones of the clerk, at least 1. Further calls wait. The
+    /// default of 2,048 is the store's window of unanswered writes per session.
     pub max_in_flight: usize,
-    /// How long the session outlives the last word from this clerk, in replicated time. 60 s: the
-    /// process may be suspended that long and keep it. A write under way still ends with `timeout_ms`.
+    /// Session lease after the clerk's last command, in replicated time. With the default of 60 s,
+    /// the session survives a process suspension of that length. A write in flight still ends after
+    /// `timeout_ms`.
     pub lease_ms: u64,
 }
 
-/// A time that can be added to any instant.
+/// Caps a duration so that adding it to an instant cannot overflow.
 pub(crate) fn bounded(time: Duration) -> Duration {
     const YEAR: Duration = Duration::from_secs(365 * 86_400);
     time.min(YEAR)

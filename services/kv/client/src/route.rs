@@ -1,5 +1,5 @@
-//! Which server to ask next: those that the clerk was given, and those that a server has named as
-//! members since. So a clerk outlives all servers that it was given.
+//! Chooses the next server to try, among the configured servers and the members learned since. A
+//! clerk therefore survives the replacement of all configured servers.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,15 +9,15 @@ use synod_consensus::MAX_MEMBERS;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(8);
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
-/// Hints followed one after the other without a pause: follower, leader. More is two servers that
-/// take each other for the leader.
+/// Maximum redirects followed without a pause: follower, then leader. More indicate two servers
+/// that redirect to each other.
 const HINTS_IN_A_ROW: u32 = 2;
 
 /// The servers that a clerk knows. Its routes share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Servers {
     given: Arc<[String]>,
-    /// As a server last told them; so many at most as a group has members.
+    /// The member addresses last received from a server, at most `MAX_MEMBERS`.
     members: Arc<Mutex<Vec<String>>>,
 }
 
@@ -26,21 +26,21 @@ impl Servers {
         Self { given: given.into(), members: Arc::default() }
     }
 
-    /// A server names these as the members.
+    /// Replaces the learned member addresses.
     pub(crate) fn learn(&self, mut members: Vec<String>) {
         members.retain(|address| !self.given.contains(address));
         members.truncate(MAX_MEMBERS);
         *self.members.lock().unwrap_or_else(PoisonError::into_inner) = members;
     }
 
-    /// All of them.
+    /// The configured servers, then the learned ones.
     fn all(&self) -> Vec<String> {
         let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
         self.given.iter().chain(members.iter()).cloned().collect()
     }
 }
 
-/// The known servers, and what has been heard of the leader.
+/// The known servers and the latest leader hint.
 #[derive(Debug)]
 pub(crate) struct Route {
     servers: Servers,
@@ -85,7 +85,7 @@ impl Route {
         &self.servers
     }
 
-    /// A server led to `leader`, or knew none. How long to pause before asking.
+    /// Records a redirect to `leader`, if one was named. Returns the pause before the next attempt.
     pub(crate) fn redirected(&mut self, leader: Option<String>) -> Duration {
         let is_known = leader.is_some();
         self.hint = leader;
@@ -96,7 +96,7 @@ impl Route {
         self.failed()
     }
 
-    /// A server could not be reached, or was lost. How long to pause before the next.
+    /// Records a failed or lost connection. Returns the pause before the next attempt.
     pub(crate) fn failed(&mut self) -> Duration {
         let pause = FIRST_PAUSE.saturating_mul(1 << self.attempts.min(6)).min(LONGEST_PAUSE);
         self.attempts += 1;
@@ -109,7 +109,8 @@ impl Route {
     }
 }
 
-/// Between 0 and 1. Many clients that lost the same leader do not come back at the same moment.
+/// A random number between 0 and 1, for jitter: clients that lost the same leader must not
+/// reconnect at once.
 fn random_share() -> f64 {
     f64::from(RandomState::new().hash_one(0) as u32) / f64::from(u32::MAX)
 }

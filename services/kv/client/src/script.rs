@@ -1,4 +1,4 @@
-//! How people write a transaction: [`parse`] reads it.
+//! The text syntax of transactions, which [`parse`] reads.
 //!
 //! ```text
 //! # a lock that nobody holds, or that I hold
@@ -11,18 +11,18 @@
 //!   get locks/a
 //! ```
 //!
-//! One thing a line. A word with blanks, or one that begins with `--`, stands in quotes: `"two words"`,
-//! with `\n`, `\t`, `\"`, `\\` and `\x41` inside. What follows `#` is for people.
+//! Each line holds one item. Quote a word that contains spaces or begins with `--`: `"two words"`.
+//! Quoted words support `\n`, `\t`, `\"`, `\\` and `\x41`. `#` starts a comment.
 
 use std::fmt;
 
 use bytes::Bytes;
 use synod_kv::message::{Action, Compare, Relation, Span, Target, Txn};
 
-/// The transaction that `text` describes.
+/// Parses the transaction in `text`.
 ///
 /// # Errors
-/// [`Mistake`], where it makes no sense.
+/// [`Mistake`] if the syntax is invalid.
 pub fn parse(text: &str) -> Result<Txn, Mistake> {
     let mut txn = Txn::default();
     let mut section = None;
@@ -62,7 +62,7 @@ enum Section {
     Else,
 }
 
-/// Where a transaction makes no sense, and why.
+/// A syntax error in a transaction, with its line number.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Mistake {
     line: usize,

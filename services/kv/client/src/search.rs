@@ -1,8 +1,8 @@
-//! Finds the server to talk to: the leader, or anyone.
+//! Finds a server to connect to: the leader, or any node.
 //!
-//! Several are asked at a time, so that a host that is off, or a packet that was lost, costs a moment
-//! and not a time-out. Whoever welcomes the clerk says who leads, and is believed as far as that: the
-//! leader is who says so of itself.
+//! Several servers are tried concurrently, so a dead host or a lost packet costs a short delay
+//! instead of a timeout. Each welcome names the leader, but only as a hint: a server counts as the
+//! leader when it names itself.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,24 +18,24 @@ use crate::connection::{Connection, OpenError};
 use crate::error::Trouble;
 use crate::options::Options;
 
-/// How long a server is waited for before the next is asked beside it: several times what an answer
-/// takes on one continent.
+/// Delay before the next server is tried in parallel. Several times the response time on one
+/// continent.
 const NEXT_AFTER: Duration = Duration::from_millis(100);
-/// Once all have been asked, how long until one is asked again. The system sends a lost first packet
-/// again only after a second; and who leads may have changed.
+/// Interval between further attempts once all servers have been tried. The kernel resends a lost
+/// first packet only after a second, and the leader may have changed.
 const AGAIN_AFTER: Duration = Duration::from_millis(250);
-/// How long a clerk that has just begun looks for the leader once somebody has welcomed it: what it reads may not
-/// need one.
+/// Time for which a new clerk keeps looking for the leader after the first welcome. Its reads may
+/// not need a leader.
 const SETTLED_AFTER: Duration = Duration::from_millis(300);
-/// Attempts under way at a time; more wait until one has ended.
+/// Maximum concurrent connection attempts.
 const MOST_AT_A_TIME: usize = 16;
 
-/// Which servers a search is for.
+/// The target of a search.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Whom {
     /// The leader, once it is known.
     Leader,
-    /// Any, and the same as long as it answers.
+    /// Any server. The clerk stays with it for as long as it answers.
     Anyone,
 }
 
@@ -45,40 +45,40 @@ pub(crate) struct Search {
     whom: Whom,
     options: Arc<Options>,
     servers: Vec<Asked>,
-    /// Those that have not been asked yet, in their order.
+    /// Indexes of the servers not yet tried, in order.
     waiting: VecDeque<usize>,
-    /// Who is asked again next, once all have been asked.
+    /// Round-robin counter for retries after all servers have been tried.
     again: usize,
     attempts: JoinSet<(usize, Result<Connection, OpenError>)>,
     /// The server that others take for the leader.
     leader: Option<usize>,
-    /// Welcomed the clerk, and does not lead.
+    /// A fallback connection to a server that is not the leader.
     second_best: Option<Connection>,
     outcome: Outcome,
     began: Instant,
     next_at: Instant,
     until: Instant,
-    /// Whether whoever welcomes the clerk will soon do.
+    /// Whether this is the clerk's first search, which soon settles for any server.
     is_first: bool,
 }
 
-/// How far a search has come.
+/// The progress of a search.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Outcome {
-    /// Nobody has welcomed the clerk.
+    /// No server has completed the handshake.
     Nobody,
-    /// Somebody has, who does not lead.
+    /// Only non-leaders have completed the handshake.
     SecondBest,
-    /// What was sought is found.
+    /// The target was found.
     Found,
 }
 
 #[derive(Debug)]
 struct Asked {
     address: String,
-    /// Whether it has welcomed the clerk.
+    /// Whether the server has completed the handshake.
     is_there: bool,
-    /// What came of the last attempt, if that failed.
+    /// The error of the last attempt, if it failed.
     error: Option<OpenError>,
 }
 
@@ -104,13 +104,13 @@ impl Search {
         }
     }
 
-    /// The first search of a clerk. If it finds nobody no other follows, so it may take as long as a call.
+    /// Marks this as a clerk's first search. It is not retried, so it gets the full call timeout.
     pub(crate) fn first(self) -> Self {
         Self { is_first: true, until: self.began + self.options.timeout(), ..self }
     }
 
-    /// The leader if it can be found, else whoever welcomed the clerk; `None` if nobody did. Safe to
-    /// cancel.
+    /// Returns a connection to the leader if possible, otherwise to any server, otherwise `None`.
+    /// Safe to cancel.
     pub(crate) async fn found(&mut self) -> Option<Connection> {
         loop {
             if self.attempts.is_empty() && self.waiting.is_empty() {
@@ -133,7 +133,7 @@ impl Search {
         }
     }
 
-    /// What has kept it from finding what was sought, as far as that can be told by now.
+    /// The reason why the target has not been found, if known yet.
     pub(crate) fn trouble(&self) -> Option<Trouble> {
         let is_late = self.began.elapsed() >= NEXT_AFTER;
         let tell = |asked: &Asked, which: &str| {
@@ -145,7 +145,7 @@ impl Search {
             (_, Some(leader)) if !self.servers[leader].is_there => {
                 tell(&self.servers[leader], ", which leads")
             }
-            // Nobody knows one, or who is taken for it says otherwise.
+            // No server knows a leader, or the supposed leader denies being one.
             (Outcome::SecondBest, _) => Some(Trouble::NoLeader),
             (Outcome::Nobody, _) => {
                 let failed = self.servers.iter().rfind(|asked| asked.error.is_some());
@@ -160,7 +160,8 @@ impl Search {
         self.outcome == Outcome::Nobody && self.servers.iter().any(is_pending)
     }
 
-    /// Which other cluster a server said that it is of, if none of the clerk's own has welcomed it.
+    /// The id of another cluster that a server reported, if no server of the clerk's cluster
+    /// answered.
     pub(crate) fn other_cluster(&self) -> Option<ClusterId> {
         let of = |asked: &Asked| match asked.error.as_ref()? {
             OpenError::OtherCluster(cluster)
@@ -170,7 +171,7 @@ impl Search {
         self.servers.iter().find_map(of).filter(|_| self.outcome == Outcome::Nobody)
     }
 
-    /// What each server said that did not welcome the clerk.
+    /// The address and error of each server, after a failed search.
     pub(crate) fn into_errors(self) -> Vec<(String, OpenError)> {
         let tell = |asked: Asked| (asked.address, asked.error.unwrap_or(OpenError::Timeout));
         self.servers.into_iter().map(tell).collect()
@@ -192,7 +193,7 @@ impl Search {
         self.next_at = Instant::now() + pause;
     }
 
-    /// Takes in what came of one attempt; a connection if that ends the search.
+    /// Handles the result of one attempt. Returns a connection if that ends the search.
     fn on_ended(
         &mut self,
         place: usize,
@@ -225,7 +226,7 @@ impl Search {
         None
     }
 
-    /// A server says that the one at `address` leads: it is asked next, unless it has been.
+    /// Records a leader hint. The server at `address` is tried next, unless it was tried already.
     fn turn_to(&mut self, address: String) {
         let known = self.servers.iter().position(|asked| asked.address == address);
         let place = known.unwrap_or(self.servers.len());

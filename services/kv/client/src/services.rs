@@ -1,6 +1,6 @@
-//! How the services of a cluster are, and whether the groups behind them have the cluster's members.
+//! The status of a cluster's services, and whether their groups have the cluster's membership.
 //!
-//! The members change in one group, and the others follow by themselves.
+//! Membership changes are made in one group, and the other groups follow automatically.
 
 use std::collections::BTreeMap;
 
@@ -10,21 +10,21 @@ use synod_kv::wire::ServiceReport;
 
 use crate::nodes::Nodes;
 
-/// A service, as the node tells it that knows most.
+/// A service, as reported by its most up-to-date node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Service<'a> {
-    /// Its name.
+    /// The service's name.
     pub name: &'a str,
-    /// How its log looks there: at its leader, if that was asked.
+    /// The status of the service's log, from its leader if that answered.
     pub log: &'a Status,
-    /// What its members change next, until they are those of the cluster.
+    /// The next changes that bring the service's membership to that of the cluster.
     pub changes: Vec<Change>,
-    /// Members of the cluster that answer, and do not host it.
+    /// Members of the cluster that answer but do not host the service.
     pub without: Vec<NodeId>,
 }
 
 impl Service<'_> {
-    /// Whether it has the members of the cluster, but for nodes that do not host it.
+    /// Whether the service has the cluster's membership, ignoring nodes that do not host it.
     #[must_use]
     pub fn has_followed(&self) -> bool {
         let waits = |change: &Change| !self.without.iter().any(|node| concerns(change, *node));
@@ -43,7 +43,7 @@ fn concerns(change: &Change, about: NodeId) -> bool {
 }
 
 impl Nodes {
-    /// All services that nodes tell of, by name. Servers of old versions tell of none.
+    /// All reported services, sorted by name. Servers of old versions report none.
     #[must_use]
     pub fn services(&self) -> Vec<Service<'_>> {
         let mut services: BTreeMap<&str, &Status> = BTreeMap::new();
@@ -54,7 +54,7 @@ impl Nodes {
                 *known = log;
             }
         }
-        // A node that waits for what its cluster does not have says so of a group without members.
+        // A node that waits for a service that its cluster lacks reports a group without members.
         services.retain(|_, log| !log.members.is_empty());
         services.into_iter().map(|(name, log)| self.service(name, log)).collect()
     }

@@ -1,4 +1,4 @@
-//! The numbers of a session: which are given out, and which the clerk still waits for.
+//! Allocates the command numbers of a session, and tracks the unanswered ones.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const WINDOW: usize = MAX_UNANSWERED as usize;
 pub(crate) struct Session {
     pub(crate) id: SessionId,
     lease: Duration,
-    /// When a command that kept it open was last sent.
+    /// Time at which the last command that renews the lease was sent.
     pub(crate) heard: Instant,
     numbers: Numbers,
 }
@@ -25,7 +25,7 @@ impl Session {
         Self { id, lease, heard: now, numbers: Numbers::new() }
     }
 
-    /// When it should be kept alive, if nothing else does: two more tries fit before it ends.
+    /// Time of the next keepalive. Leaves room for two more attempts before the lease ends.
     pub(crate) fn keep_alive_at(&self) -> Instant {
         self.heard + self.lease / 3
     }
@@ -36,7 +36,7 @@ impl Session {
     }
 }
 
-/// Consecutive numbers from 1 on, of which the lowest open one is told to the store.
+/// Consecutive numbers from 1. The lowest unsettled one is sent to the store.
 #[derive(Debug)]
 pub(crate) struct Numbers {
     answered_below: u64,
@@ -63,7 +63,7 @@ impl Numbers {
         self.settled.len() < WINDOW
     }
 
-    /// The fate of the command with this number is known, or nobody waits for it.
+    /// Marks a number as settled: its outcome is known, or its call is abandoned.
     pub(crate) fn settle(&mut self, number: u64) {
         let place = (number - self.answered_below) as usize;
         self.settled[place] = true;
@@ -73,7 +73,7 @@ impl Numbers {
         }
     }
 
-    /// The lowest number that somebody waits for; the next one if there is none.
+    /// The lowest unsettled number, or the next number if all are settled.
     pub(crate) fn answered_below(&self) -> u64 {
         self.answered_below
     }

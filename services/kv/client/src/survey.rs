@@ -1,4 +1,4 @@
-//! How all nodes of a cluster are, given the address of one.
+//! Collects the status of all nodes of a cluster, starting from one address.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,30 +17,31 @@ use crate::connection::OpenError;
 use crate::operator::open;
 use crate::options::Options;
 
-/// How long a node may stay silent that the leader does not hear either, once others have answered; where these are
-/// far away, as long again as they took.
+/// Extra wait, after the last answer, for nodes that the leader cannot reach either. If the answers
+/// took longer than this, their duration is used instead.
 const DOUBTFUL: Duration = Duration::from_millis(400);
 
-/// Nodes up to which others that are named are asked, too: more than a group has, also while all are replaced.
+/// Maximum number of nodes to discover. Exceeds a group's size even while all members are replaced.
 const MOST_NODES: usize = 4 * MAX_MEMBERS;
 
-/// One node of a cluster, asked how it is.
+/// The survey result of one node.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Surveyed {
-    /// Where it was asked, `host:port`.
+    /// The address that was contacted, `host:port`.
     pub address: String,
-    /// What it said.
+    /// The node's status report, or the error.
     pub report: Result<NodeReport, OpenError>,
-    /// The services that it hosts, as it says.
+    /// The services that the node reports.
     pub services: Vec<ServiceReport>,
 }
 
-/// Asks the nodes at `addresses` how they are, and all whom these name as members, at the same time. Those
-/// at `addresses` come first, in their order; a node that answers at two addresses is told once.
+/// Requests the status of the nodes at `addresses` and of all members that they name, concurrently.
+/// The results for `addresses` come first, in order. A node that answers at two addresses is listed
+/// once.
 ///
-/// Takes no longer than one call may. A node from which nothing comes is given up sooner if the leader does
-/// not hear it either.
+/// Takes at most the call timeout. The wait for a silent node is shorter if the leader cannot reach
+/// it either.
 pub async fn survey<A: Into<String>>(
     addresses: impl IntoIterator<Item = A>,
     options: &Options,
@@ -65,17 +66,17 @@ struct Survey<'a> {
     nodes: Vec<(String, Option<Result<Said, OpenError>>)>,
     asked: JoinSet<Answer>,
     began: Instant,
-    /// When a node last answered.
+    /// Time of the last successful answer.
     heard: Instant,
 }
 
-/// What a node says of itself.
+/// A node's status and services.
 type Said = (NodeReport, Vec<ServiceReport>);
 
 struct Answer {
     place: usize,
     report: Result<Said, OpenError>,
-    /// Where clients find the members.
+    /// The members' client addresses.
     members: Vec<String>,
 }
 
@@ -117,7 +118,7 @@ impl<'a> Survey<'a> {
         said.map(|(report, _)| report)
     }
 
-    /// How long to wait for the next answer; `None` if there is nobody left to wait for.
+    /// The deadline for the next answer; `None` if no request is pending.
     fn waits_until(&self) -> Option<Instant> {
         if self.asked.is_empty() {
             return None;
@@ -152,7 +153,8 @@ impl<'a> Survey<'a> {
     }
 }
 
-/// How the node at `address` is, and, from the servers that tell it, where clients find the members.
+/// Requests the status of the node at `address`. Fills `members` if the server sends the members'
+/// addresses.
 async fn introduce(
     address: &str,
     options: &Options,

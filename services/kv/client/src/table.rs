@@ -1,13 +1,13 @@
-//! What is under way, by the id that the server repeats in its reply.
+//! In-flight requests, indexed by the id that the server repeats in its reply.
 
-/// A value under way, and where in the stream of bytes its request ends.
+/// An in-flight value, with the stream offset at which its request ends.
 #[derive(Debug)]
 pub(crate) struct Sent<T> {
     pub(crate) what: T,
     pub(crate) ends_at: u64,
 }
 
-/// Values by id. Places are used again, ids are not: an answer that nobody waits for finds nothing.
+/// Values by id. Slots are reused but ids are not, so a late reply matches nothing.
 #[derive(Debug)]
 pub(crate) struct Table<T> {
     places: Vec<Place<T>>,
@@ -37,7 +37,7 @@ impl<T> Table<T> {
         }
     }
 
-    /// Puts it under [`next_id`](Self::next_id).
+    /// Inserts a value under [`next_id`](Self::next_id).
     pub(crate) fn insert(&mut self, what: T, ends_at: u64) {
         let sent = Some(Sent { what, ends_at });
         match self.free.pop() {
@@ -46,7 +46,7 @@ impl<T> Table<T> {
         }
     }
 
-    /// Takes out what has this id.
+    /// Removes and returns the value with this id.
     pub(crate) fn take(&mut self, id: u64) -> Option<Sent<T>> {
         let (place, uses) = (id as u32, (id >> 32) as u32);
         let slot = self.places.get_mut(place as usize).filter(|slot| slot.uses == uses)?;

@@ -1,4 +1,4 @@
-//! What a program asks to be told, and how it hears it.
+//! The public API of watches.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,42 +12,43 @@ use tokio::sync::mpsc;
 use crate::driver::Ask;
 use crate::error::{Reason, Trouble};
 
-/// What to watch.
+/// The parameters of a watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WatchOptions {
-    /// What happens to these keys.
+    /// The keys to watch.
     pub keys: Span,
     /// From this revision on; `None`: from now on.
     pub from: Option<Revision>,
-    /// Which events.
+    /// The kinds of events to deliver.
     pub filter: Filter,
-    /// Whether to tell also what the keys held before.
+    /// Whether events include the previous entry.
     pub prev: bool,
 }
 
-/// What happened to the watched keys, up to a revision.
+/// A batch of events of the watched keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Happened {
-    /// Nothing else happened to the keys up to this revision. A watch from the next one goes on here.
+    /// The events are complete up to this revision. A watch from the next revision continues
+    /// without a gap.
     pub through: Revision,
-    /// What did, in order; nothing if this only tells how far the watch has come.
+    /// The events, in order. Empty for a progress notification.
     pub events: Vec<Event>,
 }
 
-/// A watch that ended, and is told no more.
+/// The reason why a watch ended.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum WatchError {
-    /// What would be told next is forgotten: this program, or its connection, was too slow, or asked
-    /// for something too old.
+    /// The next events are compacted. The program or its connection was too slow, or the start
+    /// revision was too old.
     #[error(
         "compacted: what happened up to revision {compacted} is forgotten; read what the keys hold \
          and watch from there"
     )]
     Compacted {
-        /// Everything up to this revision is forgotten.
+        /// The last compacted revision.
         compacted: Revision,
     },
-    /// The server did not take it, or there was none that could.
+    /// The server refused the watch, or no server could accept it.
     #[error("not watched: {0}")]
     Refused(String),
     /// No server took it in time.
@@ -58,14 +59,13 @@ pub enum WatchError {
     Closed,
 }
 
-/// A watch under way. Dropping it ends it.
+/// An active watch. Dropping it cancels the watch.
 ///
-/// It outlives connections and servers: after a failure the clerk goes on at another server from the
-/// revision that was told last. Whatever happens, the program is told every event once and in order,
-/// or that it cannot be.
+/// After a connection or server fails, the clerk resumes at another server from the last delivered
+/// revision. The program receives every event once and in order, or an error.
 ///
-/// A program that is slow to take what it is told holds up nobody: beyond some megabytes the clerk
-/// lets go of the server, and asks again from where it was once the program has taken all.
+/// A slow consumer blocks no other client. Beyond some megabytes of backlog, the clerk cancels the
+/// watch at the server and resumes it once the backlog is drained.
 #[derive(Debug)]
 pub struct Watcher {
     pub(crate) id: u64,
@@ -76,51 +76,51 @@ pub struct Watcher {
     end: Option<WatchError>,
 }
 
-/// What the driver tells a watcher.
+/// A message from the driver to a watcher.
 #[derive(Debug)]
 pub(crate) enum Told {
-    /// It has begun; every later event will be told.
+    /// The watch has started at this revision.
     Begun(Revision),
-    /// This happened. It takes so many bytes.
+    /// A batch of events, with its size in bytes.
     Happened(Happened, usize),
-    /// It has ended.
+    /// The watch has ended.
     Ended(WatchError),
 }
 
-/// How much a watcher has been told and has not taken.
+/// A watcher's backlog of unconsumed events.
 #[derive(Debug, Default)]
 pub(crate) struct Waiting {
     pub(crate) bytes: AtomicUsize,
-    /// The driver waits until it has taken all.
+    /// Whether the watch is paused until the backlog is drained.
     pub(crate) let_go: AtomicBool,
 }
 
 impl WatchOptions {
-    /// Everything that happens to `keys` from now on.
+    /// Watches all events of `keys` from now on.
     #[must_use]
     pub fn new(keys: Span) -> Self {
         Self { keys, from: None, filter: Filter::All, prev: false }
     }
 
-    /// Everything that happens to one key from now on.
+    /// Watches all events of one key from now on.
     #[must_use]
     pub fn key(key: impl Into<Bytes>) -> Self {
         Self::new(Span::One(key.into()))
     }
 
-    /// Everything that happens to the keys with this prefix from now on.
+    /// Watches all events of the keys with this prefix from now on.
     #[must_use]
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         Self::new(Span::prefix(prefix))
     }
 
-    /// The same from `revision` on.
+    /// Starts the watch at `revision`.
     #[must_use]
     pub fn from(self, revision: Revision) -> Self {
         Self { from: Some(revision), ..self }
     }
 
-    /// The same, telling also what the keys held before.
+    /// Includes the previous entry in each event.
     #[must_use]
     pub fn with_prev(self) -> Self {
         Self { prev: true, ..self }
@@ -137,7 +137,7 @@ impl Watcher {
         Self { id, asks, told, waiting, events: VecDeque::new(), end: None }
     }
 
-    /// Waits until a server has taken the watch; the revision from which on everything is told.
+    /// Waits until a server has accepted the watch. Returns the first revision that it covers.
     pub(crate) async fn begun(&mut self) -> Result<Revision, WatchError> {
         match self.told.recv().await {
             Some(Told::Begun(from)) => Ok(from),
@@ -160,9 +160,9 @@ impl Watcher {
         }
     }
 
-    /// The next events, of whole revisions; none if this only tells how far the watch has come. A
-    /// program that keeps `through` can go on from the revision after it, also after a restart. Safe
-    /// to cancel.
+    /// The next events, in whole revisions. Empty for a progress notification. A program that
+    /// stores `through` can resume from the following revision, even after a restart. Safe to
+    /// cancel.
     ///
     /// # Errors
     /// [`WatchError`]: the watch has ended.

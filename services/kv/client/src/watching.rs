@@ -1,8 +1,7 @@
-//! The watches of a clerk, as its driver keeps them: what each has been told, so that it can be taken
-//! up anywhere without a gap and without a repeat.
+//! The driver's state of each watch, which lets it resume at any server without gaps or duplicates.
 //!
-//! A watch is asked for again on every new connection, each time under a new id, from the revision
-//! after the last that is known to be complete. What an earlier id is told is told to nobody.
+//! On every new connection, a watch is requested again under a new id, starting after its last
+//! complete revision. Messages for earlier ids are dropped.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use tokio::sync::mpsc;
 use crate::connection::Connection;
 use crate::watch::{Happened, Told, Waiting, WatchError, WatchOptions};
 
-/// Bytes that a program has been told and has not taken, beyond which the server is let go.
+/// Backlog of unconsumed bytes above which a watch is paused.
 const MAX_WAITING_BYTES: usize = 8 << 20;
 
 /// A watch that a program asked for.
@@ -39,39 +38,38 @@ pub(crate) struct Watching {
 #[derive(Debug)]
 struct Live {
     watch: NewWatch,
-    /// The first revision of which not everything is told; `None` until a server has named it.
+    /// The first revision not completely delivered; `None` until a server has chosen the start.
     next: Option<Revision>,
-    /// Whether the program knows that it has begun.
+    /// Whether the program has been notified of the start.
     has_begun: bool,
     asked: Asked,
 }
 
-/// How a watch stands with the server.
+/// The state of a watch at the server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Asked {
-    /// It is to be asked for.
+    /// The watch must be requested.
     No,
-    /// The program is too slow: it is asked for once all has been taken.
+    /// The watch is paused until the program has drained its backlog.
     Later,
-    /// It has been asked for under this id.
+    /// The watch was requested under this id.
     As(u64),
-    /// It has begun under this id.
+    /// The watch has started under this id.
     Begun(u64),
 }
 
 impl Watching {
-    /// Whether there are any.
     pub(crate) fn is_empty(&self) -> bool {
         self.watches.is_empty()
     }
 
-    /// Takes in a new watch.
+    /// Registers a new watch.
     pub(crate) fn accept(&mut self, watch: NewWatch) {
         let next = watch.options.from;
         self.watches.insert(watch.id, Live { watch, next, has_begun: false, asked: Asked::No });
     }
 
-    /// The program does not want it any more.
+    /// Removes a watch and cancels it at the server.
     pub(crate) fn forget(&mut self, id: u64, connection: Option<&mut Connection>) {
         if let Some(live) = self.watches.remove(&id)
             && let Some(asked) = live.asked.id()
@@ -83,7 +81,7 @@ impl Watching {
         }
     }
 
-    /// The program has taken all that it was told.
+    /// Resumes a paused watch whose backlog is drained.
     pub(crate) fn resume(&mut self, id: u64) {
         if let Some(live) = self.watches.get_mut(&id)
             && live.asked == Asked::Later
@@ -92,7 +90,7 @@ impl Watching {
         }
     }
 
-    /// Asks for what is to be asked for. `seen` is the newest revision that the clerk knows of.
+    /// Sends pending watch requests. `seen` is the newest revision that the clerk knows.
     pub(crate) fn send(&mut self, connection: &mut Connection, seen: &AtomicU64) {
         for live in self.watches.values_mut().filter(|live| live.asked == Asked::No) {
             if !connection.has_room() {
@@ -116,7 +114,7 @@ impl Watching {
         }
     }
 
-    /// The server told the watch of this id something.
+    /// Handles a server message for the watch with request id `asked`.
     pub(crate) fn on_told(&mut self, asked: u64, said: Said, connection: &mut Connection) {
         let Some(id) = self.asked.get(&asked).copied() else { return };
         let Some(live) = self.watches.get_mut(&id) else { return };
@@ -143,19 +141,19 @@ impl Watching {
         }
     }
 
-    /// All watches that have begun have been told everything up to `through`.
+    /// Advances all started watches to revision `through`.
     pub(crate) fn on_progress(&mut self, through: Revision) {
         for live in self.watches.values_mut() {
             if matches!(live.asked, Asked::Begun(_))
                 && live.next.is_some_and(|next| next <= through)
             {
-                // What is told here takes no memory to speak of, and no place of what happened.
+                // A progress notification needs almost no memory and replaces no events.
                 live.happened(through, Vec::new());
             }
         }
     }
 
-    /// All watches end, for this reason.
+    /// Ends all watches with this error.
     pub(crate) fn end(&mut self, why: &WatchError) {
         for live in std::mem::take(&mut self.watches).into_values() {
             live.tell(Told::Ended(why.clone()));
@@ -164,10 +162,11 @@ impl Watching {
 }
 
 impl Live {
-    /// Tells what happened up to `through`; true if that is too much for now, and was not told.
+    /// Delivers the events up to `through`. Returns true, without delivering, if the backlog is
+    /// full.
     fn happened(&mut self, through: Revision, mut events: Vec<Event>) -> bool {
         let Some(next) = self.next else { return false };
-        // A server tells nothing twice; if one did, the program would not hear of it.
+        // Servers send no duplicates, but filter them out in any case.
         events.retain(|event| event.revision() >= next);
         let bytes = events.iter().map(Event::size_bytes).sum::<usize>() + 64;
         let waiting = &self.watch.waiting.bytes;
@@ -181,13 +180,13 @@ impl Live {
     }
 
     fn tell(&self, told: Told) {
-        // A program that has dropped its watcher says so in its own time.
+        // A dropped watcher sends its own `Unwatch`.
         self.watch.told.send(told).ok();
     }
 }
 
 impl Waiting {
-    /// The program is slow, and says so when it has taken all; unless it just has.
+    /// Pauses the watch until the backlog is drained, unless that has just happened.
     fn let_go(&self) -> Asked {
         self.let_go.store(true, Ordering::SeqCst);
         if self.bytes.load(Ordering::SeqCst) == 0 && self.let_go.swap(false, Ordering::SeqCst) {

@@ -1,6 +1,7 @@
-//! A store without a log: opens a session, writes, retries, reads; then how fast it applies.
+//! Runs a store without a log: opens a session, writes, retries and reads, then measures
+//! throughput.
 //!
-//! `cargo run --release -p synod-kv --example apply -- 1000000` (how many keys)
+//! `cargo run --release -p synod-kv --example apply -- 1000000` (the number of keys)
 
 #![allow(
     clippy::disallowed_types,
@@ -63,7 +64,7 @@ fn report(what: &str, applying: Duration, writes: u64) {
     println!("{per_write:>5} ns per put of 256 bytes, {what}");
 }
 
-/// Applies puts of 256 bytes to scattered keys. How long this thread worked at it.
+/// Applies puts of 256 bytes to scattered keys. Returns the thread's CPU time for them.
 fn apply(
     store: &mut Store,
     session: SessionId,
@@ -90,8 +91,7 @@ fn apply(
     applying
 }
 
-/// How long this thread has worked, so that a busy machine does not count; elsewhere than on Linux, the
-/// time of day must do.
+/// CPU time of this thread, which excludes other load. Falls back to elapsed time outside Linux.
 fn worked() -> Duration {
     let told = std::fs::read_to_string("/proc/thread-self/schedstat").ok();
     let nanos = told.and_then(|told| told.split(' ').next()?.parse().ok());

@@ -1,9 +1,9 @@
-//! Comparisons of transactions: whether they hold, and at how many keys that takes a look.
+//! Evaluates the comparisons of transactions, and counts the keys that this examines.
 //!
-//! A comparison of a range ends at the first key that differs. Two kinds need no walk to the end where
-//! all keys agree: what is true of every key that is there (`version > 0`), and that nothing was created
-//! or modified since some revision, which the history knows too. Whichever of the two is shorter, the
-//! range or the history since then, is walked to its end.
+//! A range comparison stops at the first key that fails. Two kinds can succeed without a full scan:
+//! those true of every existing key (`version > 0`), and checks that nothing was created or
+//! modified since a revision. The second kind scans the range or the history since that revision,
+//! whichever is shorter.
 
 use core::cmp::Ordering;
 
@@ -12,20 +12,20 @@ use crate::limits::{LONG_WRITE_KEYS, MAX_COMPARED_KEYS};
 use crate::message::{Action, Compare, Entry, Event, Relation, Revision, Target, Txn};
 use crate::txn::check;
 
-/// What a transaction costs the thread that applies it, in the state as it is.
+/// Estimated time to apply a transaction to the current state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cost {
     /// Less than a millisecond.
     Low,
     /// Some milliseconds, up to a few dozen.
     High,
-    /// Its comparisons look at more than [`MAX_COMPARED_KEYS`] keys. It should not be proposed: what is in
-    /// the log is applied, whatever it costs.
+    /// The comparisons examine more than [`MAX_COMPARED_KEYS`] keys. Do not propose the
+    /// transaction: once in the log, it is applied at any cost.
     Excessive,
 }
 
 impl Keys {
-    /// What `txn` would cost now.
+    /// Estimates the cost of `txn` in the current state.
     pub(crate) fn cost(&self, txn: &Txn) -> Cost {
         if check(txn).is_err() {
             return Cost::Low;
@@ -44,7 +44,7 @@ impl Keys {
         }
     }
 
-    /// Whether all comparisons hold. `None` if that takes a look at more keys than are `left`.
+    /// Whether all comparisons hold. `None` if deciding would examine more than `left` keys.
     pub(crate) fn compare(&self, compares: &[Compare], left: &mut usize) -> Option<bool> {
         for compare in compares {
             if !self.holds(compare, left)? {
@@ -80,7 +80,7 @@ impl Keys {
         }
     }
 
-    /// Whether a comparison does not hold of the key to which this happened.
+    /// Whether the key of `event` currently fails `compare`.
     fn breaks(&self, compare: &Compare, event: &Event) -> bool {
         let key = event.key();
         compare.keys.contains(key)
@@ -104,8 +104,8 @@ impl Compare {
         }
     }
 
-    /// Whether it holds of every key that a store at `revision` can have: versions and revisions of keys are
-    /// from 1 to that.
+    /// Whether the comparison holds for every key that can exist at `revision`. Versions and
+    /// revisions of keys range from 1 to `revision`.
     fn holds_of_all(&self, revision: Revision) -> bool {
         let target = match self.target {
             Target::Value(_) => return false,
@@ -119,7 +119,7 @@ impl Compare {
         }
     }
 
-    /// The revision after which something must have happened to each key of which it does not hold.
+    /// A revision such that every key that fails the comparison has an event after it.
     fn since(&self) -> Option<Revision> {
         match (self.relation, &self.target) {
             (Relation::Less, Target::Created(revision) | Target::Modified(revision)) => {

@@ -1,12 +1,11 @@
-//! What happened lately: the events of the newest writes, in order, for whoever watches.
+//! The events of recent writes, in order, for watches.
 //!
-//! The history is replicated state: after the same commands all nodes remember the same events and
-//! have forgotten the same ones, and a snapshot carries them. So a watch that breaks off can go on at
-//! any node, from the revision that it has seen: it gets every later event, once and in order, or
-//! is told that they are *compacted*.
+//! The history is replicated state: after the same commands, all nodes retain the same events, and
+//! snapshots include them. An interrupted watch can therefore resume at any node from its last
+//! revision. It receives every later event once and in order, or learns that they are *compacted*.
 //!
-//! Events are kept in chunks. A chunk that is full never changes again, so a copy of the history
-//! shares all but the last. The oldest chunk goes when there are too many bytes.
+//! Events are stored in chunks. A full chunk is immutable, so a copy of the history shares all but
+//! the last. The oldest chunk is dropped when the byte limit is exceeded.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -19,7 +18,7 @@ use crate::message::{Event, Revision};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct History {
     compacted: Revision,
-    /// All are full but the newest, which is always there.
+    /// All chunks are full except the newest, which always exists.
     chunks: VecDeque<Arc<Chunk>>,
     bytes: usize,
 }
@@ -38,7 +37,7 @@ impl Default for History {
 }
 
 impl History {
-    /// Nothing is known of what happened up to here; of all that came later, everything.
+    /// The last compacted revision. All later events are retained.
     pub(crate) fn compacted(&self) -> Revision {
         self.compacted
     }
@@ -51,7 +50,7 @@ impl History {
         chunk.events.push(event);
     }
 
-    /// The newest revision is complete.
+    /// Completes the newest revision, and drops old chunks beyond the byte limit.
     pub(crate) fn complete(&mut self) {
         if self.chunks.back().is_some_and(|chunk| chunk.is_full()) {
             self.chunks.push_back(Arc::default());
@@ -65,7 +64,7 @@ impl History {
         }
     }
 
-    /// Takes back the events of revision `revision`, which is not complete: the newest first.
+    /// Removes the events of the incomplete `revision`, newest first.
     pub(crate) fn take_back(&mut self, revision: Revision) -> impl Iterator<Item = Event> {
         core::iter::from_fn(move || {
             let chunk = self.newest();
@@ -91,7 +90,7 @@ impl History {
         self.chunks.iter().map(|chunk| &chunk.events[..]).filter(|events| !events.is_empty())
     }
 
-    /// The history that a snapshot describes.
+    /// Rebuilds the history from a snapshot.
     pub(crate) fn of_chunks(compacted: Revision, chunks: Vec<Vec<Event>>) -> Self {
         let mut history = Self { compacted, chunks: VecDeque::new(), bytes: 0 };
         for events in chunks {

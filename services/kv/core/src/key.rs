@@ -1,7 +1,7 @@
-//! A key as the map keeps it: in place if it is short.
+//! The map's key type. Short keys are stored inline.
 //!
-//! A lookup compares some twenty keys. Where each comparison follows a pointer, a lookup among
-//! 100,000 keys waits for memory most of its time; short keys in place halve it.
+//! A lookup compares about twenty keys. If each comparison follows a pointer, a lookup among
+//! 100,000 keys mostly waits for memory. Inline keys halve the time.
 
 use core::cmp::Ordering;
 use core::ops::Deref;
@@ -61,7 +61,7 @@ impl PartialOrd for Key {
 }
 
 impl Key {
-    /// A byte that equal keys share and others seldom do.
+    /// A one-byte hash of the key.
     #[inline]
     pub(crate) fn tag(&self) -> u8 {
         match self {
@@ -79,8 +79,8 @@ impl Key {
 }
 
 impl Key {
-    /// The eight bytes from `place` on, or what there is and zeros, as a number of the same order: where
-    /// keys agree before `place`, those with the lower number come first.
+    /// The eight bytes from offset `place`, zero-padded, as a big-endian number. Keys that agree
+    /// before `place` sort by this number.
     #[inline]
     pub(crate) fn word(&self, place: usize) -> u64 {
         match self {
@@ -98,8 +98,8 @@ impl Ord for Key {
         else {
             return (**self).cmp(&**other);
         };
-        // Behind a short key are zeros, so eight bytes can be compared at a time; where all are the
-        // same, one key is the other with zeros behind.
+        // Short keys are zero-padded, so they compare eight bytes at a time. If all words are
+        // equal, the keys differ at most in trailing zeros, and the length decides.
         for place in (0..IN_PLACE_BYTES).step_by(WORD) {
             let (word, other_word) = (word(bytes, place), word(other_bytes, place));
             if word != other_word {
@@ -111,7 +111,7 @@ impl Ord for Key {
 }
 
 impl Default for Key {
-    /// The key before all others.
+    /// The empty key, which sorts first.
     fn default() -> Self {
         Self::Short { len: 0, bytes: [0; IN_PLACE_BYTES] }
     }
@@ -119,7 +119,7 @@ impl Default for Key {
 
 const WORD: usize = 8;
 
-/// Eight bytes from `place` on, or what there is, as a number of the same order.
+/// Up to eight bytes from offset `place`, zero-padded, as a big-endian number.
 #[inline]
 fn word(bytes: &[u8; IN_PLACE_BYTES], place: usize) -> u64 {
     match bytes[place..].first_chunk::<WORD>() {
@@ -128,7 +128,7 @@ fn word(bytes: &[u8; IN_PLACE_BYTES], place: usize) -> u64 {
     }
 }
 
-/// The first eight of these bytes, with zeros behind them if there are fewer.
+/// The first eight bytes, zero-padded, as a big-endian number.
 #[inline]
 fn padded(bytes: &[u8]) -> u64 {
     let mut word = [0; WORD];

@@ -1,11 +1,11 @@
-//! The keys and what they hold, the one counter of all writes, and what happened lately.
+//! The keys and their values, the revision counter, and the recent history.
 //!
-//! The map is persistent: a clone takes constant time and shares everything that later writes leave
-//! alone, so a snapshot is written while commands go on. A [`Record`] is immutable and shared by the
-//! map and the history. Keys and values own their memory: decoding a command copies them, once, so
-//! that no receive buffer is pinned by a small value.
+//! The map is persistent: a clone takes constant time and shares all unchanged data, so a snapshot
+//! can be written while commands are applied. A [`Record`] is immutable and shared by the map and
+//! the history. Keys and values own their memory: decoding a command copies them once, so that a
+//! small value does not pin a receive buffer.
 //!
-//! Next: `txn`, several changes at one revision; `history`, what is remembered of them.
+//! Next: `txn` (several changes at one revision) and `history` (retained events).
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -31,7 +31,7 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    /// Does `op`, or says why nothing changed.
+    /// Applies `op`. On error, the state is unchanged.
     pub(crate) fn write(&mut self, op: Op) -> Result<Written, Rejected> {
         match op {
             Op::Put { key, value } => {
@@ -103,7 +103,7 @@ impl Keys {
         }
     }
 
-    /// Sets a key at `revision`, which is not complete yet; what it held is in the event.
+    /// Sets a key at the incomplete `revision`. The event records the previous value.
     pub(crate) fn set(&mut self, revision: Revision, key: Bytes, value: Bytes) {
         let mut new = None;
         let previous = self.records.replace(Key::from(&key), |previous| {
@@ -131,13 +131,13 @@ impl Keys {
         is_there
     }
 
-    /// All changes of `revision` are made.
+    /// Makes `revision` the current revision, after all its changes are made.
     pub(crate) fn complete(&mut self, revision: Revision) {
         self.revision = revision;
         self.history.complete();
     }
 
-    /// None of the changes of `revision`, which is not complete, shall be.
+    /// Rolls back all changes of the incomplete `revision`.
     pub(crate) fn take_back(&mut self, revision: Revision) {
         for event in self.history.take_back(revision) {
             match event.prev_record() {
@@ -147,7 +147,7 @@ impl Keys {
         }
     }
 
-    /// Answers from the keys as they are.
+    /// Answers `query` from the current state.
     pub(crate) fn read(&self, query: &Query) -> Answer {
         let revision = self.revision;
         match query {
@@ -177,7 +177,8 @@ impl Keys {
         self.records.from(&start.into()).map(|(_, record)| record).take_while(until)
     }
 
-    /// The first keys of a range, and whether there are more than the bounds allow. One always fits.
+    /// The first entries of a range, and whether the limits cut it short. The first entry is exempt
+    /// from `max_bytes`.
     pub(crate) fn range(
         &self,
         keys: &Span,
@@ -207,7 +208,7 @@ impl Keys {
         let mut size_bytes = 0;
         let mut through = after;
         for (place, event) in self.history.after(after).enumerate() {
-            // Only between revisions: what happened at once is told at once.
+            // Stop only between revisions: the events of one revision are delivered together.
             if event.revision() != through
                 && (events.len() >= limit
                     || size_bytes > MAX_RANGE_BYTES
@@ -225,7 +226,7 @@ impl Keys {
     }
 }
 
-/// Whether `key` has a length that a key may have.
+/// Checks the length of a key.
 pub(crate) fn check_key(key: &[u8]) -> Result<(), Rejected> {
     match key.len() {
         1..=MAX_KEY_BYTES => Ok(()),
@@ -233,7 +234,7 @@ pub(crate) fn check_key(key: &[u8]) -> Result<(), Rejected> {
     }
 }
 
-/// Whether a value may have this length.
+/// Checks the length of a value.
 pub(crate) fn check_value(size_bytes: usize) -> Result<(), Rejected> {
     match size_bytes {
         ..=MAX_VALUE_BYTES => Ok(()),

@@ -1,11 +1,11 @@
-//! Commands and queries of the store, and what they answer.
+//! Commands and queries of the store, and their responses.
 //!
-//! Here: what goes through the log, and its answers. Beside it: [`Op`], what a write does; [`Txn`];
-//! [`Query`]; [`Event`], what watchers are told.
+//! This file defines the commands in the log and their responses. See also [`Op`] (a write),
+//! [`Txn`], [`Query`] and [`Event`] (a change reported to watches).
 //!
-//! Every write has one revision: a counter of the whole store that rises by one with each write that
-//! changed something. Time enters as commands ([`Command::Tick`]), proposed by the leader's host;
-//! the store itself has no clock.
+//! The revision is a store-wide counter that rises by one with each write that changed something.
+//! The store has no clock: time advances through commands ([`Command::Tick`]) that the leader's
+//! host proposes.
 
 use alloc::sync::Arc;
 use core::fmt;
@@ -22,7 +22,8 @@ pub use op::{Expect, Op};
 pub use query::{Answer, Entry, Query, Span};
 pub use txn::{Action, Compare, Done, Relation, Target, Txn, TxnDone};
 
-/// A client's session: the log index of the command that opened it, so unique for ever.
+/// Identifies a client session. This is the log index of the command that opened it, so it is never
+/// reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SessionId(pub u64);
@@ -30,7 +31,7 @@ pub struct SessionId(pub u64);
 /// A counter of the whole store: the number of writes that changed something.
 pub type Revision = u64;
 
-/// What goes through the replicated log.
+/// A command in the replicated log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Command {
     /// Open a session that expires when replicated time has passed `lease_ms` beyond its last command.
@@ -41,50 +42,50 @@ pub enum Command {
     },
     /// Keep the session open.
     KeepAlive {
-        /// Which one.
+        /// The session to renew.
         session: SessionId,
         /// All answers to commands below this number have arrived; the store may forget them.
         answered_below: u64,
     },
     /// End the session; its commands are refused from now on.
     Close {
-        /// Which one.
+        /// The session to close.
         session: SessionId,
     },
     /// Do `op` exactly once, however often this command is sent.
     Write {
-        /// Who asks.
+        /// The client's session.
         session: SessionId,
         /// The client's number for this command, from 1 on, the same in every retry.
         number: u64,
         /// The lowest number whose answer the client still waits for.
         answered_below: u64,
-        /// What to do.
+        /// The operation to apply.
         op: Op,
     },
-    /// Replicated time moves on. Proposed by the leader's host about once a second, with what its
-    /// monotonic clock measured since its last tick.
+    /// Advance replicated time. The leader's host proposes this about once a second, with the
+    /// monotonic time since its last tick.
     Tick {
         /// In milliseconds; clamped to the store's bound.
         elapsed_ms: u64,
     },
 }
 
-/// What a command answers.
+/// The response to a command.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Response {
     /// The session is open.
     Opened {
-        /// Its name.
+        /// The id of the new session.
         session: SessionId,
-        /// When it expires if nothing is heard, in milliseconds of replicated time.
+        /// Idle time after which the session expires, in milliseconds of replicated time.
         lease_ms: u64,
     },
-    /// The session is kept.
+    /// The session's lease was renewed.
     Kept,
     /// The session is closed.
     Closed,
-    /// Time has moved on.
+    /// Replicated time advanced.
     Ticked,
     /// The write took effect: now, or when it was first sent.
     Written(Written),
@@ -92,7 +93,7 @@ pub enum Response {
     Rejected(Rejected),
 }
 
-/// What a write did.
+/// The result of a write.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Written {
     /// The key has a new value, as of this revision.
@@ -112,58 +113,59 @@ pub enum Written {
         /// The key's modification revision; `None` if there is no such key.
         revision: Option<Revision>,
     },
-    /// The transaction did the one or the other.
+    /// The transaction applied one of its branches.
     Txn(Arc<TxnDone>),
 }
 
-/// Why a command was not applied.
+/// The reason why a command was not applied.
 ///
-/// It says so of the copy that it answers. Another copy, sent earlier or later, may have been applied
-/// or may yet be, except where the variant says otherwise.
+/// A rejection concerns only the copy that it answers. An earlier or later copy may have been
+/// applied, or may still be, unless the variant states otherwise.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Rejected {
     /// The session is unknown, closed or expired, and stays so: no copy will be applied from now on.
     NoSession,
-    /// The client has said that it got the answer to this number: no copy will be applied from now on.
+    /// The client has acknowledged the response to this number. No further copy will be applied.
     AlreadyAnswered,
     /// The number is too far above the lowest that is unanswered. The same command may be sent again
     /// once lower ones are answered.
     WindowFull {
-        /// Numbers from the lowest unanswered one on that are accepted.
+        /// Size of the window of accepted numbers, from the lowest unanswered one.
         max_unanswered: u64,
     },
     /// Too many sessions are open.
     TooManySessions {
-        /// The bound.
+        /// The limit on open sessions.
         max_sessions: u64,
     },
     /// The key exceeds this many bytes, or is empty. Every copy is answered so.
     KeySize {
-        /// The bound.
+        /// The limit on key length.
         max_bytes: u64,
     },
     /// The value, or what it would become, exceeds this many bytes. Every copy is answered so.
     ValueSize {
-        /// The bound.
+        /// The limit on value length.
         max_bytes: u64,
     },
     /// The transaction has more than this many comparisons, or actions in a branch. Every copy is
     /// answered so.
     TxnSize {
-        /// The bound.
+        /// The limit on comparisons, and on actions per branch.
         max_actions: u64,
     },
     /// The transaction sets a key twice, or sets and deletes it, in one branch. Every copy is answered
     /// so.
     SetTwice,
-    /// It would change more than this many bytes: keys, new values and old. Every copy is answered so.
+    /// The write would change too many bytes of keys, new values and old values. Every copy gets
+    /// this response.
     ChangeSize {
-        /// The bound.
+        /// The limit on changed bytes.
         max_bytes: u64,
     },
     /// The answer would exceed this many bytes. Every copy is answered so.
     AnswerSize {
-        /// The bound.
+        /// The limit on the response size.
         max_bytes: u64,
     },
     /// Not a command that this version knows.
@@ -184,7 +186,8 @@ impl Written {
 }
 
 impl Rejected {
-    /// Whether every copy of the command is answered so, as long as its session is open.
+    /// Whether the rejection is cached: every copy of the command gets it while the session is
+    /// open.
     #[must_use]
     pub fn is_kept(&self) -> bool {
         match self {

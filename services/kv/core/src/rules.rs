@@ -1,4 +1,4 @@
-//! What exactly-once rests on, by name: see [`synod_engine::rules!`].
+//! The named rules behind exactly-once semantics: see [`synod_engine::rules!`].
 
 synod_engine::rules! {
     /// The rules of the store. Each is cited where it is kept.

@@ -1,12 +1,12 @@
-//! Who may write, and what each writer was answered: what makes commands take effect exactly once.
+//! Client sessions and their cached responses, which make commands take effect exactly once.
 //!
-//! A client sends a command again until it is answered, so copies of it may stand in the log many
-//! times and in any order. A session keeps each answer until the client acknowledges it, and a
-//! command is a duplicate only if *its own* answer is kept or acknowledged: the commands of one
-//! session may commit out of order, a pipelined 6 before a lost 5.
+//! A client resends a command until it is answered, so the log may hold many copies in any order. A
+//! session caches each response until the client acknowledges it. A command is a duplicate only if
+//! *its own* response is cached or acknowledged, because commands of one session may commit out of
+//! order: a pipelined 6 before a lost 5.
 //!
-//! Sessions expire by replicated time alone. Time moves with ticks that all nodes apply at the same
-//! place in the log, so all nodes forget the same sessions at the same place.
+//! Sessions expire by replicated time only. Time advances through ticks in the log, so all nodes
+//! expire the same sessions at the same index.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -22,7 +22,7 @@ use crate::limits::{
 use crate::message::{Rejected, Revision, SessionId, Written};
 use crate::rules::Rules;
 
-/// What became of a command that had a place in its session's window.
+/// The result of a command that was within its session's window.
 pub(crate) type Outcome = Result<Written, Rejected>;
 
 /// All open sessions, and replicated time.
@@ -30,7 +30,7 @@ pub(crate) type Outcome = Result<Written, Rejected>;
 pub(crate) struct Sessions {
     clock_ms: u64,
     table: OrdMap<SessionId, Arc<Session>>,
-    /// The same sessions by the time at which they expire.
+    /// Index of the sessions by expiry time.
     due: OrdSet<(u64, SessionId)>,
 }
 
@@ -41,17 +41,17 @@ pub(crate) struct Session {
     pub(crate) expires_ms: u64,
     /// The lowest number that the client has not acknowledged.
     pub(crate) answered_below: u64,
-    /// The answers from there on, by rising number.
+    /// Cached responses from `answered_below` on, by rising number.
     pub(crate) answers: VecDeque<(u64, Outcome)>,
-    /// Bytes of those that are large.
+    /// Total size of the large cached responses.
     #[serde(skip)]
     kept_bytes: usize,
 }
 
-/// What a session knows of a command's number.
+/// The status of a command number in its session.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Known {
-    /// Never applied, and there is a place for its answer.
+    /// Never applied, and within the window.
     New,
     /// Applied before, with this answer.
     Answered(Outcome),
@@ -62,7 +62,7 @@ pub(crate) enum Known {
 }
 
 impl Sessions {
-    /// Opens a session called `id`; tells its lease.
+    /// Opens session `id`. Returns the granted lease in milliseconds.
     pub(crate) fn open(&mut self, id: SessionId, lease_ms: u64) -> Result<u64, Rejected> {
         if self.table.len() >= MAX_SESSIONS {
             return Err(Rejected::TooManySessions { max_sessions: MAX_SESSIONS as u64 });
@@ -74,7 +74,7 @@ impl Sessions {
         Ok(lease_ms)
     }
 
-    /// The session, if it is open; its lease starts anew.
+    /// Restarts the lease of an open session and returns the session.
     pub(crate) fn renew(&mut self, id: SessionId) -> Result<&mut Session, Rejected> {
         let session = self.table.get_mut(&id).map(Arc::make_mut).ok_or(Rejected::NoSession)?;
         let expires_ms = self.clock_ms.saturating_add(session.lease_ms);
@@ -93,7 +93,8 @@ impl Sessions {
         Ok(())
     }
 
-    /// Moves replicated time on, and ends the sessions whose lease is over. Costs what expires.
+    /// Advances replicated time and removes expired sessions. The cost is proportional to their
+    /// number.
     pub(crate) fn tick(&mut self, elapsed_ms: u64) {
         self.clock_ms = self.clock_ms.saturating_add(elapsed_ms.min(MAX_TICK_MS));
         while let Some(&(expires_ms, id)) = self.due.get_min()
@@ -104,8 +105,8 @@ impl Sessions {
         }
     }
 
-    /// Those that are to give way, the one that was not heard for the longest time first: there are many, and
-    /// whoever comes must find a place, however long the leases of those who crashed are.
+    /// The sessions to evict, longest idle first. Eviction leaves room for new clients even if
+    /// crashed clients hold long leases.
     pub(crate) fn surplus(&self) -> Vec<SessionId> {
         let surplus = self.table.len().saturating_sub(CROWDED_SESSIONS);
         if surplus == 0 {
@@ -123,22 +124,21 @@ impl Sessions {
         self.clock_ms
     }
 
-    /// Sets replicated time, where a snapshot says so.
+    /// Sets replicated time when restoring a snapshot.
     pub(crate) fn set_clock_ms(&mut self, clock_ms: u64) {
         self.clock_ms = clock_ms;
     }
 
-    /// How many are open.
     pub(crate) fn len(&self) -> usize {
         self.table.len()
     }
 
-    /// All of them, by rising id.
+    /// All open sessions, by rising id.
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (SessionId, &Session)> {
         self.table.iter().map(|(id, session)| (*id, &**session))
     }
 
-    /// Takes in an open session.
+    /// Adds an open session.
     pub(crate) fn insert(&mut self, id: SessionId, mut session: Session) {
         session.kept_bytes = session.answers.iter().map(|(_, outcome)| large_bytes(outcome)).sum();
         self.due.insert((session.expires_ms, id));
@@ -147,7 +147,7 @@ impl Sessions {
 }
 
 impl Session {
-    /// When its last command was applied, in replicated time.
+    /// Replicated time at which the session's last command was applied.
     fn heard_ms(&self) -> u64 {
         self.expires_ms - self.lease_ms
     }
@@ -162,7 +162,7 @@ impl Session {
         }
     }
 
-    /// What is known of the command with this number.
+    /// Looks up the status of a command number.
     pub(crate) fn known<R: Rules>(&self, number: u64, rules: R) -> Known {
         if number < self.answered_below {
             return Known::Acknowledged;
@@ -177,7 +177,7 @@ impl Session {
             {
                 Known::Answered(outcome.clone())
             }
-            // The lowest unanswered command always has a place: so a full window opens again.
+            // The lowest unanswered command is always accepted, so a full window reopens.
             (Err(_), _) if self.kept_bytes > MAX_KEPT_BYTES && number > self.answered_below => {
                 Known::BeyondWindow
             }
@@ -226,7 +226,7 @@ impl Session {
     }
 }
 
-/// What an answer takes beyond its place in the table.
+/// Bytes that a response occupies beyond its slot in the table.
 fn large_bytes(outcome: &Outcome) -> usize {
     match outcome {
         Ok(Written::Txn(done)) => done.size_bytes(),

@@ -49,16 +49,17 @@ const KEYS: u8 = 2;
 const HISTORY: u8 = 3;
 const CLUSTER: u8 = 4;
 
-/// No counter comes so far; so none that was read overflows.
+/// Upper bound on restored counters. Real counters never reach it, and accepted ones cannot
+/// overflow.
 const BEYOND_ALL_TIME: u64 = 1 << 62;
 
-/// A frame takes no more entries from here on.
+/// Size at which a frame accepts no more entries.
 const FULL_FRAME_BYTES: usize = 32 << 10;
-/// Longest frame: one of keys, or a chunk of history that a largest write has filled. What a session
-/// keeps is beyond none of them.
+/// Maximum frame size. It covers a frame of keys, a history chunk filled by the largest write, and
+/// the cached responses of a session.
 const MAX_FRAME_BYTES: usize = 4 * MAX_CHANGE_BYTES;
 
-/// What the header tells, after the name and the format.
+/// The header's fields after the name and the format.
 #[derive(Serialize, Deserialize)]
 struct Summary {
     clock_ms: u64,
@@ -111,7 +112,7 @@ fn header<R: Rules>(store: &Store<R>) -> Vec<u8> {
     out
 }
 
-/// How many sessions a snapshot has.
+/// Number of sessions to include in a snapshot.
 fn session_count<R: Rules>(store: &Store<R>) -> usize {
     if store.rules.sessions_in_snapshot() { store.sessions() } else { 0 }
 }
@@ -181,14 +182,14 @@ fn decoded<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RestoreError> {
     decode(bytes).map_err(|error| refuse(error.to_string()))
 }
 
-/// A store that is being read, and what its header promised.
+/// A partly restored store, with the counts from the snapshot's header.
 struct Restoring<R: Rules> {
     summary: Summary,
     /// The kind of the last frame: kinds come in order.
     kind: u8,
     store: Store<R>,
     history: Vec<Vec<Event>>,
-    /// The newest record of each key in the history so far: those that follow share it.
+    /// The newest record of each key in the history so far. Later events share it.
     latest: BTreeMap<Bytes, Arc<Record>>,
 }
 

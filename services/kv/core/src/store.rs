@@ -1,4 +1,4 @@
-//! The state machine: one committed command after the other.
+//! The state machine, which applies committed commands in order.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -40,7 +40,7 @@ impl Store {
 }
 
 impl<R: Rules> Store<R> {
-    /// The same store under other rules, which stores that it restores keep too.
+    /// Replaces the rules. Stores restored from this one inherit them.
     #[must_use]
     pub fn with_rules<Q: Rules>(self, rules: Q) -> Store<Q> {
         let Self { rules: _, keys, sessions, cluster } = self;
@@ -53,7 +53,7 @@ impl<R: Rules> Store<R> {
         &self.cluster
     }
 
-    /// The same state, for a restore to change before the new cluster starts.
+    /// Mutable access to the cluster's state, for a restore before the new cluster starts.
     pub fn cluster_mut(&mut self) -> &mut ClusterState {
         Arc::make_mut(&mut self.cluster)
     }
@@ -64,39 +64,39 @@ impl<R: Rules> Store<R> {
         self.keys.revision
     }
 
-    /// What happened up to this revision is forgotten; all that came later is remembered.
+    /// The last compacted revision. All later events are retained.
     #[must_use]
     pub fn compacted(&self) -> Revision {
         self.keys.history.compacted()
     }
 
-    /// What happened after `revision`, in order. Nothing is missing unless it is
+    /// The events after `revision`, in order. Complete unless `revision` is
     /// [compacted](Self::compacted).
     pub fn events_after(&self, revision: Revision) -> impl Iterator<Item = &Event> {
         self.keys.history.after(revision)
     }
 
-    /// How many keys there are.
+    /// The number of keys.
     #[must_use]
     pub fn keys(&self) -> usize {
         self.keys.records.len()
     }
 
-    /// How many sessions are open.
+    /// The number of open sessions.
     #[must_use]
     pub fn sessions(&self) -> usize {
         self.sessions.len()
     }
 
-    /// Sessions that the node that leads should close, so that whoever comes finds a place: where more than
-    /// [`CROWDED_SESSIONS`](crate::limits::CROWDED_SESSIONS) are open, those that were silent for the
-    /// longest time, and for [`MIN_IDLE_MS`](crate::limits::MIN_IDLE_MS) at least.
+    /// Sessions that the leader should close to leave room for new clients. If more than
+    /// [`CROWDED_SESSIONS`](crate::limits::CROWDED_SESSIONS) are open, these are the longest idle
+    /// ones that have been idle for at least [`MIN_IDLE_MS`](crate::limits::MIN_IDLE_MS).
     #[must_use]
     pub fn surplus_sessions(&self) -> Vec<SessionId> {
         self.sessions.surplus()
     }
 
-    /// What a transaction would cost the thread that applies it, as the keys are now.
+    /// Estimates the cost of applying `txn` to the current keys.
     #[must_use]
     pub fn cost(&self, txn: &Txn) -> Cost {
         self.keys.cost(txn)
@@ -108,10 +108,12 @@ impl<R: Rules> Store<R> {
         self.sessions.clock_ms()
     }
 
-    /// Makes the store of a backup that of a new cluster, whose revisions go on beyond `revision`.
+    /// Prepares a store from a backup for a new cluster, whose revisions continue beyond
+    /// `revision`.
     ///
-    /// Keys keep their revisions. All sessions end and the history is forgotten, so that clients which knew the old
-    /// cluster, perhaps beyond the backup, are told: their sessions are unknown, and what they watch is compacted.
+    /// Keys keep their revisions. All sessions end and the history is dropped. Clients of the old
+    /// cluster may have seen writes after the backup; they now find their sessions unknown and
+    /// their watches compacted.
     pub fn resume_beyond(&mut self, revision: Revision) {
         self.keys.revision = revision.max(self.keys.revision + 1);
         self.keys.history = History::of_chunks(self.keys.revision, Vec::new());

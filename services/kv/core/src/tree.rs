@@ -1,16 +1,15 @@
-//! An ordered map whose copies take constant time: what keys hold.
+//! An ordered map with constant-time clones, which holds the store's keys.
 //!
-//! A B+ tree: leaves of some tens of entries in order, branches above them that know the first key of
-//! each child. Every node is behind a reference count and is copied before it is changed if a copy of
-//! the map still shares it, so a frozen state costs what changes after it, once, and nothing at
-//! the moment.
+//! The map is a B+ tree. Leaves hold some tens of sorted entries, and branches hold the first key
+//! of each child. Nodes are reference-counted and copied on write. Freezing the state is therefore
+//! free, and each node changed afterwards is copied once.
 //!
-//! Made for what a store does: one descent finds what a key holds and replaces it. Among a million keys
-//! the time goes into waiting for memory, so a leaf has one byte of each key's hash in a row: a key
-//! that is there is found by one line of memory and its own, where a search by halves would touch
-//! five or six. Keys lie side by side, short ones in place ([`Key`]).
+//! A single descent finds and replaces a value. With a million keys, memory latency dominates, so
+//! each leaf has an array with one hash byte per key. Finding an existing key touches that cache
+//! line and the key's own, where a binary search would touch five or six. Keys are contiguous, and
+//! short ones are inline ([`Key`]).
 //!
-//! Next: `branch`, how a search finds its child.
+//! Next: `branch`, the search for a child.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -21,12 +20,12 @@ use branch::{BRANCH, Branch, split_for};
 
 mod branch;
 
-/// Entries of a leaf at most: their tags fill a line of memory.
+/// Maximum entries per leaf. Their tags fill one cache line.
 const LEAF: usize = 64;
 /// The lowest bit of each byte.
 const LOW_BITS: u64 = 0x0101_0101_0101_0101;
 
-/// Keys and what they hold. Equal if they hold the same, however they came about.
+/// An ordered map. Equality compares contents, not the tree's shape.
 pub(crate) struct Tree<V> {
     root: Arc<Node<V>>,
     len: usize,
@@ -45,20 +44,18 @@ struct Leaf<V> {
     entries: Vec<(Key, V)>,
 }
 
-/// What an insertion did to a node.
+/// The result of inserting into a node.
 struct Inserted<V> {
     old: Option<V>,
-    /// What did not fit any more: the node after this one, and its first key.
+    /// The new right sibling and its first key, if the node was split.
     split: Option<(Key, Arc<Node<V>>)>,
 }
 
 impl<V> Tree<V> {
-    /// How many keys there are.
     pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    /// What a key holds.
     pub(crate) fn get(&self, key: &Key) -> Option<&V> {
         let mut node = &*self.root;
         loop {
@@ -80,7 +77,7 @@ impl<V> Tree<V> {
         }
     }
 
-    /// What the keys hold from `start` on, in order.
+    /// Iterates over the entries from `start` on, in order.
     pub(crate) fn from<'a>(&'a self, start: &Key) -> Iter<'a, V> {
         let mut iter = Iter { above: Vec::new(), rest: [].iter() };
         let mut node = &*self.root;
@@ -99,18 +96,18 @@ impl<V> Tree<V> {
         }
     }
 
-    /// All of it, in order.
+    /// Iterates over all entries in order.
     pub(crate) fn iter(&self) -> Iter<'_, V> {
         Iter { above: alloc::vec![core::slice::from_ref(&self.root).iter()], rest: [].iter() }
     }
 }
 
 impl<V: Clone> Tree<V> {
-    /// Has `key` hold what `make` makes of what it held; returns that.
+    /// Sets `key` to `make(old value)`. Returns the old value.
     pub(crate) fn replace(&mut self, key: Key, make: impl FnOnce(Option<&V>) -> V) -> Option<V> {
         let Inserted { old, split } = Node::replace(&mut self.root, key, make);
         if let Some((first, node)) = split {
-            // The first key of the first child is never looked at but when a branch is split.
+            // The first key of the first child is read only when a branch is split.
             let children = alloc::vec![self.root.clone(), node];
             let firsts = alloc::vec![Key::default(), first];
             self.root = Arc::new(Node::Branch(Branch::new(firsts, children)));
@@ -119,9 +116,9 @@ impl<V: Clone> Tree<V> {
         old
     }
 
-    /// Removes a key; returns what it held.
+    /// Removes a key and returns its value.
     pub(crate) fn remove(&mut self, key: &Key) -> Option<V> {
-        // Otherwise a path that a copy shares would be copied for nothing.
+        // Look up first, to avoid copying a shared path when the key is absent.
         self.get(key)?;
         let old = Node::remove(Arc::make_mut(&mut self.root), key)?;
         self.len -= 1;
@@ -203,7 +200,7 @@ impl<V> Leaf<V> {
         Self { tags, entries }
     }
 
-    /// Where a key is.
+    /// The index of `key`, if present.
     #[inline]
     fn find(&self, key: &Key) -> Option<usize> {
         let tag = u64::from(key.tag()) * LOW_BITS;
@@ -224,12 +221,12 @@ impl<V> Leaf<V> {
         None
     }
 
-    /// Where a key is, or would be.
+    /// The index at which `key` is or would be inserted.
     fn place(&self, key: &Key) -> usize {
         self.entries.partition_point(|(other, _)| other < key)
     }
 
-    /// Takes in a key that is not there; what does not fit any more is returned with its first key.
+    /// Inserts an absent key. If the leaf splits, returns the new sibling with its first key.
     fn insert(&mut self, key: Key, value: V) -> Option<(Key, Arc<Node<V>>)> {
         let place = self.place(&key);
         if self.entries.len() < LEAF {
@@ -310,7 +307,7 @@ mod tests {
         Key::from(&Bytes::from(format!("{number:05}")))
     }
 
-    /// The depth of each leaf, and whether every node is as it may be.
+    /// Asserts the invariants of every node. Returns the depth of the leaves.
     fn check<V>(node: &Node<V>, is_root: bool) -> usize {
         assert!(node.len() <= node.full() && (is_root || node.len() > 0));
         match node {

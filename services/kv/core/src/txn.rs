@@ -1,9 +1,9 @@
-//! Transactions on the keys: comparisons, then one of two branches, all of it or nothing.
+//! Applies transactions: evaluates the comparisons, then applies one branch atomically.
 //!
-//! The changes are made as they come, under the next revision. If a bound is exceeded on the way,
-//! the events of that revision tell how to take them back.
+//! Changes are made immediately, under the next revision. If a limit is exceeded, the events of
+//! that revision are used to roll them back.
 //!
-//! Next: `compare`, what must hold and what it costs to find out.
+//! Next: `compare`, which evaluates comparisons and their cost.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -18,10 +18,11 @@ use crate::limits::{
 use crate::message::{Action, Done, Entry, Rejected, Revision, Span, Txn, TxnDone, Written};
 
 impl Keys {
-    /// Does one branch of `txn`, or says why nothing changed.
+    /// Applies one branch of `txn`. On error, the state is unchanged.
     pub(crate) fn transact(&mut self, txn: Txn) -> Result<Written, Rejected> {
         check(&txn)?;
-        // What is committed is applied, whatever it costs: every node must come to the same result.
+        // A committed transaction is applied at any cost, because all nodes must reach the same
+        // result.
         let succeeded = self.compare(&txn.compares, &mut { usize::MAX }).unwrap_or_default();
         let actions = if succeeded { txn.success } else { txn.failure };
         let mut branch = Branch { revision: self.revision + 1, changed: 0, answered: 0 };
@@ -43,7 +44,7 @@ impl Keys {
     }
 }
 
-/// A branch on its way.
+/// A branch that is being applied.
 struct Branch {
     revision: Revision,
     /// Bytes of keys and values, new and old.
@@ -90,7 +91,7 @@ impl Branch {
     }
 
     fn change(&mut self, bytes: usize) -> Result<(), Rejected> {
-        /// What a change counts besides keys and values: it bounds the number of empty ones.
+        /// Fixed cost per change, which bounds the number of tiny changes.
         const OVERHEAD_BYTES: usize = 64;
         self.changed += bytes + OVERHEAD_BYTES;
         let max_bytes = MAX_CHANGE_BYTES as u64;
@@ -116,7 +117,7 @@ fn size_bytes(entries: &[(Bytes, Entry)]) -> usize {
     entries.iter().map(|(key, entry)| key.len() + entry.size_bytes()).sum()
 }
 
-/// Whether the transaction makes sense, whatever the keys hold.
+/// Validates a transaction independently of the current keys.
 pub(crate) fn check(txn: &Txn) -> Result<(), Rejected> {
     let longest = txn.compares.len().max(txn.success.len()).max(txn.failure.len());
     if longest > MAX_TXN_ACTIONS {

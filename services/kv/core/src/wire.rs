@@ -1,13 +1,12 @@
-//! The clerk's protocol: what a client and a server say over one connection.
+//! The clerk's protocol between a client and a server, over one connection.
 //!
-//! Each message is a [frame]. The client says [`Hello`]; the server answers
-//! [`Welcome`], or [`Goodbye`] and closes. Then the client sends [`Request`]s, as many as it likes
-//! before the first answer, and each is answered by one [`Reply`] with its id, in any order. Only a
-//! [`Watch`] is not: it is told what happens, [`Said`] by [`Said`], until it ends. A server that
-//! cannot go on says [`Goodbye`] and closes.
+//! Each message is a [frame]. The client sends [`Hello`]. The server answers with [`Welcome`], or
+//! sends [`Goodbye`] and closes. The client may then pipeline [`Request`]s. Each gets one [`Reply`]
+//! with its id, in any order. A [`Watch`] instead receives a stream of [`Said`] messages until it
+//! ends. A server that cannot continue sends [`Goodbye`] and closes.
 //!
-//! The layout of [`Hello`] and [`Goodbye`] is the same in every version, so that strangers can tell
-//! each other why they part.
+//! [`Hello`] and [`Goodbye`] have the same layout in every version, so that incompatible peers can
+//! report why they disconnect.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -36,13 +35,13 @@ pub use watch::{
 /// The newest version of the protocol.
 pub const PROTOCOL: u16 = 5;
 
-/// The oldest version that is still spoken. In version 2 a server says nothing of the members.
+/// The oldest supported version. In version 2, the server does not send the member list.
 pub const OLDEST_PROTOCOL: u16 = 2;
 
-/// From this version on the server tells who the [members](FromServer::Members) are.
+/// The first version in which the server sends the [members](FromServer::Members).
 pub const TELLS_MEMBERS: u16 = 3;
 
-/// From this version on it can be asked for its [services](Ask::Services).
+/// The first version in which a client can request the [services](Ask::Services).
 pub const TELLS_SERVICES: u16 = 4;
 
 /// Largest message that a client reads, in bytes: beyond every bound of the store.
@@ -53,7 +52,7 @@ pub const MAX_REPLY_BYTES: usize = 8 << 20;
 pub struct Hello {
     /// The version that the client speaks.
     pub protocol: u16,
-    /// The cluster that it wants to talk to; `None`: any.
+    /// The expected cluster; `None` accepts any.
     pub cluster: Option<ClusterId>,
 }
 
@@ -62,112 +61,112 @@ pub struct Hello {
 pub struct Welcome {
     /// The version that both speak: the client's.
     pub protocol: u16,
-    /// The cluster that it belongs to.
+    /// The server's cluster.
     pub cluster: ClusterId,
-    /// Who it is.
+    /// The server's node id.
     pub node: NodeId,
-    /// Who leads, as far as it knows.
+    /// The leader, if the server knows one.
     pub leader: Option<Leader>,
-    /// What it allows on this connection.
+    /// The limits of this connection.
     pub limits: Limits,
 }
 
-/// Where to find the leader.
+/// The leader's id and address.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Leader {
-    /// Who it is.
+    /// The leader's node id.
     pub node: NodeId,
     /// `host:port` where it serves clients; `None` if the server does not know.
     pub address: Option<String>,
 }
 
-/// What a server allows on one connection.
+/// A server's limits for one connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Limits {
     /// Largest request in bytes; a larger one ends the connection.
     pub max_request_bytes: u64,
-    /// Requests under way; with more the server stops reading.
+    /// Maximum requests in flight. Beyond this, the server stops reading.
     pub max_in_flight: u32,
 }
 
-/// Why the server closes the connection. Requests without a reply may or may not take effect.
+/// The reason why the server closes the connection. Unanswered requests may or may not take effect.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Goodbye {
-    /// It does not speak the client's version.
+    /// The server does not support the client's version.
     Protocol {
-        /// The newest version that it speaks.
+        /// The newest version that the server supports.
         speaks: u16,
     },
-    /// It belongs to another cluster than the client asked for.
+    /// The server belongs to a different cluster than the client expected.
     OtherCluster {
-        /// The one it belongs to.
+        /// The server's cluster.
         cluster: ClusterId,
     },
-    /// It serves as many connections as it may.
+    /// The server is at its connection limit.
     TooManyConnections {
-        /// The bound.
+        /// The connection limit.
         max: u32,
     },
-    /// It could not understand what the client sent.
+    /// The server could not parse the client's input, or denied access.
     Malformed(String),
-    /// It is being stopped.
+    /// The server is shutting down.
     ShuttingDown,
 }
 
-/// One thing that a client asks.
+/// A client request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request {
-    /// The client's name for it, to be repeated by the reply.
+    /// An id chosen by the client and repeated in the reply.
     pub id: u64,
-    /// What it asks.
+    /// The body of the request.
     pub ask: Ask,
 }
 
-/// What a client asks.
+/// The body of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Ask {
-    /// To apply this encoded [`Command`]. Never a tick: see [`is_for_hosts`].
+    /// Apply this encoded [`Command`]. Ticks are not allowed: see [`is_for_hosts`].
     Write(Bytes),
-    /// To answer this, linearizably.
+    /// Answer this query linearizably.
     Read(Query),
-    /// To change who belongs to the group, or who leads it.
+    /// Change the group's membership or leader.
     Operate(Operation),
-    /// To answer this from what the node has applied, be it old.
+    /// Answer a query from the node's applied state, which may be stale.
     Stale {
-        /// What is asked.
+        /// The query to answer.
         query: Query,
-        /// Of this revision or a later one.
+        /// The minimum acceptable revision.
         at_least: Revision,
     },
-    /// To be told what happens to some keys from now on, or from a revision on.
+    /// Start a watch, from now or from a given revision.
     Watch(Watch),
-    /// To be told no more by the watch of this id.
+    /// Cancel the watch with this request's id.
     Cancel,
-    /// How the node is.
+    /// Report the node's status.
     Status,
-    /// How each service is that the node hosts.
+    /// Report the status of each service on the node.
     Services,
 }
 
-/// What an operator asks of a group. Only its leader can do it.
+/// An operator's request to a group. Only the leader can execute it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Operation {
-    /// Change who belongs to it; these wishes together are one change.
+    /// Change the membership. All listed changes are applied as one.
     Change(Vec<Change>),
     /// Hand leadership to this voter, or to the best one.
     Transfer(Option<NodeId>),
 }
 
-/// How one request ended.
+/// The reply to one request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Reply {
-    /// The client's name for the request.
+    /// The id of the request.
     pub id: u64,
-    /// How it ended.
+    /// The result of the request.
     pub outcome: Outcome,
 }
 
-/// How a request ended.
+/// The result of a request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Outcome {
     /// The command was committed, and the store answered this.
@@ -176,30 +175,30 @@ pub enum Outcome {
     Read(Answer),
     /// The operation took effect.
     Operated,
-    /// The node has not come as far as the stale read wants.
+    /// The node has not reached the revision that the stale read requires.
     Behind {
-        /// How far it has come.
+        /// The node's current revision.
         revision: Revision,
     },
-    /// How the node is.
+    /// The node's status.
     Status(NodeReport),
     /// This copy of the request did not take effect and never will.
     Refused {
-        /// Why.
+        /// The reason for the refusal.
         refusal: Refusal,
-        /// Who leads, as far as the server knows.
+        /// The leader, if the server knows one.
         leader: Option<Leader>,
     },
     /// The command may or may not take effect.
     Unknown,
-    /// The request makes no sense; it did not take effect.
+    /// The request is invalid and did not take effect.
     BadRequest(String),
-    /// How each service is that the node hosts; the store is one of them.
+    /// The status of each service on the node, including the store.
     Services(Vec<ServiceReport>),
 }
 
 impl Outcome {
-    /// A revision that the store has reached, if it tells one.
+    /// A revision that the store has reached, if the outcome contains one.
     #[must_use]
     pub fn revision(&self) -> Option<Revision> {
         match self {
@@ -217,57 +216,57 @@ impl Outcome {
     }
 }
 
-/// How a node is.
+/// The status of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// How its replicated log looks.
+    /// The status of the node's replicated log.
     pub log: Status,
-    /// How it is found and known: what its group must be told to make it a member.
+    /// The node's contact details, which a group needs to add it as a member.
     pub contact: Contact,
-    /// Whether it knows a leader and has caught up with what was committed when it started.
+    /// Whether the node knows a leader and has applied everything committed before it started.
     pub is_ready: bool,
-    /// Its process on its machine.
+    /// The node's process id.
     pub pid: u32,
     /// The version of its software.
     pub version: String,
-    /// How long it has been running, in milliseconds.
+    /// The node's uptime in milliseconds.
     pub uptime_ms: u64,
 }
 
-/// How a service is at a node that hosts it.
+/// The status of a service on one node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ServiceReport {
-    /// Its name.
+    /// The service's name.
     pub name: String,
-    /// How its replicated log looks.
+    /// The status of the service's replicated log.
     pub log: Status,
 }
 
-/// What a client says.
+/// A message from a client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FromClient {
-    /// Once, first.
+    /// The first message, sent once.
     Hello(Hello),
-    /// From then on.
+    /// Any later message.
     Request(Request),
 }
 
-/// What a server says.
+/// A message from a server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FromServer {
-    /// Once, first.
+    /// The first message, sent once.
     Welcome(Welcome),
-    /// From then on.
+    /// The reply to a request.
     Reply(Reply),
-    /// After the welcome, and whenever it changes: `host:port` where clients find each member that the
-    /// server can name, itself included.
+    /// The client addresses (`host:port`) of all members known to the server, itself included. Sent
+    /// after the welcome and on every change.
     Members(Vec<String>),
-    /// To one watch, of this id.
+    /// A message for the watch with this id.
     Told(u64, Said),
-    /// To all watches of the connection that have been told that they have begun and not that they
-    /// have ended: they have been told all that happened up to this revision.
+    /// All events up to this revision have been sent to every watch of the connection that has
+    /// begun and not ended.
     Progress(Revision),
-    /// Once, last.
+    /// The last message, sent once.
     Goodbye(Goodbye),
 }
 
@@ -358,34 +357,34 @@ impl FromServer {
 }
 
 impl Hello {
-    /// Appends it to `out`.
+    /// Appends the encoded message to `out`.
     pub fn write(&self, out: &mut Vec<u8>) {
         frame::write(kind::HELLO, 0, out, |out| encode(self, out));
     }
 }
 
 impl Welcome {
-    /// Appends it to `out`.
+    /// Appends the encoded message to `out`.
     pub fn write(&self, out: &mut Vec<u8>) {
         frame::write(kind::WELCOME, 0, out, |out| encode(self, out));
     }
 }
 
 impl Goodbye {
-    /// Appends it to `out`.
+    /// Appends the encoded message to `out`.
     pub fn write(&self, out: &mut Vec<u8>) {
         frame::write(kind::GOODBYE, 0, out, |out| encode(self, out));
     }
 }
 
 impl Reply {
-    /// Appends it to `out`.
+    /// Appends the encoded message to `out`.
     pub fn write(&self, out: &mut Vec<u8>) {
         frame::write(kind::REPLY, 0, out, |out| encode(self, out));
     }
 }
 
-/// Appends where clients find the members to `out`.
+/// Appends a message with the members' client addresses to `out`.
 pub fn write_members(addresses: &[String], out: &mut Vec<u8>) {
     frame::write(kind::MEMBERS, 0, out, |out| encode(addresses, out));
 }
@@ -432,14 +431,14 @@ pub fn write_services(id: u64, out: &mut Vec<u8>) {
     frame::write(kind::SERVICES, 0, out, |out| out.extend_from_slice(&id.to_le_bytes()));
 }
 
-/// Bytes that are no message of this protocol.
+/// An error for bytes that are not a valid message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Garbled {
     /// Not a frame.
     Frame(FrameError),
-    /// A frame of a kind that has no business here, or too short for its kind.
+    /// A frame of an unexpected kind, or too short for its kind.
     Kind(u8),
-    /// A frame whose content is not what its kind says.
+    /// A frame whose payload does not match its kind.
     Content(Malformed),
 }
 

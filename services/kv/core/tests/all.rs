@@ -1,4 +1,4 @@
-//! All tests of the store, in one program: [`client`] is who asks it.
+//! All tests of the store, in one program. [`client`] has the shared helpers.
 
 mod client;
 mod exactly_once;

@@ -1,4 +1,4 @@
-//! What the store remembers of what happened, and what it has forgotten.
+//! Tests of the retention and compaction of events.
 
 use crate::client::{Log, append, bytes, delete, put, snapshot};
 use synod_consensus::StateMachine;
@@ -22,7 +22,7 @@ fn log_of(ops: impl IntoIterator<Item = Op>) -> (Log, SessionId) {
     (log, session)
 }
 
-/// A store that has forgotten its beginning, with what was written first.
+/// A store whose first events are compacted, with its session and the last command number.
 fn forgetful() -> (Log, SessionId, u64) {
     let (mut log, session) = log_of([]);
     let value = "x".repeat(MAX_VALUE_BYTES);

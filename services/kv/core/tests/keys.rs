@@ -1,4 +1,4 @@
-//! What the operations do, how revisions count, and what is refused.
+//! Tests of operations, revisions and rejections.
 
 use crate::client::{Log, append, bytes, cas, delete, put, stored};
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use synod_kv::message::{
     Answer, Command, Expect, Op, Query, Rejected, Response, SessionId, Txn, Written,
 };
 
-/// Applies the operations as numbers 1, 2, 3 … of one session; tells the last answer.
+/// Applies the operations as numbers 1, 2, 3 … of one session. Returns the last response.
 fn log_of(ops: impl IntoIterator<Item = Op>) -> (Log, Response) {
     let mut log = Log::default();
     let session = log.open(MIN_LEASE_MS);
@@ -170,7 +170,7 @@ fn bytes_that_are_no_command_change_nothing_and_never_panic() {
     }
 }
 
-/// What is brief may be applied by the thread that decides, so it must take no time in any state.
+/// The consensus thread may apply brief commands itself, so they must be fast in every state.
 #[test]
 fn only_writes_of_one_key_and_of_little_are_brief() {
     let log = Log::default();

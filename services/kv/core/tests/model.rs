@@ -19,7 +19,7 @@ struct Model {
     revision: u64,
     keys: BTreeMap<Vec<u8>, Entry>,
     sessions: BTreeMap<SessionId, Session>,
-    /// All that ever happened: revision, key, what it held since, and before.
+    /// Every event so far: revision, key, new entry and previous entry.
     events: Vec<(u64, Bytes, Option<Entry>, Option<Entry>)>,
 }
 
@@ -213,7 +213,7 @@ impl Model {
         }
     }
 
-    /// Sets or deletes a key; what it held before.
+    /// Sets or deletes a key. Returns the previous entry.
     fn set(&mut self, revision: u64, key: &Bytes, value: Option<Vec<u8>>) -> Option<Entry> {
         let before = self.keys.remove(&key[..]);
         let now = value.map(|value| Entry {

@@ -184,7 +184,7 @@ fn where_many_are_open_those_silent_for_the_longest_time_give_way_whatever_their
     let others: Vec<_> = (CROWDED_SESSIONS..MAX_SESSIONS).map(|_| log.open(MIN_LEASE_MS)).collect();
     log.pass_ms(MIN_IDLE_MS - 1_001);
     assert!(log.store.surplus_sessions().is_empty(), "all were heard lately");
-    // The first still lives.
+    // The first client is still active.
     log.write(crashed[0], 1, put("k", "v"));
     log.pass_ms(1);
     let surplus = log.store.surplus_sessions();

@@ -1,4 +1,4 @@
-//! A snapshot is the whole state, and nothing but a snapshot is taken for one.
+//! Snapshots restore the whole state, and invalid snapshots are refused.
 
 use crate::client::{Log, NO_SESSION, append, bytes, put, snapshot, stored};
 use bytes::{Bytes, BytesMut};
@@ -52,8 +52,8 @@ fn a_restored_store_equals_the_one_it_was_taken_from() {
     assert!(restored(snapshot(&Store::new())).unwrap().store == Store::new());
 }
 
-/// A client may number its commands as it likes. The first snapshot after a number near the end of the
-/// numbers was refused by whoever read it: no node started again.
+/// A client may choose any command numbers. Regression: a snapshot with a number near `u64::MAX`
+/// was refused on restore, so no node could restart.
 #[test]
 fn the_highest_numbers_survive_a_snapshot() {
     for number in [u64::MAX, u64::MAX - 1, u64::MAX - MAX_UNANSWERED, u64::MAX / 2] {
@@ -149,7 +149,7 @@ fn no_flipped_bit_and_no_cut_goes_unnoticed() {
     assert!(restored([bytes(&whole), bytes(&whole)]).is_err());
 }
 
-/// The frames of a snapshot: what kind, and what it says.
+/// The kind and payload of each frame of a snapshot.
 fn frames(store: &Store) -> Vec<(u8, Vec<u8>)> {
     let mut buffer = BytesMut::from(&snapshot(store).concat()[..]);
     let frames = std::iter::from_fn(|| frame::read(&mut buffer, 4 << 20).expect("whole frames"));

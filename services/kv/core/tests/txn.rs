@@ -1,4 +1,4 @@
-//! Transactions: what is compared, which branch is done, at which revision, and what is refused.
+//! Tests of transactions: comparisons, branches, revisions and rejections.
 
 use crate::client;
 use crate::client::{Log, bytes, put, stored};
@@ -44,7 +44,7 @@ fn delete(keys: Span, prev: bool) -> Action {
     Action::Delete { keys, prev }
 }
 
-/// The same with nothing compared.
+/// A transaction without comparisons.
 fn always(success: Vec<Action>) -> Txn {
     Txn { compares: vec![], success, failure: vec![] }
 }
@@ -120,7 +120,7 @@ fn a_range_is_compared_key_by_key() {
     assert!(holds(compare(none, Relation::Equal, Target::Version(0))), "as an absent key");
 }
 
-/// What a comparison means, key by key.
+/// Reference implementation that evaluates a comparison key by key.
 fn holds_of_each(log: &Log, compare: &Compare) -> bool {
     let entries: Vec<_> = (0..10).map(|key| key.to_string()).collect();
     let found = entries.iter().filter(|key| compare.keys.contains(key.as_bytes()));

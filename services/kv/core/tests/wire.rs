@@ -1,4 +1,4 @@
-//! What is said over a connection is what is heard, and what is no message is refused by name.
+//! Messages survive encoding and decoding, and invalid input yields a specific error.
 
 use crate::client::{Log, bytes, delete, put};
 use bytes::{Bytes, BytesMut};

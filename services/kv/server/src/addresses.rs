@@ -1,5 +1,5 @@
-//! Where clients find each node: where it says that it is itself, since it may have moved; else what the
-//! members say, and what the configuration says of those who say nothing.
+//! Resolves the client address of each node. The node's own announcement comes first, since it may
+//! have moved; then the membership; then the configuration.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,18 +8,18 @@ use std::sync::Arc;
 use synod_consensus::Membership;
 use synod_engine::NodeId;
 
-/// Looked up whenever a client must be told of another node, since members come and go.
+/// Resolves addresses on every use, because the membership changes.
 pub(crate) struct Addresses {
     configured: BTreeMap<NodeId, String>,
     members: Box<dyn Fn() -> Arc<Membership> + Send + Sync>,
     said: Box<Said>,
 }
 
-/// Where a node says that clients reach it.
+/// Looks up the client address that a node announces.
 type Said = dyn Fn(NodeId) -> Option<String> + Send + Sync;
 
 impl Addresses {
-    /// `members` yields the newest membership, `said` what a node says itself.
+    /// `members` returns the newest membership, and `said` the address that a node announces.
     pub(crate) fn new(
         configured: BTreeMap<NodeId, String>,
         members: impl Fn() -> Arc<Membership> + Send + Sync + 'static,
@@ -28,7 +28,7 @@ impl Addresses {
         Self { configured, members: Box::new(members), said: Box::new(said) }
     }
 
-    /// `host:port` of every member that says so, or whom the configuration names. Who hides says nothing.
+    /// `host:port` of every member with a known address, except hidden members.
     pub(crate) fn all(&self) -> Vec<String> {
         let members = (self.members)();
         members.iter().filter_map(|member| self.within(&members, member.node)).collect()

@@ -1,4 +1,4 @@
-//! One client's connection: requests in, answers out, and the bounds on both.
+//! Serves one client connection: reads requests, writes replies, and enforces the limits.
 
 use std::io;
 use std::pin::pin;
@@ -26,21 +26,21 @@ use crate::watches::Watches;
 
 const READ_BYTES: usize = 64 << 10;
 
-/// Why a connection ends.
+/// The reason why a connection ends.
 pub(crate) enum End {
-    /// The client left, or the network did.
+    /// The client disconnected, or the network failed.
     Gone,
-    /// The server parts, and says why.
+    /// The server closes the connection with this reason.
     Part(Goodbye),
     /// The client does not read what it is sent.
     Stalled,
 }
 
-/// Serves one client until either side leaves, or somebody else needs its place while it rests.
+/// Serves one client until either side closes, or the idle connection is evicted for a new one.
 pub(crate) async fn run(shared: &Arc<Shared>, socket: TcpStream, place: &Place) {
     let hello = Instant::now() + Duration::from_millis(shared.limits.hello_timeout_ms);
     let late = || Goodbye::Malformed("no hello came in time".into());
-    // One that says nothing at all is told so without TLS.
+    // A client that sends nothing gets the goodbye without TLS.
     if timeout_at(hello, socket.peek(&mut [0])).await.is_err() {
         shared.metrics.garbled.inc();
         return part(socket.into(), &late()).await;
@@ -84,12 +84,12 @@ pub(crate) async fn run(shared: &Arc<Shared>, socket: TcpStream, place: &Place) 
     }
 }
 
-/// The goodbye to a client that is not let in. It is the one that has words of its own, and that every version reads.
+/// The goodbye for a denied client. `Malformed` carries free text, and every version can read it.
 fn denied(why: String) -> Goodbye {
     Goodbye::Malformed(why)
 }
 
-/// Says goodbye.
+/// Sends a goodbye.
 async fn part(mut stream: Stream, goodbye: &Goodbye) {
     let mut words = Vec::new();
     goodbye.write(&mut words);
@@ -116,7 +116,7 @@ async fn identify(
     caller.map(Permit::new).map_err(|why| End::Part(denied(why.to_string())))
 }
 
-/// Welcomes a client; the version that it speaks, and what it may do.
+/// Performs the handshake. Returns the client's protocol version and permissions.
 async fn welcome(
     shared: &Shared,
     stream: &mut Stream,
@@ -151,7 +151,7 @@ async fn welcome(
     Ok((protocol, permit))
 }
 
-/// What a client is told of the members.
+/// Sends updates of the member addresses to a client.
 struct Members {
     known: watch::Receiver<Arc<[String]>>,
     is_news: bool,
@@ -170,9 +170,9 @@ impl Members {
         }
     }
 
-    /// Waits until there is something to tell. Safe to cancel.
+    /// Waits until the member addresses change. Safe to cancel.
     async fn news(&mut self) {
-        // Without a sender there is no server, and nobody to tell.
+        // The sender is dropped only with the server, so an error needs no update.
         self.is_news |= self.known.changed().await.is_ok();
     }
 }
@@ -250,7 +250,7 @@ async fn converse(
                 });
             }
         }
-        // The time in which it was owed nothing does not count as a stall.
+        // Time without pending output does not count as a stall.
         if !is_owed {
             progress = Instant::now();
         }

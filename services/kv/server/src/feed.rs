@@ -1,13 +1,12 @@
-//! What happened lately at this node, for all who watch: shown by the apply thread, read by every
-//! connection at its own pace.
+//! The node's recent events, for all watches. The apply thread publishes them, and each connection
+//! reads at its own pace.
 //!
-//! The feed is what the store remembers ([`synod_kv`]'s history), cut into immutable blocks of whole
-//! revisions. A reader takes one block at a time, by the revision up to which it has read, and
-//! nothing else: it holds the lock for that moment, never while it encodes or sends. So no reader,
-//! however slow, holds up the apply thread or another reader. One that falls behind what the store
-//! remembers learns that it is [`Compacted`].
+//! The feed is the store's history ([`synod_kv`]), split into immutable blocks of whole revisions.
+//! A reader holds the lock only to fetch one block by revision, never while it encodes or sends. A
+//! slow reader therefore blocks neither the apply thread nor other readers. A reader that falls
+//! behind the retained history gets [`Compacted`].
 //!
-//! An event is encoded once, by the first who needs it, for all.
+//! Each event is encoded once, on first use, and shared by all readers.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,9 +17,10 @@ use synod_kv::Store;
 use synod_kv::message::{Event, Revision};
 use tokio::sync::watch;
 
-/// A block takes no more revisions from here on.
+/// Number of events at which a block accepts no more revisions.
 const FULL_BLOCK_EVENTS: usize = 256;
-/// The same, in bytes: with one more revision it still fits a message.
+/// Size at which a block accepts no more revisions. With one more revision, it still fits into a
+/// message.
 const FULL_BLOCK_BYTES: usize = 256 << 10;
 
 /// The events that the node's store remembers.
@@ -28,7 +28,7 @@ const FULL_BLOCK_BYTES: usize = 256 << 10;
 pub struct Feed {
     shown: Mutex<Shown>,
     newest: watch::Sender<Revision>,
-    /// How many sessions the store has.
+    /// The number of open sessions in the store.
     sessions: AtomicUsize,
 }
 
@@ -52,14 +52,14 @@ pub(crate) struct Shared {
     encoded: OnceLock<Encoded>,
 }
 
-/// The encoding in two parts: what was before is the last.
+/// An encoded event. The previous entry comes last, from offset `before`.
 #[derive(Debug)]
 struct Encoded {
     bytes: Box<[u8]>,
     before: usize,
 }
 
-/// Some of what a reader has not read is forgotten.
+/// Events that the reader has not read are compacted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Compacted(pub(crate) Revision);
 
@@ -74,13 +74,13 @@ impl Default for Feed {
 }
 
 impl Feed {
-    /// How many sessions were open when the store was last looked at.
+    /// The number of open sessions at the last `publish`.
     pub(crate) fn sessions(&self) -> usize {
         self.sessions.load(Ordering::Relaxed)
     }
 
-    /// Shows what has happened to `store` since the last call, or, if it was restored from a snapshot
-    /// that is further on than what it remembers reaches back, all that it remembers.
+    /// Publishes the events of `store` since the last call. If a snapshot restore left a gap,
+    /// replaces the feed with the store's whole history.
     pub(crate) fn publish(&self, store: &Store) {
         self.sessions.store(store.sessions(), Ordering::Relaxed);
         let revision = store.revision();
@@ -103,12 +103,12 @@ impl Feed {
             gone.extend(shown.blocks.pop_front());
         }
         drop(shown);
-        // Freeing them takes time that readers need not wait for.
+        // Free the blocks outside the lock, so that readers do not wait.
         drop(gone);
         self.newest.send_replace(revision);
     }
 
-    /// The revision that was shown last.
+    /// The last published revision.
     pub(crate) fn revision(&self) -> Revision {
         *self.newest.borrow()
     }
@@ -118,8 +118,8 @@ impl Feed {
         self.newest.subscribe()
     }
 
-    /// The block with what happened next after revision `after`; `None` if nothing has. Its first
-    /// events may be older.
+    /// The block with the first event after revision `after`; `None` if there is none. The block
+    /// may start with older events.
     pub(crate) fn next(&self, after: Revision) -> Result<Option<Arc<Block>>, Compacted> {
         let shown = self.lock();
         if after < shown.compacted {
@@ -162,9 +162,9 @@ impl Block {
 }
 
 impl Shared {
-    /// Writes the event as it is sent, with or without what was before.
+    /// Writes the encoded event, including the previous entry if `prev` is set.
     pub(crate) fn write(&self, prev: bool, out: &mut Vec<u8>) {
-        /// How the absence of what was before is written.
+        /// The encoding of an absent previous entry.
         const NOTHING: u8 = 0;
         let Encoded { bytes, before } = self.encoded.get_or_init(|| {
             let mut bytes = Vec::new();

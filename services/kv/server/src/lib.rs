@@ -1,5 +1,5 @@
-//! The key-value store towards its users: the clerk's protocol over TCP, on top of what every node shows
-//! ([`synod_node`]).
+//! The server of the key-value store: the clerk's protocol over TCP, on top of the node's common
+//! interface ([`synod_node`]).
 //!
 //! ```text
 //!   clients ══TCP══▶ connection ──call_all──▶ synod_runtime::Handle
@@ -7,20 +7,19 @@
 //!   watchers ◀═ watches ◀── feed ◀── apply thread, after every run of commands
 //! ```
 //!
-//! A `connection` reads `requests` in batches and hands each batch to the node; what may cost much waits in
-//! its `queue`. The thread that has the answers writes them straight into the connection's `outbox` and
-//! wakes it once per batch.
-//! [`Watched`] is the store as a node runs it, [`Feed`] what it shows to watchers; each connection
-//! reads it at its own pace (`watches`). `ticks` moves the store's time while this node leads. `shown` is what
-//! the node says of the store over HTTP.
+//! A `connection` reads `requests` in batches and passes each batch to the node. Potentially
+//! expensive requests wait in its `queue`. The thread that produces the replies writes them
+//! directly into the connection's `outbox`, and wakes the connection once per batch.
 //!
-//! `permit` says which right each request needs.
+//! [`Watched`] is the state machine that the node runs. It publishes events to the [`Feed`], which
+//! each connection reads at its own pace (`watches`). `ticks` advances the store's time while this
+//! node leads. `shown` reports the store's status over HTTP. `permit` defines the permission that
+//! each request needs.
 //!
-//! **Bounds** are in [`Limits`]: connections, requests under way, bytes of answers that a client has
-//! not read. A client that reads too slowly is first not listened to, then disconnected.
+//! [`Limits`] bounds connections, requests in flight and unread replies. If a client reads too
+//! slowly, the server first stops reading from it, then disconnects it.
 //!
-//! Everything here runs on the tokio runtime that [`Server`]'s futures are polled on; one thread is
-//! enough.
+//! Everything here runs on the tokio runtime that polls [`Server`]'s futures. One thread is enough.
 
 mod addresses;
 mod admin;

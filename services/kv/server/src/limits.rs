@@ -1,41 +1,41 @@
-//! Every bound of the faces, with what happens beyond it.
+//! The server's limits, and the behaviour when each is exceeded.
 
 /// Bounds on what clients may do to a node.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Connections of clerks at a time. One more takes the place of the one that has been at rest for the
-    /// longest time, or is told that there is none and closed.
+    /// Maximum clerk connections. A further one evicts the longest-idle connection, or is refused
+    /// and closed.
     pub max_connections: u32,
-    /// Requests of one connection without an answer; beyond it nothing is read from it.
+    /// Maximum unanswered requests per connection. Beyond this, the server stops reading from it.
     pub max_in_flight: u32,
-    /// Bytes of answers that a client has not read before nothing more is read from it, and before its reads
-    /// wait.
+    /// Bytes of unread replies at which the server stops reading from a client and postpones its
+    /// queries.
     pub max_unread_bytes: usize,
-    /// Bytes of answers that a client has not read before it is disconnected. Far above the bound on
-    /// reading, since answers to writes that were read before that still come, and above what the store keeps
-    /// for one session, so that no clerk ever has so many.
+    /// Bytes of unread replies at which a client is disconnected. Far above `max_unread_bytes`,
+    /// because replies to accepted writes still arrive. Also above the store's cache per session,
+    /// so a clerk never reaches it.
     pub max_output_bytes: usize,
-    /// Bytes that the watches of one connection take, each its keys and 128; one more ends at once.
+    /// Maximum bytes of watches per connection, each counted as its keys plus 128. A further watch
+    /// ends immediately.
     pub max_watch_bytes: usize,
-    /// Watches of ranges on one connection; one more ends at once. Every event is compared with each.
+    /// Maximum range watches per connection, since every event is compared with each. A further one
+    /// ends immediately.
     pub max_range_watches: usize,
-    /// How often a client that watches learns how far its watches have come, in milliseconds, if they
-    /// are told nothing else.
+    /// Interval between progress notifications to a client with watches, in milliseconds.
     pub watch_progress_ms: u64,
-    /// After how many revisions it learns so at the latest.
+    /// Number of revisions after which a progress notification is due regardless of the interval.
     pub watch_progress_revisions: u64,
-    /// How long a client may take to say hello, in milliseconds.
+    /// Timeout for a client's hello, in milliseconds.
     pub hello_timeout_ms: u64,
-    /// How long a client with answers waiting may read none of them before it is disconnected, in
+    /// Time after which a client that reads none of its pending replies is disconnected, in
     /// milliseconds.
     pub stall_timeout_ms: u64,
-    /// Connections to the HTTP port at a time; one more takes the place of the one that has been at rest for the
-    /// longest time.
+    /// Maximum HTTP connections. A further one evicts the longest-idle connection.
     pub max_http_connections: usize,
-    /// How long a client over HTTP may take until it has said what it wants, at first and after each answer, in
-    /// milliseconds; then its connection is closed.
+    /// Time that an HTTP client has to send each request before its connection is closed, in
+    /// milliseconds.
     pub http_timeout_ms: u64,
-    /// How long requests under way are waited for when the server stops, in milliseconds.
+    /// Time allowed for in-flight requests when the server stops, in milliseconds.
     pub drain_ms: u64,
 }
 

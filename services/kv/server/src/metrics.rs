@@ -1,4 +1,4 @@
-//! What the faces count.
+//! The server's metrics.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;

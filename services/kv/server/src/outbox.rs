@@ -1,4 +1,4 @@
-//! Where the answers to one client are written by whichever thread has them.
+//! The buffer of replies to one client. Any thread can write to it.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,12 +22,12 @@ pub(crate) struct Outbox {
     wake: Notify,
     max_unread_bytes: usize,
     max_bytes: usize,
-    /// Whether as much waits as the client may leave unread: reads are not answered then.
+    /// Whether `max_unread_bytes` is reached. Reads are postponed while it is.
     is_full: AtomicBool,
-    /// What the requests of the connection's queue weigh that are under way.
+    /// Total weight of the in-flight requests from the connection's queue.
     under_way: AtomicU32,
     addresses: Arc<Addresses>,
-    /// Through which the client sees the numbers of its sessions.
+    /// The mapping that hides the real session ids from the client.
     veil: Option<Veil>,
 }
 
@@ -43,7 +43,7 @@ struct Waiting {
     overflowed: bool,
 }
 
-/// More answers waited than may: some are gone, and the connection must close.
+/// The outbox exceeded its limit and dropped replies. The connection must close.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Overflowed;
 
@@ -66,7 +66,7 @@ impl Outbox {
         }
     }
 
-    /// The same, for a client that sees its sessions so.
+    /// Sets the mapping that hides session ids from the client.
     pub(crate) fn veiled(self, veil: Option<Veil>) -> Self {
         Self { veil, ..self }
     }
@@ -99,7 +99,7 @@ impl Outbox {
         !self.is_full.load(Ordering::Relaxed)
     }
 
-    /// What the requests of the connection's queue weigh that are under way.
+    /// Total weight of the in-flight requests from the connection's queue.
     pub(crate) fn under_way(&self) -> u32 {
         self.under_way.load(Ordering::Relaxed)
     }
@@ -177,7 +177,7 @@ impl Outbox {
     }
 }
 
-/// Where the answer to one request goes.
+/// The destination of the reply to one request.
 #[derive(Debug)]
 pub struct ReplyTo(To);
 
@@ -186,18 +186,18 @@ enum To {
     Client {
         outbox: Arc<Outbox>,
         id: u64,
-        /// An answer of an earlier revision is none.
+        /// The minimum acceptable revision of the answer.
         at_least: Revision,
-        /// What it takes of what the connection may have under way.
+        /// The request's share of the connection's window.
         weight: u32,
     },
     /// A tick of the store's clock; the flag says that one is under way.
     Clock(Arc<AtomicBool>),
-    /// The node's own question whether it has caught up.
+    /// The node's own probe of whether it has caught up.
     Readiness(Question),
     /// A change of the cluster's state that this node proposed.
     Node(oneshot::Sender<Outcome<Response>>),
-    /// Nobody waits.
+    /// The reply is discarded.
     Nobody,
 }
 
@@ -220,7 +220,7 @@ impl ReplyTo {
         Self(To::Nobody)
     }
 
-    /// The request costs less than was thought: others may go.
+    /// Releases the weight of a request that proved cheap, so that others can start.
     pub(crate) fn lighten(&mut self) {
         if let To::Client { outbox, weight, .. } = &mut self.0 {
             outbox.under_way.fetch_sub(std::mem::take(weight), Ordering::Relaxed);
@@ -228,7 +228,7 @@ impl ReplyTo {
         }
     }
 
-    /// The request makes no sense; nothing was proposed.
+    /// Rejects an invalid request that was not proposed.
     pub(crate) fn refuse(mut self, what: String) {
         self.lighten();
         if let To::Client { outbox, id, .. } = self.0 {
@@ -244,7 +244,7 @@ impl ReplyTo {
         Self(To::Clock(under_way))
     }
 
-    /// Delivers an answer; tells which connection must be woken.
+    /// Delivers an answer. Returns the outbox whose connection must be woken, if any.
     fn deliver(self, answer: Answer<Watched>) -> Option<Arc<Outbox>> {
         match self.0 {
             To::Client { outbox, id, at_least, weight } => {
@@ -318,7 +318,8 @@ impl Reply<Watched> for ReplyTo {
     }
 
     fn is_large(answer: &KvAnswer) -> bool {
-        /// From here on it is worth more to know what the client has not read than to wake it only once.
+        /// Value size from which accurate accounting of unread bytes matters more than batching
+        /// wake-ups.
         const LARGE_BYTES: usize = 4 << 10;
         match answer {
             KvAnswer::Value { entry, .. } => {

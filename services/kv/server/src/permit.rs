@@ -1,17 +1,17 @@
-//! Which right each request of the clerk's protocol needs, and how one user is kept out of another's sessions.
+//! Checks the permissions of requests, and isolates the sessions of different users.
 //!
 //! | request | needs |
 //! |---|---|
 //! | get, range | `read` |
 //! | put, append, delete | `write` |
 //! | compare and swap | both |
-//! | transaction | all that its comparisons and both of its branches need; `read` for what was before |
+//! | transaction | all that its comparisons and both of its branches need; `read` for previous entries |
 //! | watch, changes | `watch` |
 //! | change of members or leader | `admin` on `cluster` |
 //!
-//! The store numbers its sessions in order, keeps their answers, and knows no users. Whoever named another's session
-//! could read those answers, or have the other's next write taken for a copy. So users see session numbers through a
-//! [`Veil`].
+//! The store numbers sessions in order, caches their responses, and knows no users. A user who
+//! named another's session could read those responses, or make the other's next write look like a
+//! duplicate. Users therefore see session ids only through a [`Veil`].
 
 use bytes::Bytes;
 use synod_auth::{CLUSTER, Kind, Names};
@@ -21,16 +21,16 @@ use synod_node::{Caller, Denial, Veil};
 
 const KV: &str = "kv";
 
-/// The places of commands and writes in their enums.
+/// Variant indexes of `Command` and `Op`.
 const KEEP_ALIVE: u8 = 1;
 const WRITE: u8 = 3;
 const DELETE: u8 = 2;
 
-/// What the client of one connection may do.
+/// The permissions of one connection's client.
 pub(crate) struct Permit {
     pub(crate) caller: Caller,
     pub(crate) veil: Option<Veil>,
-    /// The session that was named last: as the client knows it, and encoded as the store does.
+    /// Cache of the last session used: the client's id for it, and the store's id, encoded.
     session: Option<(u64, Vec<u8>)>,
 }
 
@@ -39,7 +39,7 @@ impl Permit {
         Self { veil: caller.veil(), caller, session: None }
     }
 
-    /// Whether the client may ask this. Watches are asked about [by themselves](Self::watch).
+    /// Checks the permission for a request. Watches are checked [separately](Self::watch).
     pub(crate) fn check(&self, ask: &Ask) -> Result<(), Denial> {
         match ask {
             _ if !self.caller.is_restricted() => Ok(()),
@@ -66,14 +66,15 @@ impl Permit {
         self.may(Kind::Watch, names(keys))
     }
 
-    /// A copy of the command for the log, where it outlives the buffer that it came in.
+    /// Copies a command out of the receive buffer for the log, and translates its session id to the
+    /// store's.
     pub(crate) fn unveiled(&mut self, command: &[u8]) -> Bytes {
         let (Some(veil), Some((first @ KEEP_ALIVE..=WRITE, rest))) =
             (&self.veil, command.split_first())
         else {
             return Bytes::copy_from_slice(command);
         };
-        // What names no session becomes a command that the store calls malformed.
+        // A command without a valid session id is truncated, so the store rejects it as malformed.
         let Some((named, rest)) = number(rest) else { return Bytes::copy_from_slice(&[*first]) };
         self.session.take_if(|(known, _)| *known != named);
         let (_, session) = self.session.get_or_insert_with(|| {
@@ -104,7 +105,7 @@ impl Permit {
             Ok(Command::Open { .. }) if self.caller.has(Kind::Read.on(KV, Names::Any)) => Ok(()),
             Ok(Command::Open { .. }) => self.may(Kind::Write, Names::Any),
             Ok(Command::KeepAlive { .. } | Command::Close { .. }) if self.caller.counts() => Ok(()),
-            // What cannot be read here might be read by a newer node.
+            // A newer node might understand a command that this one cannot decode.
             Ok(Command::KeepAlive { .. } | Command::Close { .. } | Command::Tick { .. })
             | Err(_) => self.may(Kind::Admin, Names::All),
         }
@@ -135,7 +136,7 @@ fn names(keys: &Span) -> Names<'_> {
 /// The key of an encoded put, append or delete. Most writes are such, and decoding would copy their values.
 fn key_of_blind_write(command: &[u8]) -> Option<&[u8]> {
     let (&WRITE, mut rest) = command.split_first()? else { return None };
-    // Session, number, and what is answered.
+    // Skip `session`, `number` and `answered_below`.
     for _ in 0..3 {
         rest = number(rest)?.1;
     }
@@ -144,7 +145,7 @@ fn key_of_blind_write(command: &[u8]) -> Option<&[u8]> {
     rest.get(..usize::try_from(length).ok()?)
 }
 
-/// An encoded number, and what follows it: seven bits in each byte, the lowest first.
+/// Decodes a varint (seven bits per byte, lowest first). Returns it and the remaining bytes.
 fn number(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let last = bytes.iter().take(10).position(|byte| *byte < 0x80)?;
     let (digits, rest) = bytes.split_at(last + 1);
@@ -157,7 +158,7 @@ mod tests {
 
     use super::*;
 
-    /// What is checked must be what the store does, however a command is spelled.
+    /// The permission check must see the same key as the store, for every encoding of a command.
     #[test]
     fn the_key_that_is_checked_is_the_key_that_is_written() {
         let (key, value) = (Bytes::from(vec![b'k'; 130]), Bytes::from_static(b"v"));

@@ -1,18 +1,18 @@
-//! Requests of one connection that wait for their turn, since what they cost is not bounded by their
-//! number: reads, whose answers may be large, and transactions on ranges.
+//! The per-connection queue of requests with unpredictable cost: reads, whose answers may be large,
+//! and transactions on ranges.
 //!
-//! Short reads go all at once. When there is no more room for answers, reads come back unanswered; then
-//! fewer go at a time, until it is enough. So a client that asks for much and reads slowly, or not at
-//! all, costs a bounded amount of memory, and whoever applies commands is not kept by it.
+//! Short reads are submitted together. When the outbox is full, reads return unanswered and the
+//! window shrinks until they fit. A client that requests much and reads slowly therefore uses
+//! bounded memory and does not block the apply thread.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use synod_kv::message::{Query, Revision, Txn};
 
-/// What may be under way at a time, in short reads.
+/// Maximum weight in flight. A short read weighs 1.
 const WINDOW: u32 = 8_192;
-/// A read of many keys, in short reads.
+/// The weight of a read of many keys.
 const LONG_READ: u32 = WINDOW / 128;
 
 /// One request that waits.
@@ -24,13 +24,13 @@ pub(crate) struct Asked {
 
 #[derive(Debug)]
 pub(crate) enum Ask {
-    /// Of this revision or a later one; from what this node has applied, if `is_local`.
+    /// A read at revision `at_least` or later. Served from this node's applied state if `is_local`.
     Read { query: Query, at_least: Revision, is_local: bool },
     /// An encoded command, and the transaction in it.
     Transact(Bytes, Txn),
 }
 
-/// The row, and how much may be under way.
+/// The waiting requests and the current window.
 #[derive(Debug)]
 pub(crate) struct Queue {
     waiting: VecDeque<Asked>,
@@ -45,7 +45,7 @@ impl Default for Queue {
 }
 
 impl Asked {
-    /// What it takes of the window.
+    /// The request's share of the window.
     pub(crate) fn weight(&self) -> u32 {
         match &self.ask {
             Ask::Read { query: Query::Get { .. }, .. } => 1,
@@ -57,7 +57,7 @@ impl Asked {
     fn size_bytes(&self) -> usize {
         match &self.ask {
             Ask::Read { query, .. } => query.longest_key_bytes(),
-            // As it came, and decoded.
+            // The command is held both encoded and decoded.
             Ask::Transact(command, _) => 2 * command.len(),
         }
     }
@@ -74,7 +74,8 @@ impl Queue {
         self.bytes
     }
 
-    /// The next request, if it may go while others of this weight are under way. One may always.
+    /// Pops the next request if it fits into the window beside the weight `under_way`. A single
+    /// request always fits.
     pub(crate) fn next(&mut self, under_way: u32) -> Option<Asked> {
         let fits = |asked: &mut Asked| under_way == 0 || under_way + asked.weight() <= self.window;
         let asked = self.waiting.pop_front_if(fits)?;
@@ -82,7 +83,7 @@ impl Queue {
         Some(asked)
     }
 
-    /// The client has taken all answers that there were; these requests came back for lack of room.
+    /// Adjusts the window after the outbox was drained, and requeues the `postponed` requests.
     pub(crate) fn drained(&mut self, postponed: Vec<Asked>) {
         self.window = match postponed.is_empty() {
             true => (self.window * 2).min(WINDOW),
@@ -107,7 +108,7 @@ mod tests {
         read(id, Query::Get { key: Bytes::from_static(b"k") })
     }
 
-    /// What goes while nothing is answered.
+    /// Pops all requests that can start before any is answered.
     fn go(queue: &mut Queue) -> Vec<Asked> {
         let mut under_way = 0;
         let next = || {

@@ -1,6 +1,6 @@
-//! From bytes that a client sent to calls to its node.
+//! Turns a client's bytes into calls to the node.
 //!
-//! What costs little and has a small answer is handed over at once; the rest waits in the connection's
+//! Cheap requests with small replies are submitted immediately. The others wait in the connection's
 //! [`Queue`].
 
 use std::sync::Arc;
@@ -25,14 +25,14 @@ use crate::watches::Watches;
 /// Longest request: the longest command that the store takes.
 pub(crate) const MAX_REQUEST_BYTES: usize = MAX_COMMAND_BYTES;
 
-/// Takes over what has changed of the client's rights, and ends the watches that it has no right to any more.
+/// Refreshes the client's permissions, and ends watches that are no longer permitted.
 pub(crate) fn follow_rights(permit: &mut Permit, watches: &mut Watches, output: &mut Vec<u8>) {
     if permit.caller.refresh() {
         watches.retain(|keys| permit.watch(keys), output);
     }
 }
 
-/// Takes in all requests that have come in whole.
+/// Handles all complete requests in `input`.
 pub(crate) fn submit(
     shared: &Shared,
     outbox: &Arc<Outbox>,
@@ -109,7 +109,7 @@ pub(crate) fn submit(
     garbled.map_or(Ok(()), |goodbye| Err(End::Part(goodbye)))
 }
 
-/// Hands over what waits, as much as may be under way while there is room for answers.
+/// Submits queued requests while the window and the outbox have room.
 pub(crate) fn hand_over(shared: &Shared, outbox: &Arc<Outbox>, queue: &mut Queue) {
     let mut calls = Vec::new();
     while outbox.has_room()
@@ -137,8 +137,8 @@ fn propose(outbox: &Arc<Outbox>, id: u64, command: Bytes) -> Call<Watched, Reply
     Call::Propose { command, reply: ReplyTo::client(outbox.clone(), id) }
 }
 
-/// Asks the store what a transaction would cost before it is proposed: what is in the log is applied by every
-/// node, and everybody's writes wait as long.
+/// Checks a transaction's cost before proposing it. Once in the log, it is applied by every node
+/// and delays all other writes.
 fn transact(shared: &Shared, command: Bytes, txn: Txn, reply: ReplyTo) -> Call<Watched, ReplyTo> {
     let handle = shared.handle.clone();
     let look = move |watched: &Watched, mut reply: ReplyTo| {

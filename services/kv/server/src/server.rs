@@ -1,4 +1,4 @@
-//! One node's server: what all connections share.
+//! The server of one node, and the state that its connections share.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,31 +27,31 @@ use crate::shown::Shown;
 use crate::watched::Watched;
 use crate::{connection, ticks};
 
-/// How soon clients are told that the members have changed.
+/// Interval between checks for membership changes to send to clients.
 const LOOK_AT_MEMBERS: Duration = Duration::from_millis(50);
 
-/// How long a connection rests before it may have to give way, in milliseconds.
+/// Idle time after which a connection may be evicted, in milliseconds.
 const MIN_REST_MS: u64 = 10_000;
-/// A host that has not answered for so long is gone, in milliseconds.
+/// Time after which an unresponsive host counts as dead, in milliseconds.
 const SILENCE_MS: u64 = 15_000;
 
-/// What a server is told.
+/// The configuration of a server.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The cluster; clients of another are turned away.
     pub cluster: ClusterId,
     /// This node.
     pub node: NodeId,
-    /// How this node is found and known.
+    /// This node's contact details.
     pub contact: Contact,
-    /// Where clerks find each node that does not say so as a member, `host:port`: what clients are told
-    /// of the leader.
+    /// Fallback client addresses (`host:port`) of nodes that have none in the membership. Used to
+    /// direct clients to the leader.
     pub clients: BTreeMap<NodeId, String>,
-    /// Every bound.
+    /// The server's limits.
     pub limits: Limits,
 }
 
-/// The faces of one node. Clones are the same server.
+/// The client and HTTP server of one node. Clones share the same server.
 #[derive(Clone)]
 pub struct Server {
     shared: Arc<Shared>,
@@ -66,20 +66,20 @@ pub(crate) struct Shared {
     pub(crate) feed: Arc<Feed>,
     pub(crate) metrics: Metrics,
     addresses: Arc<Addresses>,
-    /// Where clients find the members, as connections were last told.
+    /// The members' client addresses, as last published to connections.
     members: watch::Sender<Arc<[String]>>,
-    /// The store, as the node shows it.
+    /// The store as a hosted service of the node.
     hosted: Hosted,
     pub(crate) http: HttpServer,
-    /// The same, with all other services.
+    /// The HTTP server with all services of the node.
     shown: OnceLock<HttpServer>,
     started: Instant,
     places: Arc<Places>,
 }
 
 impl Server {
-    /// A server of the node behind `handle`, whose store shows on `feed` what happens. It publishes
-    /// what is in `registry`.
+    /// Creates a server for the node behind `handle`, whose store publishes events to `feed`. The
+    /// server exports the metrics in `registry`.
     #[must_use]
     pub fn new(
         config: Config,
@@ -100,7 +100,8 @@ impl Server {
             max: limits.max_connections,
             min_rest_ms: MIN_REST_MS,
             patience_ms: limits.hello_timeout_ms / 2,
-            // The system counts a client that does not read as gone too: never before its time is up.
+            // The kernel also treats a client that does not read as dead. That must not happen
+            // before the stall timeout.
             silence_ms: SILENCE_MS.max(limits.stall_timeout_ms + SILENCE_MS / 3),
         });
         let metrics = Metrics::register(&mut registry, &places);
@@ -151,13 +152,15 @@ impl Server {
         }
     }
 
-    /// What the node shows over HTTP: the store, and what is [added](HttpServer::with).
+    /// The node's HTTP server, which has the store. Other services can be
+    /// [added](HttpServer::with).
     #[must_use]
     pub fn http(&self) -> HttpServer {
         self.shared.http.clone()
     }
 
-    /// Operators are told of the services that are `shown` over HTTP: of the store alone, until this is said.
+    /// Reports the services of `shown` to operators. Until this is called, only the store is
+    /// reported.
     pub fn tells_of(&self, shown: HttpServer) {
         self.shared.shown.get_or_init(|| shown);
     }
@@ -171,7 +174,7 @@ impl Server {
         Ok(())
     }
 
-    /// Moves the store's time on while this node leads and there are sessions; never ends.
+    /// Advances the store's time while this node leads and sessions are open. Never returns.
     pub async fn keep_time(&self) {
         let Shared { handle, feed, metrics, .. } = &*self.shared;
         ticks::run(handle.clone(), feed.clone(), metrics.sessions_closed.clone()).await;
@@ -183,15 +186,16 @@ impl Server {
         crate::cluster::maintain(&self.shared.handle, &self.shared.http, own).await;
     }
 
-    /// Stops serving, over HTTP too: requests under way are waited for within bounds, then clients are told.
+    /// Stops serving, including HTTP. Waits a bounded time for in-flight requests, then sends
+    /// clients a goodbye.
     pub async fn stop(&self) {
         let Shared { http, places, limits, .. } = &*self.shared;
         let patience = Duration::from_millis(2 * limits.drain_ms);
-        // Whoever has not gone by then is cut off with the process.
+        // Connections that remain after the timeout end with the process.
         let (_, _) = tokio::join!(http.stop(), timeout(patience, places.all_free()));
     }
 
-    /// Tells connections whenever the members change; never ends.
+    /// Notifies connections of membership changes. Never returns.
     async fn watch_members(&self) {
         let mut beat = tokio::time::interval(LOOK_AT_MEMBERS);
         loop {
@@ -237,7 +241,7 @@ impl Shared {
         self.http.stopping()
     }
 
-    /// Follows where clients find the members.
+    /// Subscribes to the members' client addresses.
     pub(crate) fn members(&self) -> watch::Receiver<Arc<[String]>> {
         self.look_at_members();
         self.members.subscribe()

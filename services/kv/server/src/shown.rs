@@ -1,4 +1,4 @@
-//! The store, as its node shows it over HTTP.
+//! Reports the store's status through the node's HTTP server.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use synod_runtime::{Call, Handle, NodeStatus};
 use crate::outbox::ReplyTo;
 use crate::watched::Watched;
 
-/// What is shown of it.
+/// The store's implementation of `Service`.
 pub(crate) struct Shown {
     pub(crate) handle: Handle<Watched, ReplyTo>,
     pub(crate) places: Arc<Places>,

@@ -1,9 +1,9 @@
-//! The clock of the store: while this node leads, it tells the log how much time has passed.
+//! The store's clock: while this node leads, it proposes ticks with the elapsed time.
 //!
-//! Only sessions grow old, so without one no time is told, and an idle group may fall quiet. Where too many are
-//! open, the leader also closes those that were silent for the longest time, so that clients who crash again
-//! and again keep nobody from writing. It does so by the command with which a client closes its own: every
-//! node, of whatever version, does the same with it.
+//! Only sessions depend on time. Without sessions no ticks are proposed, so an idle group can go
+//! quiet. If too many sessions are open, the leader also closes the longest-idle ones, so that
+//! repeatedly crashing clients cannot block writes. It uses the ordinary close command, which nodes
+//! of every version apply alike.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,13 +21,13 @@ use crate::feed::Feed;
 use crate::outbox::ReplyTo;
 use crate::watched::Watched;
 
-/// How often time is told. Sessions live for tens of seconds.
+/// Interval between ticks. Sessions last tens of seconds.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Proposes a tick every second while the node leads and a session is open, for ever.
+/// Proposes a tick every second while the node leads and a session is open. Never returns.
 ///
-/// One tick is under way at a time: after a time without a quorum, in which no client could be heard
-/// either, the store's clock moves on by one bounded tick and sessions live on.
+/// At most one tick is in flight. After a period without quorum, in which clients could not renew
+/// either, the clock advances by one bounded tick and sessions survive.
 pub(crate) async fn run(handle: Handle<Watched, ReplyTo>, feed: Arc<Feed>, closed: Counter) {
     let leadership = handle.leader_changes();
     let under_way = Arc::new(AtomicBool::new(false));
@@ -57,7 +57,7 @@ pub(crate) async fn run(handle: Handle<Watched, ReplyTo>, feed: Arc<Feed>, close
     }
 }
 
-/// Has the store name the sessions that are to give way, and closes them.
+/// Asks the store for the sessions to evict, and closes them.
 fn close_surplus(handle: &Handle<Watched, ReplyTo>, closed: Counter) {
     let to = handle.clone();
     let look = move |watched: &Watched, _| {

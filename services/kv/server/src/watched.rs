@@ -1,7 +1,7 @@
-//! The store as a node runs it: after every run of commands it shows what happened to whoever
+//! The store as a node runs it. After every batch of commands, it publishes the new events for
 //! watches.
 //!
-//! Next: [`Feed`], where it is shown.
+//! Next: [`Feed`], which holds the published events.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::feed::Feed;
 
-/// A store with a feed. What the store is does not depend on the feed.
+/// A store with a feed. The store's state does not depend on the feed.
 #[derive(Debug, Default)]
 pub struct Watched {
     store: Store,
@@ -27,7 +27,7 @@ impl Watched {
         &self.store
     }
 
-    /// Where what happens is shown.
+    /// The feed to which events are published.
     #[must_use]
     pub fn feed(&self) -> Arc<Feed> {
         self.feed.clone()

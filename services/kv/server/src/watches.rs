@@ -1,9 +1,9 @@
-//! The watches of one connection: which there are, how far each has been told, and what to tell next.
+//! The watches of one connection, and the delivery of their events.
 //!
-//! Watches that have been told all that happened up to one revision move on together: each event is
-//! looked up among their keys once, whatever their number. A watch that begins at an earlier revision
-//! catches up by itself, then joins them. Nothing waits in memory: what is told is taken from the
-//! [`Feed`] when there is room to send it, a block at a time.
+//! Watches at the same revision advance as a group: each event is looked up among their keys once,
+//! whatever their number. A watch that starts at an earlier revision catches up separately, then
+//! joins the group. Events are not buffered. They are taken from the [`Feed`] one block at a time,
+//! when there is room to send them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use tokio::time::Instant;
 use crate::feed::{Block, Compacted, Feed};
 use crate::limits::Limits;
 
-/// Blocks looked at before others have their turn.
+/// Maximum blocks processed per turn, before yielding to other tasks.
 const MAX_BLOCKS: usize = 64;
-/// Bytes told before others have their turn.
+/// Bytes written per turn, after which the connection yields to other tasks.
 const MAX_TOLD_BYTES: usize = 256 << 10;
 /// A watch's own share of the bound on their bytes, besides its keys.
 const WATCH_BYTES: usize = 128;
@@ -35,13 +35,13 @@ pub(crate) struct Watches {
     limits: Limits,
     watches: BTreeMap<u64, Told>,
     bytes: usize,
-    /// Those that move together, by their keys.
+    /// The watches that advance as a group, indexed by key.
     together: Together,
-    /// Those that began earlier, and how far each has been told.
+    /// The watches that are catching up, each with its last delivered revision.
     behind: VecDeque<(u64, Revision)>,
-    /// When, and up to where, the client last learned how far all watches have come.
+    /// Time and revision of the last progress notification.
     progress: (Instant, Revision),
-    /// More is at hand than was told.
+    /// Whether more events may be ready to send.
     is_behind: bool,
 }
 
@@ -54,7 +54,7 @@ struct Told {
     prev: bool,
 }
 
-/// Watches that have been told everything up to one revision.
+/// Watches that have received all events up to the same revision.
 #[derive(Debug, Default)]
 struct Together {
     through: Revision,
@@ -77,12 +77,11 @@ impl Watches {
         }
     }
 
-    /// Whether there are any.
     pub(crate) fn is_empty(&self) -> bool {
         self.watches.is_empty()
     }
 
-    /// Begins a watch, or tells why not.
+    /// Starts a watch, or writes the reason for refusing it.
     pub(crate) fn begin(&mut self, id: u64, watch: Watch, out: &mut Vec<u8>) {
         let Watch { keys, from, seen, filter, prev } = watch;
         let revision = self.feed.revision();
@@ -124,7 +123,7 @@ impl Watches {
         self.end(id, Ended::Cancelled, out);
     }
 
-    /// Ends those whose keys the client `may` not watch.
+    /// Ends the watches whose keys fail the permission check `may`.
     pub(crate) fn retain(&mut self, may: impl Fn(&Span) -> Result<(), Denial>, out: &mut Vec<u8>) {
         let denied =
             self.watches.iter().filter_map(|(id, told)| Some((*id, may(&told.keys).err()?)));
@@ -133,7 +132,7 @@ impl Watches {
         }
     }
 
-    /// Waits until there may be something to tell.
+    /// Waits until there may be something to send.
     pub(crate) async fn filled(&mut self) {
         if self.is_behind {
             return tokio::task::yield_now().await;
@@ -147,7 +146,7 @@ impl Watches {
         }
     }
 
-    /// Tells what happened since, as much as fits one turn.
+    /// Writes pending events to `out`, up to the limits of one turn.
     pub(crate) fn tell(&mut self, out: &mut Vec<u8>) {
         if self.is_empty() {
             return;
@@ -168,7 +167,7 @@ impl Watches {
         self.tell_progress(out);
     }
 
-    /// Tells those that move together what happened next; false if nothing did.
+    /// Sends the next block to the group. Returns false if there is none.
     fn tell_together(&mut self, out: &mut Vec<u8>) -> bool {
         let through = self.together.through;
         match self.feed.next(through) {
@@ -187,7 +186,8 @@ impl Watches {
         }
     }
 
-    /// Tells the first of those that catch up what happened next; false if there is none.
+    /// Sends the next block to the first catching-up watch. Returns false if there is no such
+    /// watch.
     fn tell_behind(&mut self, out: &mut Vec<u8>) -> bool {
         let Some((id, after)) = self.behind.pop_front() else { return false };
         let Some(told) = self.watches.get(&id) else { return true };
@@ -195,7 +195,7 @@ impl Watches {
             Err(Compacted(compacted)) => self.end(id, Ended::Compacted { compacted }, out),
             Ok(None) => self.join(id),
             Ok(Some(block)) => {
-                // No further than the others: from there on, they are told together.
+                // Stop at the group's revision, where the watch joins the group.
                 let through = block.last().min(self.together.through);
                 let mut batch = Batch::default();
                 for shared in block.after(after) {
@@ -215,7 +215,8 @@ impl Watches {
         true
     }
 
-    /// Tells how far all have come, now and then: whoever hears nothing else resumes from there.
+    /// Sends a progress notification if one is due. Watches without events resume from that
+    /// revision.
     fn tell_progress(&mut self, out: &mut Vec<u8>) {
         let (told_at, told) = self.progress;
         let through = self.together.through;
@@ -249,7 +250,7 @@ impl Watches {
 }
 
 impl Together {
-    /// Tells each of them what it wants of `block`.
+    /// Sends each watch its matching events of `block`.
     fn tell(&mut self, watches: &BTreeMap<u64, Told>, block: &Block, out: &mut Vec<u8>) {
         let mut batches = BTreeMap::<u64, Batch>::new();
         for shared in block.after(self.through) {
@@ -296,7 +297,7 @@ impl Told {
     }
 }
 
-/// What one watch is told of one block.
+/// The encoded events of one block for one watch.
 #[derive(Debug, Default)]
 struct Batch {
     count: usize,

@@ -1,8 +1,8 @@
-//! What each reply means for the call that it answers, and for the connection.
+//! Handles replies: their effect on the call and on the connection.
 //!
-//! One node's refusal is not the cluster's. A node whose disk is low, or that has too much to do, may
-//! have handed over leadership without saying so, and refuse what the new leader would take: whoever is
-//! refused asks who leads, and follows.
+//! A refusal by one node is not final. A node that is overloaded or low on disk may have
+//! transferred leadership without reporting it, and may refuse what the new leader would accept.
+//! After a refusal, the clerk asks for the current leader and switches to it.
 
 use std::time::Duration;
 
@@ -17,30 +17,30 @@ use crate::error::{Reason, Trouble, is_final};
 use crate::session::Session;
 use crate::table::Sent;
 
-/// How long writes are refused for want of disk space before that is the cluster's answer. A leader whose
-/// disk gets low hands over within a few round trips, if there is anybody to lead instead.
+/// Duration of disk-full refusals after which they count as final. A leader that is low on disk
+/// transfers leadership within a few round trips, if another node can lead.
 const HANDOVER: Duration = Duration::from_millis(500);
 
-/// What a reply means for the connection.
+/// The action on the connection after a reply.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Next {
     /// Go on.
     GoOn,
     /// Send nothing for a moment.
     Pause,
-    /// Ask another server: this one, if it is known.
+    /// Switch servers, to the given address if there is one.
     Leave(Option<String>),
 }
 
-/// Whether the server still leads, of which a refusal makes one doubt.
+/// The state of the leadership check that follows a refusal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Doubt {
-    /// As far as is known.
+    /// No check is needed.
     #[default]
     None,
-    /// It is to be asked. No call is sent before it has answered.
+    /// A check must be sent. Calls are held back until it is answered.
     Raised,
-    /// It has been asked.
+    /// The check is in flight.
     Asked,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct Low {
 }
 
 impl Desk {
-    /// Takes in the answer to one request.
+    /// Handles the reply to one request.
     pub(crate) fn on_reply(&mut self, reply: Reply, now: Instant) -> Next {
         let Some(Sent { what, .. }) = self.under_way.take(reply.id) else { return Next::GoOn };
         match (what, reply.outcome) {
@@ -84,7 +84,7 @@ impl Desk {
                     _ => Next::Pause,
                 }
             }
-            // A server without a leader may be cut off, and what it knows may grow old.
+            // A server without a leader may be partitioned, and its state may become stale.
             (UnderWay::Ping, Outcome::Status(report)) if report.log.leader.is_none() => {
                 Next::Leave(None)
             }
@@ -92,7 +92,7 @@ impl Desk {
         }
     }
 
-    /// No session could be opened. Where no server would open one, the writes that need it end.
+    /// Handles a failure to open a session. If the failure is final, the queued writes fail.
     fn on_no_session(&mut self, outcome: Outcome, now: Instant) -> Next {
         let next = self.on_refused(&outcome);
         let reason = match outcome {
@@ -186,7 +186,7 @@ impl Desk {
                 self.requeue(call);
                 Next::Pause
             }
-            // The store keeps this as the answer to the number: every copy ends so.
+            // The store caches these rejections, so every copy gets the same one.
             Rejected::KeySize { .. }
             | Rejected::ValueSize { .. }
             | Rejected::TxnSize { .. }
@@ -205,7 +205,7 @@ impl Desk {
         }
     }
 
-    /// What a reply without a result means for the connection.
+    /// Chooses the action on the connection after a reply without a result.
     fn on_refused(&mut self, outcome: &Outcome) -> Next {
         match outcome {
             Outcome::Refused { refusal: Refusal::NotLeader { .. }, leader } => {
@@ -238,7 +238,8 @@ impl Desk {
         }
     }
 
-    /// Whether the refusal is the cluster's, and not only that of one node that may soon lead no more.
+    /// Whether the refusal is final for the cluster, rather than from a node that is about to step
+    /// down.
     fn is_for_good(&mut self, refusal: Refusal, now: Instant) -> bool {
         if !matches!(refusal, Refusal::DiskFull { .. }) {
             return is_final(refusal);
@@ -250,7 +251,7 @@ impl Desk {
     }
 }
 
-/// Where clients find the leader that a node reports, if the members say so.
+/// The client address of the leader in `report`, if the membership has one.
 fn leader_of(report: &NodeReport) -> Option<String> {
     let leader = report.log.members.member(report.log.leader?)?.contact.as_ref()?;
     leader.serves_clients().then(|| leader.client_address.clone())

@@ -1,4 +1,4 @@
-//! What becomes of calls whose session is over.
+//! Tests of calls whose session has ended.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,8 +26,8 @@ fn desk_with_session(id: SessionId) -> Desk {
     desk
 }
 
-/// With its old number it would have stood before all others and waited for a place in a window that
-/// only those behind it could open.
+/// With its old number, the call would block the queue while waiting for a window that only later
+/// calls can open.
 #[test]
 fn a_call_with_a_number_of_an_earlier_session_does_not_stand_before_the_others() {
     let (old, new) = (SessionId(3), SessionId(9));

@@ -1,6 +1,6 @@
-//! Servers that do what a test tells them: lose answers, redirect, refuse, part, fall silent.
+//! Scripted servers that lose replies, redirect, refuse, disconnect or stay silent.
 //!
-//! Several of them may share one [`World`], the replicated state, as the nodes of a cluster do.
+//! Several may share one [`World`], the replicated state, as the nodes of a cluster do.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -24,12 +24,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-/// What a server does with the next write or read.
+/// A server's reaction to the next write or read.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Act {
-    /// Does it and answers.
+    /// Executes the request and replies.
     Answer,
-    /// Does it, then breaks the connection.
+    /// Executes the request, then breaks the connection.
     LoseAnswer,
     /// Breaks the connection.
     LoseRequest,
@@ -39,17 +39,17 @@ pub(crate) enum Act {
     Refuse(Refusal),
     /// Points at another server.
     Redirect(String),
-    /// Says unknown, having done it or not.
+    /// Replies "unknown", after executing the request if `done`.
     Unknown { done: bool },
-    /// Says something that is no message.
+    /// Sends invalid bytes.
     Babble,
     /// Does nothing, and reads nothing from then on.
     Deaf,
-    /// Says that it has not come so far.
+    /// Replies that it has not reached the required revision.
     Behind,
 }
 
-/// A server that will say so for good names no leader in its welcome either.
+/// The "no leader" refusal. A server that always gives it also names no leader in its welcome.
 pub(crate) const NO_LEADER: Act = Act::Refuse(Refusal::NotLeader { leader: None });
 
 /// The state that the servers of a cluster share.
@@ -91,23 +91,23 @@ struct Script {
     then: Act,
     lease_ms: Option<u64>,
     no_session: Option<Refusal>,
-    /// How many events a connection tells its watches before it breaks.
+    /// Number of watch events after which a connection breaks.
     tells: Option<usize>,
     /// The newest version that it speaks.
     speaks: u16,
-    /// Whom it names as members.
+    /// The advertised member addresses.
     members: Vec<String>,
-    /// Whom it names as the leader; itself if nobody else.
+    /// The advertised leader; the server itself if `None`.
     leader: Option<Leader>,
     /// Whether it knows a leader.
     is_led: bool,
-    /// Whether it turns clients away, since it has as many as it may.
+    /// Whether the server refuses clients for being at its connection limit.
     is_full: bool,
-    /// Whether it leaves those who come without a welcome.
+    /// Whether new connections get no welcome.
     is_mute: bool,
 }
 
-/// A watch of one connection, and the first revision that it has not been told.
+/// A watch of one connection, and its first undelivered revision.
 struct Watched {
     id: u64,
     watch: Watch,
@@ -151,14 +151,14 @@ impl Fake {
         fake
     }
 
-    /// What it does with the next writes and reads, and with all after them.
+    /// Scripts the next writes and reads with `acts`, and all later ones with `then`.
     pub(crate) fn will(&self, acts: impl IntoIterator<Item = Act>, then: Act) {
         let mut script = self.script.lock().unwrap();
         script.acts = acts.into_iter().collect();
         script.then = then;
     }
 
-    /// The lease that it tells clients, whatever they ask for.
+    /// Sets the lease reported to clients, whatever they request.
     pub(crate) fn tells_lease_ms(&self, lease_ms: u64) {
         self.script.lock().unwrap().lease_ms = Some(lease_ms);
     }
@@ -168,7 +168,7 @@ impl Fake {
         self.script.lock().unwrap().no_session = Some(refusal);
     }
 
-    /// Breaks each connection that has told its watches so many events.
+    /// Breaks each connection after this many watch events.
     pub(crate) fn tells_at_most(&self, events: usize) {
         self.script.lock().unwrap().tells = Some(events);
     }
@@ -178,13 +178,13 @@ impl Fake {
         self.script.lock().unwrap().speaks = protocol;
     }
 
-    /// Names these as the members to whom it welcomes.
+    /// Sets the members advertised to new connections.
     pub(crate) fn names(&self, members: &[&Fake]) {
         let addresses = members.iter().map(|member| member.address.clone());
         self.script.lock().unwrap().members = addresses.collect();
     }
 
-    /// Says that this one leads.
+    /// Sets the advertised leader.
     pub(crate) fn follows(&self, leader: &Fake) {
         let leader = Leader { node: leader.node, address: Some(leader.address.clone()) };
         self.script.lock().unwrap().leader = Some(leader);
@@ -200,12 +200,11 @@ impl Fake {
         self.script.lock().unwrap().is_full = true;
     }
 
-    /// Whether those who come from now on wait in vain for a welcome.
+    /// Sets whether new connections get no welcome.
     pub(crate) fn is_mute(&self, is_mute: bool) {
         self.script.lock().unwrap().is_mute = is_mute;
     }
 
-    /// Who it says that it is.
     pub(crate) fn node(&self) -> NodeId {
         self.node
     }
@@ -271,7 +270,7 @@ impl Fake {
         }
     }
 
-    /// Tells each watch some of what it has not been told; how many events.
+    /// Sends each watch some of its pending events. Returns their number.
     fn tell(&self, watched: &mut [Watched], output: &mut Vec<u8>) -> usize {
         const MOST: usize = 3;
         let mut told = 0;
@@ -422,7 +421,7 @@ impl Fake {
     }
 }
 
-/// A clerk of these servers, in a hurry.
+/// A clerk of these servers, with a short stall timeout.
 pub(crate) async fn clerk(servers: &[&Fake]) -> Clerk {
     let options = Options { timeout_ms: 10_000, stall_timeout_ms: 150, ..Options::default() };
     let addresses = servers.iter().map(|fake| fake.address.clone());

@@ -1,4 +1,4 @@
-//! How a clerk finds who serves it: past servers that are off, full, or no longer in charge.
+//! Tests of server discovery when servers are down, full or no longer the leader.
 
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
@@ -14,14 +14,14 @@ use tokio::net::TcpStream;
 
 use crate::fake::{Act, Fake, World, clerk};
 
-/// Far more than anything takes that waits for no limit, and far less than those of [`patient`].
+/// Far longer than any step that hits no timeout, and far shorter than the timeouts of [`patient`].
 const MOMENT: Duration = Duration::from_secs(4);
 
 fn patient() -> Options {
     Options { timeout_ms: 60_000, open_timeout_ms: 60_000, ..Options::default() }
 }
 
-/// Connections are taken, and nothing is said: a process that was suspended.
+/// A listener that never answers, like a suspended process.
 fn silent() -> (TcpListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -118,7 +118,7 @@ async fn a_clerk_that_is_refused_follows_to_the_node_that_leads_now() {
     }
 }
 
-/// Nobody else leads: the reason reaches the caller, and not only when its time is up.
+/// Without another leader, the refusal reaches the caller before the timeout.
 #[tokio::test]
 async fn a_refusal_that_lasts_is_the_answer() {
     let server = Fake::start(&World::default()).await;
@@ -151,7 +151,7 @@ async fn a_leader_that_has_no_room_is_named_with_the_reason() {
         clerk.get("k").await.unwrap_err().to_string(),
         leader_of(servers, &options).await.unwrap_err().to_string(),
     ];
-    // A search that the deadline cuts short has not heard again who leads.
+    // A search cut short by the deadline has not yet learned the leader again.
     let named = format!("{}: the server has 7 connections", leader.address);
     assert!(told.iter().all(|it| it.replace(", which leads", "").contains(&named)), "{told:?}");
     assert!(told.iter().any(|it| it.contains(", which leads")), "{told:?}");
@@ -188,7 +188,7 @@ async fn a_watch_that_nobody_takes_says_why() {
     assert!(refused.contains("the server has 7 connections"), "{refused}");
 }
 
-/// What may be old is read from whoever is there, though most of the cluster is off.
+/// Stale reads work at any reachable node, even if most of the cluster is down.
 #[tokio::test]
 async fn a_clerk_begins_without_a_leader() {
     let lonely = Fake::start(&World::default()).await;
@@ -201,7 +201,7 @@ async fn a_clerk_begins_without_a_leader() {
     assert!(begin.elapsed() < MOMENT, "{:?}", begin.elapsed());
 }
 
-/// A server that never answers the first call, as if a packet had been lost, and every later one.
+/// A proxy that ignores the first connection, as if a packet were lost, and forwards later ones.
 async fn lossy(server: &Fake) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, server) = (listener.local_addr().unwrap().to_string(), server.address.clone());

@@ -1,5 +1,5 @@
-//! The clerk against scripted servers: [`outcomes`] of single calls, then the [`lifecycle`] of clerks
-//! and sessions, then [`watches`]. What the servers can do wrong is in [`fake`].
+//! Tests of the clerk against scripted servers: [`outcomes`] of single calls, the [`lifecycle`] of
+//! clerks and sessions, and [`watches`]. [`fake`] defines the servers' faults.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -1,4 +1,4 @@
-//! How calls end when servers misbehave: done once, definitely not done, or unknown.
+//! Outcomes of calls when servers misbehave: done once, definitely not done, or unknown.
 
 use std::time::{Duration, Instant};
 
@@ -126,7 +126,7 @@ async fn without_an_answer_a_write_is_unknown_and_a_read_is_not() {
     assert_eq!(clerk.get("k").await.unwrap_err().0, reason);
 }
 
-/// What the kernel has not taken when a call's time is up may still be sent: the connection lives on.
+/// The connection stays open after a call times out, so its buffered bytes may still be sent.
 #[tokio::test]
 async fn a_write_that_was_only_partly_sent_when_its_time_was_up_is_unknown() {
     let server = Fake::start(&World::default()).await;
@@ -136,7 +136,7 @@ async fn a_write_that_was_only_partly_sent_when_its_time_was_up_is_unknown() {
     let hasty = clerk.with_timeout(Duration::from_millis(100));
     let deaf = hasty.put("k", "now it reads no more").await.unwrap_err();
     assert!(matches!(deaf, WriteError::Unknown(_)), "{deaf}");
-    // Far more than the sockets between take.
+    // Far more data than the socket buffers hold.
     let calls = (0..24).map(|_| {
         let hasty = hasty.clone();
         tokio::spawn(async move { hasty.put("k", vec![0; MAX_VALUE_BYTES]).await.unwrap_err() })
@@ -150,7 +150,7 @@ async fn a_write_that_was_only_partly_sent_when_its_time_was_up_is_unknown() {
             other => panic!("{other}"),
         }
     }
-    // Those that were never handed over surely did nothing; those that were, even in part, may have.
+    // Unsent writes had no effect. Writes sent even in part may have.
     assert!(unknown > 0 && not_done > 0, "{unknown} unknown, {not_done} not done");
 }
 

@@ -1,4 +1,4 @@
-//! Watches and reads at any node: what is told once and in order, whatever breaks.
+//! Tests of watches and reads at any node. Events arrive once and in order despite failures.
 
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ async fn a_watch_that_is_told_nothing_goes_on_elsewhere_when_its_server_falls_si
     let world = World::default();
     let clerk = clerk(&[&Fake::start(&world).await, &Fake::start(&world).await]).await;
     let mut watcher = watch(&clerk, 1).await;
-    // Longer than a server may be silent: it is asked for signs of life.
+    // Wait beyond the stall timeout, so that the clerk must ping the server.
     tokio::time::sleep(Duration::from_millis(400)).await;
     clerk.put("k", "v").await.unwrap();
     assert_eq!(revisions(&mut watcher, 1).await, [1]);

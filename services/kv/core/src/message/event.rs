@@ -1,4 +1,4 @@
-//! What happened to one key.
+//! Change events of single keys.
 
 use alloc::sync::Arc;
 
@@ -8,30 +8,31 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Entry, Revision};
 
-/// A key and what it holds, or held. Immutable, and shared by the map, the history and the watchers.
+/// A key with its current or former entry. Immutable, and shared by the map, the history and the
+/// watches.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Record {
     /// The key.
     pub key: Bytes,
-    /// What it holds.
+    /// The value and its metadata.
     pub entry: Entry,
 }
 
-/// One change of one key. A clone shares everything.
+/// A change of one key. Clones share the records.
 ///
-/// Written as revision, key, what the key holds since, and what it held before.
+/// Serialized as revision, key, new entry and previous entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Event {
     revision: Revision,
     size_bytes: u32,
-    /// Whether it tells what was before. If not, `prev` may still be there, for the key.
+    /// Whether the previous entry is exposed. If not, `prev` may still be set, to supply the key.
     tells_prev: bool,
     now: Option<Arc<Record>>,
     prev: Option<Arc<Record>>,
 }
 
 impl Event {
-    /// The key of `now` was set; before, it was as in `prev`.
+    /// Creates the event of a put that replaced `prev` with `now`.
     pub(crate) fn put(now: Arc<Record>, prev: Option<Arc<Record>>) -> Self {
         Self::new(now.entry.mod_revision, Some(now), prev)
     }
@@ -42,7 +43,7 @@ impl Event {
     }
 
     fn new(revision: Revision, now: Option<Arc<Record>>, prev: Option<Arc<Record>>) -> Self {
-        /// What an event and its records take besides keys and values.
+        /// Memory of an event and its records, excluding keys and values.
         const OVERHEAD_BYTES: usize = 128;
         let values = [&now, &prev].into_iter().flatten().map(|record| record.entry.value.len());
         let key = now.as_ref().or(prev.as_ref()).map_or(0, |record| record.key.len());
@@ -50,44 +51,44 @@ impl Event {
         Self { revision, size_bytes, tells_prev: true, now, prev }
     }
 
-    /// When it happened. All events of one transaction have the same revision.
+    /// The revision of the change. All events of one transaction have the same revision.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.revision
     }
 
-    /// To which key.
+    /// The changed key.
     #[must_use]
     pub fn key(&self) -> &Bytes {
         let record = self.now.as_ref().or(self.prev.as_ref());
         &record.expect("an event has what is there or what was there").key
     }
 
-    /// What the key holds since; `None` if it was deleted.
+    /// The new entry; `None` if the key was deleted.
     #[must_use]
     pub fn entry(&self) -> Option<&Entry> {
         self.now.as_ref().map(|record| &record.entry)
     }
 
-    /// What the key held before, if there was such a key and the watcher asked for it.
+    /// The previous entry, if the key existed and the watch requested it.
     #[must_use]
     pub fn prev(&self) -> Option<&Entry> {
         self.prev.as_ref().filter(|_| self.tells_prev).map(|record| &record.entry)
     }
 
-    /// The same event, silent about what was before.
+    /// Returns a copy that hides the previous entry.
     #[must_use]
     pub fn without_prev(&self) -> Self {
         Self { tells_prev: false, ..self.clone() }
     }
 
-    /// Whether it created the key.
+    /// Whether this change created the key.
     #[must_use]
     pub fn is_create(&self) -> bool {
         self.entry().is_some_and(|entry| entry.create_revision == self.revision)
     }
 
-    /// Bytes that it keeps in memory, at most.
+    /// Upper bound on the memory that the event retains, in bytes.
     #[must_use]
     pub fn size_bytes(&self) -> usize {
         self.size_bytes as usize
@@ -101,7 +102,7 @@ impl Event {
         self.prev.as_ref()
     }
 
-    /// The same event with records that say the same as its own.
+    /// Returns a copy that shares the given records where they equal its own.
     pub(crate) fn sharing(&self, now: Option<&Arc<Record>>, prev: Option<&Arc<Record>>) -> Self {
         let shared = |own: &Option<Arc<Record>>, other: Option<&Arc<Record>>| match (own, other) {
             (Some(own), Some(other)) if own == other => Some(other.clone()),

@@ -1,5 +1,4 @@
-//! What a write may do. What it does to the keys is in `keys`; transactions have a page of their
-//! own, [`txn`](super::txn).
+//! Write operations. `keys` implements them; transactions are defined in [`txn`](super::txn).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -11,37 +10,37 @@ use super::{Revision, Txn};
 pub enum Op {
     /// Set the value.
     Put {
-        /// Of this key.
+        /// The key to set.
         key: Bytes,
-        /// To this.
+        /// The new value.
         value: Bytes,
     },
     /// Add to the end of the value; an absent key counts as empty.
     Append {
-        /// Of this key.
+        /// The key to append to.
         key: Bytes,
-        /// This.
+        /// The bytes to append.
         value: Bytes,
     },
     /// Remove the key.
     Delete {
-        /// Which one.
+        /// The key to remove.
         key: Bytes,
     },
     /// Compare and swap: set the value if the key is as expected.
     Cas {
-        /// Of this key.
+        /// The key to set.
         key: Bytes,
-        /// What it must be.
+        /// The condition for the swap.
         expect: Expect,
         /// The new value.
         value: Bytes,
     },
-    /// Compare, then do the one or the other, all at one revision.
+    /// Compare, then apply one of two branches at a single revision.
     Txn(Txn),
 }
 
-/// What a compare-and-swap expects to find.
+/// The condition of a compare-and-swap.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Expect {
     /// No such key.

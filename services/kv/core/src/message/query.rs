@@ -1,4 +1,4 @@
-//! What may be asked of the store without changing it, and what it answers.
+//! Read-only queries and their answers.
 
 use alloc::vec::Vec;
 
@@ -7,30 +7,30 @@ use serde::{Deserialize, Serialize};
 
 use super::{Event, Revision};
 
-/// A question that changes nothing.
+/// A read-only request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Query {
     /// The value of one key.
     Get {
-        /// Which one.
+        /// The key to read.
         key: Bytes,
     },
     /// The keys from `start` on, in order.
     Range {
         /// The first key.
         start: Bytes,
-        /// Before this key; `None`: to the end.
+        /// The exclusive end; `None` for no upper bound.
         end: Option<Bytes>,
-        /// At most this many; clamped to the store's bound, as are the bytes.
+        /// Maximum number of entries. The store's limits on entries and bytes also apply.
         limit: u64,
     },
-    /// What happened to some keys after a revision: a watch in single steps.
+    /// The events of some keys after a revision: a polling form of a watch.
     Changes {
-        /// Which keys.
+        /// The keys to report on.
         keys: Span,
         /// Only later revisions.
         after: Revision,
-        /// About so many events at most; a revision is never cut.
+        /// Approximate maximum number of events. A revision is never split.
         limit: u64,
     },
 }
@@ -49,44 +49,44 @@ impl Query {
     }
 }
 
-/// What a query answers, all of it as of one revision.
+/// The answer to a query, consistent as of one revision.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Answer {
     /// The key, if it is there.
     Value {
         /// The revision of the store.
         revision: Revision,
-        /// What the key holds.
+        /// The key's entry, if it exists.
         entry: Option<Entry>,
     },
     /// The keys of the range.
     Range {
         /// The revision of the store.
         revision: Revision,
-        /// The keys and what they hold, in order.
+        /// The keys and their entries, in order.
         entries: Vec<(Bytes, Entry)>,
         /// Whether there are more than the bounds allowed.
         more: bool,
     },
-    /// What happened to the keys.
+    /// The events of the keys.
     Changes {
         /// The revision of the store.
         revision: Revision,
-        /// The events are all that the keys have up to this revision. Ask on from here.
+        /// The events are complete up to this revision. Pass it as `after` to continue.
         through: Revision,
         /// The events, in order.
         events: Vec<Event>,
     },
-    /// What happened is not known any more.
+    /// The requested events are no longer retained.
     Compacted {
         /// The revision of the store.
         revision: Revision,
-        /// Only what happened after this revision is known.
+        /// Only events after this revision are retained.
         compacted: Revision,
     },
 }
 
-/// What a key holds.
+/// The value of a key, with its metadata.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Entry {
     /// The value.
@@ -99,16 +99,16 @@ pub struct Entry {
     pub version: u64,
 }
 
-/// Some keys.
+/// A single key or a range of keys.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Span {
     /// One key.
     One(Bytes),
-    /// Those from `start` on.
+    /// The keys from `start` up to `end`.
     Range {
         /// The first key.
         start: Bytes,
-        /// Before this key; `None`: to the end.
+        /// The exclusive end; `None` for no upper bound.
         end: Option<Bytes>,
     },
 }
@@ -127,7 +127,7 @@ impl Answer {
 }
 
 impl Entry {
-    /// Bytes of the value, and some for the rest.
+    /// Size of the value in bytes, plus a fixed overhead.
     pub(crate) fn size_bytes(&self) -> usize {
         self.value.len() + 32
     }
@@ -153,7 +153,7 @@ impl Span {
         Self::Range { start, end: raised }
     }
 
-    /// Whether `key` is one of them.
+    /// Whether the span contains `key`.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {

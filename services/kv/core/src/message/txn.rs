@@ -1,7 +1,7 @@
-//! Transactions: comparisons, and what to do if all of them hold, and if not.
+//! Transactions: comparisons, a success branch and a failure branch.
 //!
-//! They mean what etcd's mean (etcd: `api/etcdserverpb/rpc.proto`, `TxnRequest`), but for two bounds:
-//! what one of them may change and may answer is bounded in bytes, and they do not nest.
+//! The semantics are etcd's (etcd: `api/etcdserverpb/rpc.proto`, `TxnRequest`), with two
+//! restrictions: changes and responses are limited in bytes, and transactions do not nest.
 
 use alloc::vec::Vec;
 
@@ -13,43 +13,43 @@ use super::{Entry, Revision, Span};
 /// If every comparison holds, do `success`, else `failure`; all of it at one revision, or none of it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Txn {
-    /// What must hold; nothing always does.
+    /// The conditions. An empty list always holds.
     pub compares: Vec<Compare>,
-    /// What to do then, in this order.
+    /// Actions applied in order if all comparisons hold.
     pub success: Vec<Action>,
-    /// What to do otherwise, in this order.
+    /// Actions applied in order if a comparison fails.
     pub failure: Vec<Action>,
 }
 
-/// One comparison: each key of `keys` stands in `relation` to `target`.
+/// A condition: each key of `keys` stands in `relation` to `target`.
 ///
-/// A key that is not there compares as one with version, creation and modification revision 0, so
-/// `version = 0` says that it is absent. It has no value: a comparison of its value never holds. A
-/// range without keys compares as one key that is not there.
+/// An absent key compares with version, creation revision and modification revision 0, so `version
+/// = 0` tests for absence. A comparison of its value never holds. An empty range compares as one
+/// absent key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Compare {
-    /// Which keys, each of them.
+    /// The keys, all of which must satisfy the condition.
     pub keys: Span,
-    /// How what is found must relate to the target.
+    /// The comparison operator.
     pub relation: Relation,
-    /// What is compared, and with what.
+    /// The compared field and the operand.
     pub target: Target,
 }
 
-/// How what is found relates to a target.
+/// A comparison operator.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Relation {
-    /// It is the same.
+    /// The field equals the operand.
     Equal,
-    /// It is not the same.
+    /// The field differs from the operand.
     NotEqual,
-    /// It is less; values by their bytes.
+    /// The field is less than the operand. Values compare bytewise.
     Less,
-    /// It is greater; values by their bytes.
+    /// The field is greater than the operand. Values compare bytewise.
     Greater,
 }
 
-/// What is compared, and with what.
+/// The field that a comparison reads, with the operand.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Target {
     /// The value.
@@ -62,65 +62,65 @@ pub enum Target {
     Modified(Revision),
 }
 
-/// One thing that a transaction does. Later ones see what earlier ones did.
+/// A step of a transaction. Later actions see the effects of earlier ones.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Action {
     /// Set the value. No key may be set twice, or be set and deleted, in one branch.
     Put {
-        /// Of this key.
+        /// The key to set.
         key: Bytes,
-        /// To this.
+        /// The new value.
         value: Bytes,
-        /// Whether to answer what the key held before.
+        /// Whether to return the previous entry.
         prev: bool,
     },
     /// Read.
     Get {
-        /// These keys.
+        /// The keys to read.
         keys: Span,
-        /// At most so many.
+        /// Maximum number of entries.
         limit: u64,
     },
     /// Remove keys.
     Delete {
-        /// These keys.
+        /// The keys to remove.
         keys: Span,
-        /// Whether to answer what they held before.
+        /// Whether to return the removed entries.
         prev: bool,
     },
 }
 
-/// What a transaction did.
+/// The result of a transaction.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct TxnDone {
-    /// The revision of the store after it: its own if it changed something.
+    /// The store's revision after the transaction. The revision is new only if something changed.
     pub revision: Revision,
     /// Whether all comparisons held.
     pub succeeded: bool,
-    /// What each action of the branch did, in order.
+    /// The result of each action of the branch, in order.
     pub results: Vec<Done>,
 }
 
-/// What one action of a transaction did.
+/// The result of one action of a transaction.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Done {
     /// The key is set.
     Put {
-        /// What it held before, if that was asked for and there was such a key.
+        /// The previous entry, if it was requested and the key existed.
         prev: Option<Entry>,
     },
-    /// The keys and what they hold, in order.
+    /// The result of a read.
     Get {
-        /// Each key with what it holds.
+        /// The keys and their entries, in order.
         entries: Vec<(Bytes, Entry)>,
         /// Whether there are more than the limit or the bounds allowed.
         more: bool,
     },
     /// The keys are gone.
     Delete {
-        /// How many there were.
+        /// The number of deleted keys.
         deleted: u64,
-        /// What they held, if that was asked for.
+        /// The deleted entries, if they were requested.
         prev: Vec<(Bytes, Entry)>,
     },
 }
@@ -144,7 +144,7 @@ impl Txn {
 }
 
 impl TxnDone {
-    /// Bytes of the keys and values in it, and some for the rest.
+    /// Size of the keys and values in bytes, plus a fixed overhead per result.
     pub(crate) fn size_bytes(&self) -> usize {
         let entries = self.results.iter().flat_map(|done| match done {
             Done::Put { .. } => &[][..],

@@ -1,7 +1,7 @@
-//! A branch of the tree: which child a key is in.
+//! An inner node of the tree, which maps a key to a child.
 //!
-//! A search by halves among keys that lie side by side still looks at six of them. So a branch has the
-//! eight bytes in which its keys first differ in a row: those tell nearly always.
+//! A binary search over contiguous keys still reads six of them. A branch therefore keeps an array
+//! of the eight bytes after the keys' common prefix. These nearly always decide the search.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -20,9 +20,10 @@ pub(super) const BRANCH: usize = 64;
 pub(super) struct Branch<V> {
     pub(super) firsts: Vec<Key>,
     pub(super) children: Vec<Arc<Node<V>>>,
-    /// How many bytes all first keys begin with.
+    /// Length of the common prefix of the first keys, in bytes.
     shared: usize,
-    /// The eight bytes behind those, of each: a search among them seldom has to look at a key.
+    /// The eight bytes after the common prefix, per first key. Searching these rarely needs a full
+    /// key.
     heads: Vec<u64>,
 }
 
@@ -33,10 +34,10 @@ impl<V> Branch<V> {
         branch
     }
 
-    /// The first keys changed: the heads follow.
+    /// Recomputes `shared` and `heads` after the first keys changed.
     fn index(&mut self) {
         let firsts = self.firsts.get(1..).unwrap_or(&[]);
-        // They are in order: what the outer two share, all do.
+        // The keys are sorted, so the common prefix of the outer two is common to all.
         self.shared = match firsts {
             [one, .., last] => {
                 one.iter().zip(last.iter()).take_while(|(one, last)| one == last).count()
@@ -62,7 +63,7 @@ impl<V> Branch<V> {
         place + self.firsts[place + 1..][..same].partition_point(|first| first <= key)
     }
 
-    /// Takes in a child; what does not fit any more is returned with its first key.
+    /// Inserts a child. If the branch splits, returns the new sibling with its first key.
     pub(super) fn insert(
         &mut self,
         place: usize,
@@ -84,8 +85,8 @@ impl<V> Branch<V> {
 }
 
 impl<V: Clone> Branch<V> {
-    /// Joins a child that has become small with one beside it, if both fit into one with room to spare;
-    /// an empty one goes.
+    /// Merges a small child with a neighbour if both fit into one node with room to spare. Removes
+    /// an empty child.
     pub(super) fn mend(&mut self, place: usize) {
         if self.children[place].len() == 0 {
             self.firsts.remove(place);
@@ -118,8 +119,8 @@ impl<V: Clone> Branch<V> {
     }
 }
 
-/// Puts `item` at `place` of `items`, which are full; returns the latter half. What is added at the
-/// end stays alone there: keys that come in order leave full nodes behind.
+/// Inserts `item` at index `place` of the full `items` and returns the second half. An item added
+/// at the end is returned alone, so sequential inserts leave full nodes.
 pub(super) fn split_for<T>(items: &mut Vec<T>, place: usize, item: T) -> Vec<T> {
     if place == items.len() {
         return alloc::vec![item];

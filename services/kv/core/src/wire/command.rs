@@ -1,5 +1,4 @@
-//! What an encoded command is, as far as its first bytes tell: so that a server knows which few it must
-//! look into.
+//! Classifies encoded commands by their first bytes, so that a server decodes only a few in full.
 
 use alloc::vec::Vec;
 
@@ -8,7 +7,7 @@ use synod_lifecycle::ClusterCommand;
 
 use crate::message::{Action, Command, Op, Span, Txn};
 
-/// A longer spelling of a number has the top bit set; no command needs one.
+/// The continuation bit of a varint. No variant index needs a second byte.
 const LONG: u8 = 0x80;
 
 /// The prefix of an encoded [`ClusterCommand`]. No [`Command`] starts with its first byte.
@@ -30,17 +29,17 @@ pub(crate) fn decode_cluster_command(command: &[u8]) -> Option<ClusterCommand> {
 /// cluster's state.
 #[must_use]
 pub fn is_for_hosts(command: &[u8]) -> bool {
-    /// The place of [`Command::Tick`] among the commands.
+    /// The variant index of [`Command::Tick`].
     const TICK: u8 = 4;
     command.first().is_some_and(|first| *first == TICK || *first >= LONG)
         || command.starts_with(CLUSTER)
 }
 
-/// The transaction in an encoded [`Command`], if it is one that compares, reads or deletes ranges: what it
-/// costs depends on the keys.
+/// Returns the transaction in an encoded [`Command`] if it compares, reads or deletes ranges. The
+/// cost of such a transaction depends on the keys.
 #[must_use]
 pub fn txn_of_ranges(command: &[u8]) -> Option<Txn> {
-    /// The place of `Txn` among the writes.
+    /// The variant index of `Op::Txn`.
     const TXN: u8 = 4;
     op_of_write(command).filter(|op| *op == TXN || *op >= LONG)?;
     let Ok(Command::Write { op: Op::Txn(txn), .. }) = decode(command) else { return None };
@@ -54,20 +53,20 @@ pub fn txn_of_ranges(command: &[u8]) -> Option<Txn> {
     is_of_ranges.then_some(txn)
 }
 
-/// Whether an encoded [`Command`] sets, deletes or compares and swaps one key. No append, which copies what
-/// is there.
+/// Whether an encoded [`Command`] is a put, delete or compare-and-swap. Appends are excluded
+/// because they copy the existing value.
 pub(crate) fn is_write_of_one_key(command: &[u8]) -> bool {
-    /// The places of `Put`, `Delete` and `Cas` among the writes.
+    /// The variant indexes of `Put`, `Delete` and `Cas`.
     const OF_ONE_KEY: [u8; 3] = [0, 2, 3];
     op_of_write(command).is_some_and(|op| OF_ONE_KEY.contains(&op))
 }
 
-/// The place among the writes of what an encoded [`Command::Write`] does.
+/// The variant index of the operation in an encoded [`Command::Write`].
 fn op_of_write(command: &[u8]) -> Option<u8> {
-    /// The place of [`Command::Write`] among the commands.
+    /// The variant index of [`Command::Write`].
     const WRITE: u8 = 3;
     let (&WRITE, mut rest) = command.split_first()? else { return None };
-    // Session, number, and what is answered: each ends with the first byte whose top bit is not set.
+    // Skip the varints `session`, `number` and `answered_below`.
     for _ in 0..3 {
         let last = rest.iter().position(|byte| *byte < LONG)?;
         rest = &rest[last + 1..];

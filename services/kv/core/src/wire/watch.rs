@@ -1,9 +1,9 @@
-//! Watches on a connection: what a client asks for, and what it is told.
+//! The messages of watches.
 //!
-//! A watch is told that it has begun, then everything that happens to its keys, in order, once, whole
-//! revisions only; then, perhaps, that it has ended. Watches of one connection are told what happened
-//! at a revision at different times; [`Progress`](super::FromServer::Progress) says that all of them
-//! have come so far.
+//! A watch receives a start message, then every event of its keys, then possibly an end message.
+//! Events arrive once, in order, and in whole revisions. Watches of one connection may receive a
+//! revision at different times; [`Progress`](super::FromServer::Progress) reports a revision that
+//! all have reached.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -14,23 +14,23 @@ use synod_codec::{encode, frame};
 use super::kind;
 use crate::message::{Event, Revision, Span};
 
-/// What a client wants to be told.
+/// A request to watch keys.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Watch {
-    /// What happens to these keys.
+    /// The keys to watch.
     pub keys: Span,
     /// The first revision; `None`: the next.
     pub from: Option<Revision>,
-    /// Where `from` is `None`: what the client has seen already, at this node or another, is not the
-    /// next.
+    /// The newest revision that the client has seen at any node. If `from` is `None`, the watch
+    /// starts after it.
     pub seen: Revision,
-    /// Which events.
+    /// The kinds of events to deliver.
     pub filter: Filter,
-    /// Whether also what the keys held before.
+    /// Whether events include the previous entry.
     pub prev: bool,
 }
 
-/// Which events a watch is told.
+/// The kinds of events that a watch receives.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub enum Filter {
     /// All.
@@ -42,43 +42,43 @@ pub enum Filter {
     Deletes,
 }
 
-/// What a watch is told.
+/// A message from the server to one watch.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Said {
-    /// It has begun. Told once, first.
+    /// The watch has started. Sent once, first.
     Begun {
-        /// Everything from this revision on will be told.
+        /// The first revision that the watch covers.
         from: Revision,
     },
-    /// This happened.
+    /// A batch of events.
     Events {
-        /// Nothing else happened to its keys up to this revision.
+        /// The events are complete up to this revision.
         through: Revision,
-        /// What did, in order.
+        /// The events, in order.
         events: Vec<Event>,
     },
-    /// It is told no more.
+    /// The watch has ended.
     Ended(Ended),
 }
 
-/// Why a watch is told no more.
+/// The reason why a watch ended.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Ended {
-    /// The client wanted so.
+    /// The client cancelled the watch.
     Cancelled,
-    /// What it would be told next is forgotten. Read what the keys hold, and watch from there.
+    /// The next events are compacted. Read the keys again, and watch from that revision.
     Compacted {
-        /// Everything up to this revision is.
+        /// The last compacted revision.
         compacted: Revision,
     },
-    /// The connection has as many watches as it may.
+    /// The connection is at its watch limit.
     TooMany,
-    /// It makes no sense.
+    /// The request is invalid or not permitted.
     BadRequest(String),
 }
 
 impl Filter {
-    /// Whether a watch with this filter is told `event`.
+    /// Whether `event` passes this filter.
     #[must_use]
     pub fn admits(self, event: &Event) -> bool {
         match self {
@@ -97,12 +97,12 @@ pub fn write_watch(id: u64, watch: &Watch, out: &mut Vec<u8>) {
     });
 }
 
-/// Appends the wish to end watch `id` to `out`.
+/// Appends a request to cancel watch `id` to `out`.
 pub fn write_cancel(id: u64, out: &mut Vec<u8>) {
     frame::write(kind::CANCEL, 0, out, |out| out.extend_from_slice(&id.to_le_bytes()));
 }
 
-/// Appends what watch `id` is told to `out`.
+/// Appends a message for watch `id` to `out`.
 pub fn write_said(id: u64, said: &Said, out: &mut Vec<u8>) {
     frame::write(kind::TOLD, 0, out, |out| {
         out.extend_from_slice(&id.to_le_bytes());
@@ -112,7 +112,7 @@ pub fn write_said(id: u64, said: &Said, out: &mut Vec<u8>) {
 
 /// Appends [`Said::Events`] of `count` events that are encoded already to `out`.
 pub fn write_events(id: u64, through: Revision, count: usize, events: &[u8], out: &mut Vec<u8>) {
-    /// The place of [`Said::Events`] among what is said.
+    /// The variant index of [`Said::Events`].
     const EVENTS: u8 = 1;
     frame::write(kind::TOLD, 0, out, |out| {
         out.extend_from_slice(&id.to_le_bytes());
@@ -122,7 +122,7 @@ pub fn write_events(id: u64, through: Revision, count: usize, events: &[u8], out
     });
 }
 
-/// Appends how far all watches have come to `out`.
+/// Appends a progress message for all watches to `out`.
 pub fn write_progress(through: Revision, out: &mut Vec<u8>) {
     frame::write(kind::PROGRESS, 0, out, |out| encode(&through, out));
 }

@@ -1,5 +1,5 @@
-//! Watches on a feed, without a socket between: what each is told, judged by the rules of
-//! [`synod_check::watch`], under random writes, slow readers, compaction and snapshots.
+//! Tests of watches on a feed, without sockets. [`synod_check::watch`] checks the delivered events
+//! under random writes, slow readers, compaction and snapshots.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use synod_kv::wire::FromServer;
 
 use super::*;
 
-/// A node: a store, what it shows, and the log index.
+/// A node: a store, its feed, and the log index.
 struct Node {
     store: Store,
     feed: Arc<Feed>,
@@ -70,7 +70,7 @@ impl Node {
         Watches::new(self.feed.clone(), Limits::default())
     }
 
-    /// The same node, restored from a snapshot of `other`.
+    /// Restores this node from a snapshot of `other`.
     fn install(&mut self, other: &Self) {
         let pieces: Vec<_> = Store::chunks(&other.store.freeze()).collect();
         self.store = self.store.restore(pieces.into_iter()).unwrap();
@@ -87,7 +87,7 @@ fn one(key: &'static str, from: Revision) -> Watch {
     Watch { keys: Span::One(key.into()), ..all(Some(from)) }
 }
 
-/// What a client has heard.
+/// The messages that a client has received.
 #[derive(Default)]
 struct Heard {
     begun: BTreeMap<u64, Revision>,
@@ -126,7 +126,7 @@ impl Heard {
     }
 }
 
-/// Tells `watches` until there is nothing more to tell.
+/// Delivers events until `watches` has none pending.
 fn drain(watches: &mut Watches, heard: &mut Heard) {
     let mut out = Vec::new();
     loop {
@@ -176,7 +176,7 @@ async fn a_watch_is_told_what_happens_to_its_keys_from_its_revision_on() {
     assert_eq!(heard.revisions(1), [3, 5, 7]);
 }
 
-/// A watch from a revision that is yet to come was told older events (etcd#20221).
+/// Regression test for etcd#20221: a watch from a future revision received older events.
 #[tokio::test]
 async fn a_watch_from_a_future_revision_is_told_nothing_from_before() {
     let mut node = Node::new();
@@ -373,7 +373,7 @@ impl Story {
         }
     }
 
-    /// The client hears what one turn tells, breaks off, or goes on somewhere.
+    /// Delivers one turn of events to the client, disconnects it, or resumes it at some node.
     fn serve(&mut self, client: usize) {
         let node = self.random.below(2) as usize;
         let breaks = self.random.chance(200_000);
@@ -401,7 +401,7 @@ impl Story {
         }
     }
 
-    /// What the client was told is what happened. Then it begins anew.
+    /// Checks the client's events against the history, then restarts its watch.
     fn judge(&mut self, client: usize) {
         let watch = self.clients[client].watch.clone();
         let wants = |event: &judge::Event| {
