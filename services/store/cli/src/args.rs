@@ -1,4 +1,4 @@
-//! What can be typed after `synod store`.
+//! The arguments of `synod store`.
 
 use std::ffi::OsString;
 

@@ -1,4 +1,5 @@
-//! `put`, `get`, `delete` and `scan`. Values go to standard output, what is not promised of them to standard error.
+//! `put`, `get`, `delete` and `scan`. Values go to standard output, and consistency caveats to
+//! standard error.
 
 use std::ffi::OsString;
 

@@ -1,6 +1,6 @@
-//! `synod store`: the tunable store from a terminal.
+//! `synod store`: the command line of the tunable store.
 //!
-//! `args` says what can be typed, `keys` reads and writes, `ring` shows who holds what.
+//! `args` defines the arguments, `keys` reads and writes, and `ring` shows data placement.
 
 mod args;
 mod keys;
@@ -18,7 +18,7 @@ use args::What;
 pub use args::{StoreArgs, TuningArgs};
 pub use ring::drain;
 
-/// Does what was typed.
+/// Runs the command.
 pub async fn run(StoreArgs { cluster, mut what }: StoreArgs) -> Result<Exit> {
     let json = cluster.json;
     if let What::Put { value, .. } = &mut what
@@ -50,7 +50,7 @@ pub async fn run(StoreArgs { cluster, mut what }: StoreArgs) -> Result<Exit> {
     done.map_err(|error| failure(&store, error).in_json(json))
 }
 
-/// Where the nodes of a cluster speak HTTP.
+/// The HTTP addresses of a cluster's nodes.
 fn addresses(target: &Target) -> Vec<String> {
     match &target.cluster {
         Some(cluster) => cluster.nodes.iter().filter_map(|node| node.http.clone()).collect(),

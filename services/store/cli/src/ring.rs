@@ -139,10 +139,10 @@ pub(crate) async fn keyspaces(store: &Client, what: Keyspaces, json: bool) -> Re
     Ok(Exit::Done)
 }
 
-/// The drain of clusters below feature level 1, which cannot mark a node as draining.
+/// Drains a node in a cluster below feature level 1, which cannot mark a node as draining.
 ///
-/// Has a node that is about to be removed hand over its rows, if it runs the store and answers: as a learner it is to hold
-/// none, and is still heard. If another node is to replace it, the one at `successor` becomes a voter first.
+/// If the node runs the store and answers, it is demoted to a learner, which stays connected and
+/// hands over its rows. A replacement at `successor` becomes a voter first.
 pub async fn drain(
     operator: &mut Operator,
     (args, target): (&ClusterArgs, &Target),
@@ -159,7 +159,7 @@ pub async fn drain(
     else {
         return Ok(());
     };
-    // A node that takes its own seat again has moved, or was repaired and is heard by nobody.
+    // A node that replaces itself has moved, or was repaired and is not connected to its peers.
     if let Some(address) = successor
         && status_of(address, &target.options).await.is_ok_and(|it| it.log.node == node)
     {

@@ -33,7 +33,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use node::{DROP_PATH, Node};
 
-/// After every node was tried in vain.
+/// Pause after all nodes have failed once.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A client, for any number of calls at a time. Clones share their connections.
@@ -48,9 +48,10 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of the nodes that speak HTTP at these addresses, `host:port`: in the keyspace `default`, with quorums,
-    /// and with 5 s for each call. It connects when it is used, within a tokio runtime, by the
-    /// [`Connector`](synod_tls::Connector) that is current now.
+    /// Creates a client of the nodes at these HTTP addresses, `host:port`. The defaults are the
+    /// keyspace `default`, quorums, and a timeout of 5 s per call. The client connects on first
+    /// use, within a tokio runtime, through the [`Connector`](synod_tls::Connector) that is current
+    /// now.
     pub fn new(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             nodes: addresses.into_iter().map(|address| Node::at(address.into())).collect(),
@@ -61,19 +62,19 @@ impl Client {
         }
     }
 
-    /// The same in another keyspace.
+    /// Clones the client for another keyspace.
     #[must_use]
     pub fn keyspace(&self, name: impl Into<String>) -> Self {
         Self { keyspace: name.into(), ..self.clone() }
     }
 
-    /// The same with another W and R.
+    /// Clones the client with another W and R.
     #[must_use]
     pub fn tuned(&self, tuning: Tuning) -> Self {
         Self { tuning, ..self.clone() }
     }
 
-    /// The same, whose calls end after this time, or after a day.
+    /// Clones the client with another call timeout, at most one day.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         Self { timeout: timeout.min(Duration::from_hours(24)), ..self.clone() }
@@ -94,7 +95,7 @@ impl Client {
         self.write(key.into(), Some(value.into()), None).await
     }
 
-    /// Writes a key in place of what was `read`. What others have written since stays, as siblings.
+    /// Replaces the values of `read`. Values written since then remain as siblings.
     pub async fn replace(&self, read: &Entry, value: impl Into<Bytes>) -> Result<Guarantee, Error> {
         self.write(read.key.clone(), Some(value.into()), Some(read.context.clone())).await
     }
@@ -113,36 +114,37 @@ impl Client {
         Ok(self.perform(Operation::Put { key, value, context }).await?.guarantee)
     }
 
-    /// Reads a page of the keys that begin with `prefix`: the first with `cursor` 0, others with that of the one before.
+    /// Reads a page of the keys with `prefix`. Pass `cursor` 0 for the first page, then the cursor
+    /// of the previous answer.
     pub async fn scan(&self, prefix: impl Into<Bytes>, cursor: u64) -> Result<Answer, Error> {
         self.perform(Operation::Scan { prefix: prefix.into(), cursor }).await
     }
 
-    /// Does any operation, and gives the whole answer.
+    /// Performs any operation and returns the full answer.
     pub async fn perform(&self, operation: Operation) -> Result<Answer, Error> {
         self.call(&Call { keyspace: self.keyspace.clone(), operation, tuning: self.tuning }).await
     }
 
-    /// The same, with the keyspace and tuning of the call.
+    /// Performs a call with its own keyspace and tuning.
     pub async fn call(&self, call: &Call) -> Result<Answer, Error> {
         let size_bytes = call.check()?;
         let is_read = !matches!(call.operation, Operation::Put { .. });
         self.insist(is_read, |node| node.call(call.clone(), size_bytes)).await
     }
 
-    /// How the store is, as the first node that answers sees it.
+    /// The store's status, according to the first node that answers.
     pub async fn status(&self) -> Result<View, Error> {
         self.insist(true, |node| node.json("/store/status", None)).await
     }
 
-    /// Creates a keyspace, unless this very one exists. That takes a majority of the nodes.
+    /// Creates a keyspace, unless an identical one exists. Requires a majority of the nodes.
     pub async fn create(&self, keyspace: &Keyspace) -> Result<(), Error> {
         self.until(|view| view.ring.epoch > 0).await?;
         let body = serde_json::json!(keyspace).to_string();
         let created =
             self.insist(false, |node| node.json("/store/keyspaces", Some(body.clone().into())));
         created.await.and_then(|created: Result<(), String>| created.map_err(Error::Invalid))?;
-        // It exists even if no node says so in time.
+        // The keyspace exists even if no node confirms it in time.
         self.until(|view| view.ring.keyspace(&keyspace.name).is_some()).await.ok();
         Ok(())
     }
@@ -157,7 +159,7 @@ impl Client {
         Ok(())
     }
 
-    /// Waits until a node sees the store so, for instance [settled](View::is_settled).
+    /// Waits until a node's view satisfies `is_so`, for example [settled](View::is_settled).
     pub async fn until(&self, is_so: impl Fn(&View) -> bool) -> Result<View, Error> {
         let is_so = &is_so;
         self.insist(true, |node| async move {
@@ -209,7 +211,7 @@ impl Client {
                 break;
             }
         }
-        // What a node says tells more than that another is away.
+        // An error from a reachable node is more informative than a connection failure.
         let reason = reasons.into_iter().min_by_key(|(is_reached, _)| !is_reached);
         Err(Error::Unavailable(reason.map_or("the client has no address".into(), |(_, why)| why)))
     }

@@ -1,4 +1,4 @@
-//! The way to one node: connections that are kept, and calls that share a request.
+//! The transport to one node: a connection pool, and batching of calls into requests.
 
 use std::collections::VecDeque;
 use std::io;
@@ -21,13 +21,15 @@ use tokio::time::timeout;
 pub(crate) const DROP_PATH: &str = "/store/keyspaces/drop";
 
 const CONNECT: Duration = Duration::from_secs(1);
-/// Longer than a node waits for replicas.
+/// Timeout of a request. Longer than a node's timeout for replicas.
 const ANSWER: Duration = Duration::from_secs(3);
-/// Shorter than a node keeps a connection at rest: a write must not meet one that is just being closed.
+/// Maximum idle time of a pooled connection. Shorter than the node's, so that no write uses a
+/// closing connection.
 const IDLE: Duration = Duration::from_secs(10);
 
 const MAX_CONNECTIONS: usize = 32;
-/// A request takes no more calls once it has so many bytes: with the largest call it stays below a node's MiB.
+/// Size at which a request accepts no more calls. With the largest call added, it stays below a
+/// node's limit of 1 MiB.
 const FULL_BYTES: usize = 256 << 10;
 const MAX_ANSWER_BYTES: usize = 512 << 20;
 
@@ -38,11 +40,11 @@ pub(crate) struct Node {
     address: String,
     connector: Connector,
     is_reached: AtomicBool,
-    /// Whether it and this client did not accept each other's TLS when it was last asked.
+    /// Whether the last attempt was refused by TLS, on either side.
     is_refused: AtomicBool,
     idle: Mutex<Vec<(Connection, Instant)>>,
     places: Semaphore,
-    /// While there are any, one task is about to send them.
+    /// The queued calls. While there are any, one task is scheduled to send them.
     waiting: Mutex<VecDeque<Waiting>>,
 }
 
@@ -72,7 +74,7 @@ impl Node {
         self.is_refused.load(Ordering::Relaxed)
     }
 
-    /// What TLS has refused, if that is behind this error.
+    /// Returns the TLS refusal that caused `error`, if any.
     fn refusal(&self, error: &(dyn std::error::Error + 'static)) -> Option<Error> {
         let cause = refusal_behind(error)?;
         self.is_refused.store(true, Ordering::Relaxed);
@@ -103,7 +105,7 @@ impl Node {
         answer.await.unwrap_or_else(|_| Err(self.silence()))
     }
 
-    /// Whatever is called until the task runs, and has a connection, goes along.
+    /// Spawns the sending task. Calls queued before it gets a connection share its request.
     fn send_soon(self: &Arc<Self>) {
         tokio::spawn(self.clone().send());
     }
@@ -134,7 +136,7 @@ impl Node {
             answers.and_then(|it| synod_codec::decode(&it).map_err(|why| self.doubt(why)));
         let answers = answers.unwrap_or_else(|error| vec![Err(error); calls.len()]);
         for (caller, answer) in callers.into_iter().zip(answers) {
-            // It may have given up.
+            // The caller may have given up.
             caller.send(answer).ok();
         }
     }
@@ -221,7 +223,7 @@ impl Node {
         let stream = timeout(CONNECT, self.connector.connect(&self.address)).await??;
         let (connection, driver) =
             handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        // It ends with the connection.
+        // The task ends with the connection.
         tokio::spawn(driver);
         Ok(connection)
     }

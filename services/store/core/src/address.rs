@@ -1,4 +1,5 @@
-//! Where a row lies: by its keyspace, then by the hash of its key. So a partition, and any span of a tree, is one range.
+//! Row addresses, ordered by keyspace and then by key hash. A partition, or any span of a hash
+//! tree, is therefore one contiguous range.
 
 use alloc::vec::Vec;
 
@@ -6,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_gossip::tree::{Place, Span};
 
-/// Where a row lies. Addresses are ordered as their bytes on disk are.
+/// The address of a row. Addresses sort like their encoding on disk.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Address {
     pub(crate) keyspace: u8,
@@ -14,7 +15,7 @@ pub struct Address {
     pub(crate) key: Bytes,
 }
 
-/// Neighbouring rows.
+/// A contiguous range of rows.
 pub type Range = core::ops::Range<Address>;
 
 impl Address {
@@ -43,12 +44,12 @@ impl Address {
         Place::of(self.hash)
     }
 
-    /// Its key on disk, in the table with this prefix.
+    /// The key on disk, in the table with this prefix.
     pub(crate) fn within(&self, table: &[u8]) -> Vec<u8> {
         [table, &[self.keyspace], &self.hash.to_be_bytes(), &self.key].concat()
     }
 
-    /// The reverse, of what follows the prefix.
+    /// Decodes a key on disk whose table prefix has been removed.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
         let (&keyspace, rest) = bytes.split_first()?;
         let (hash, key) = rest.split_first_chunk()?;

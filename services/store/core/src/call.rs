@@ -1,4 +1,4 @@
-//! What clients ask, and what they are answered.
+//! Client requests and their answers.
 
 use alloc::format;
 use alloc::string::String;
@@ -16,36 +16,38 @@ use crate::{Conflicts, Error, MAX_KEY_BYTES, MAX_N, MAX_VALUE_BYTES};
 pub struct Call {
     /// The name of the keyspace.
     pub keyspace: String,
-    /// What to do.
+    /// The operation to perform.
     pub operation: Operation,
-    /// Whom to wait for.
+    /// The quorum settings.
     pub tuning: Tuning,
 }
 
-/// What can be done.
+/// An operation on a keyspace.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Operation {
     /// Read this key.
     Get(Bytes),
     /// Write or delete.
     Put {
-        /// Which key.
+        /// The key to write.
         key: Bytes,
         /// `None` deletes.
         value: Option<Bytes>,
-        /// That of a read, whose values this replaces and no others. Without one it replaces what R owners have.
+        /// The context of an earlier read. The write replaces exactly the values of that read.
+        /// Without a context, it replaces the values that R owners have.
         context: Option<String>,
     },
     /// Read a page of keys, in the order of their hashes.
     Scan {
-        /// Only keys that begin so. All others are passed over, so a page may be empty and not the last.
+        /// Return only keys with this prefix. Other keys are still scanned, so an empty page need
+        /// not be the last.
         prefix: Bytes,
-        /// Where the page before said to go on; 0 for the first.
+        /// The cursor from the previous page; 0 for the first page.
         cursor: u64,
     },
 }
 
-/// How many copies a request waits for.
+/// The number of copies that a request waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub enum Level {
     /// More than half.
@@ -53,31 +55,33 @@ pub enum Level {
     Quorum,
     /// All N.
     All,
-    /// So many.
+    /// A fixed number of copies.
     Count(u8),
 }
 
 /// The consistency of a request. The default is a quorum for both.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Tuning {
-    /// W. To a read it says how its key is written, and so what can be promised.
+    /// The write quorum W. For a read, it states how the key is written, which determines the
+    /// guarantee.
     pub w: Level,
-    /// R.
+    /// The read quorum R.
     pub r: Level,
     /// Whether other nodes may stand in for owners that cannot take a write.
     pub is_sloppy: bool,
 }
 
-/// What an answer promises, if its key is always used with the same tuning.
+/// The consistency guarantee of an answer, provided that its key is always used with the same
+/// tuning.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Guarantee {
     /// A read shows every write that was acknowledged before it began, or what replaced that.
     Regular,
-    /// The same, but of concurrent writes only the latest by the clock shows.
+    /// Like `Regular`, but only the concurrent write with the latest timestamp is visible.
     LastWriterWins,
     /// W + R ≤ N: a read may miss acknowledged writes for a while.
     Eventual,
-    /// So it may where other nodes stand in for owners.
+    /// Other nodes may stand in for owners, so a read may miss acknowledged writes for a while.
     Sloppy,
 }
 
@@ -86,28 +90,28 @@ pub enum Guarantee {
 pub struct Entry {
     /// The key.
     pub key: Bytes,
-    /// Its siblings, oldest first: none if it is absent, and usually one.
+    /// The key's siblings, oldest first. Usually one; none if the key is absent.
     pub values: Vec<Bytes>,
-    /// For the write that is to replace just these.
+    /// The context for a write that replaces exactly these values.
     pub context: String,
 }
 
-/// What came of a call.
+/// The result of a successful call.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Answer {
-    /// One of a get, none of a put, any number of a scan.
+    /// One entry for a get, none for a put, any number for a scan.
     pub entries: Vec<Entry>,
-    /// Where a scan goes on, unless it has ended.
+    /// The cursor for the next page of a scan; `None` at the end.
     pub cursor: Option<u64>,
-    /// What is promised.
+    /// The consistency guarantee of this answer.
     pub guarantee: Guarantee,
 }
 
 impl Call {
-    /// Clients may send so many at once.
+    /// Maximum number of calls in one client request.
     pub const MAX_AT_ONCE: usize = 64;
 
-    /// Gives about how many bytes it takes, if it is within the limits.
+    /// Checks the size limits, and returns the call's approximate size in bytes.
     ///
     /// # Errors
     /// [`Error::Invalid`], which names the limit.
@@ -141,7 +145,7 @@ impl Level {
     /// Any one.
     pub const ONE: Self = Self::Count(1);
 
-    /// How many that is of `n` copies.
+    /// The number of required copies out of `n`.
     #[must_use]
     pub fn of(self, n: usize) -> usize {
         match self {
@@ -167,7 +171,8 @@ impl FromStr for Level {
 }
 
 impl Tuning {
-    /// What people mean who name only some of it: a quorum, but R = 1 with W = 1, so that one node is enough for a write.
+    /// Fills in defaults. W and R default to a quorum, but R defaults to 1 if W = 1, so that a
+    /// write needs only one node.
     #[must_use]
     pub fn of(w: Option<Level>, r: Option<Level>, is_sloppy: bool) -> Self {
         let r = r.or(w.filter(|w| *w == Level::ONE));
@@ -185,7 +190,7 @@ impl Tuning {
 }
 
 impl Guarantee {
-    /// What it does not promise that [`Regular`](Self::Regular) does.
+    /// Describes how this guarantee is weaker than [`Regular`](Self::Regular).
     #[must_use]
     pub fn caveat(self) -> Option<&'static str> {
         match self {

@@ -1,18 +1,18 @@
-//! Knobs and limits.
+//! Settings and limits.
 
 use synod_engine::{NodeId, Sound};
 
-/// The longest key.
+/// Maximum key length in bytes.
 pub const MAX_KEY_BYTES: usize = 4 << 10;
 
-/// The longest value.
+/// Maximum value length in bytes.
 pub const MAX_VALUE_BYTES: usize = 512 << 10;
 
 /// A write is refused that would leave more siblings.
 pub const MAX_SIBLINGS: usize = 32;
 
-/// The same for their bytes. Each owner judges by itself, so a merge may make [`MAX_N`] times as much: that still fits a
-/// message.
+/// Maximum total size of a row's siblings. Each owner checks this separately, so a merged row may
+/// be [`MAX_N`] times as large, which still fits into a message.
 pub(crate) const MAX_ROW_BYTES: usize = 2 * MAX_VALUE_BYTES;
 
 /// Maximum size of a node's hints. They also take no more than a quarter of the room on its disk.
@@ -21,28 +21,32 @@ pub(crate) const MAX_HINT_BYTES: u64 = 256 << 20;
 /// The most copies that a keyspace may ask for.
 pub const MAX_N: u8 = 7;
 
-/// How a node works.
+/// The settings of a node.
 #[derive(Clone, Copy, Debug)]
 pub struct Config<R = Sound> {
     /// This node.
     pub node: NodeId,
-    /// How often it greets its peers and looks at what is overdue.
+    /// Interval between hellos to peers and checks for timeouts.
     pub tick_ms: u64,
-    /// How long a call waits for replicas; Cassandra's default for writes.
+    /// Time that a call waits for replicas. The default is Cassandra's for writes.
     pub timeout_ms: u64,
-    /// How often it pulls what it lacks from one more peer, whether or not a round asks for it.
+    /// Interval between background repair pulls, each from the next peer, even if no round needs
+    /// one.
     pub repair_ms: u64,
-    /// The least length of a round in which no data moves. Each costs an entry in the log of the ring.
+    /// Minimum duration of a round in which no data moves. Each round costs one entry in the log of
+    /// rings.
     pub round_ms: u64,
-    /// By how much a clock may differ from most others before its node refuses writes of which the last one wins.
+    /// Maximum clock skew against most peers. Beyond it, the node refuses last-writer-wins writes.
     pub max_skew_ms: u64,
-    /// A ring that this node founds has two to this power partitions: 16 for each of 64 nodes.
+    /// Base-2 logarithm of the number of partitions in a ring that this node founds. The default
+    /// gives 16 to each of 64 nodes.
     pub partition_bits: u8,
     /// Rows that scans, repair and handoff take at a time.
     pub page_rows: usize,
-    /// Beyond so many hints no more are kept: repair brings what they would have, and sloppy writes are refused.
+    /// Maximum number of hints. Beyond it, repair replaces hinted handoff, and sloppy writes are
+    /// refused.
     pub max_hints: u64,
-    /// The rules that it keeps.
+    /// The safety rules in force.
     pub rules: R,
 }
 

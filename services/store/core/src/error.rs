@@ -1,4 +1,4 @@
-//! Why a call failed, and why a node did not do its part of one.
+//! Errors of calls, and refusals of jobs by replicas.
 
 use alloc::string::String;
 use core::fmt;
@@ -8,35 +8,35 @@ use serde::{Deserialize, Serialize};
 use crate::MAX_SIBLINGS;
 use crate::config::MAX_ROW_BYTES;
 
-/// Why a call failed.
+/// The reason why a call failed.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Error {
-    /// Nothing was changed, and the same call would fail again.
+    /// The call is invalid and would fail again. Nothing was changed.
     Invalid(String),
-    /// Nothing was changed; it may succeed later, or at another node.
+    /// The call may succeed later or at another node. Nothing was changed.
     Unavailable(String),
     /// The write may be on fewer than W nodes, from where it spreads.
     Unknown(String),
 }
 
-/// Why a node does not do a job.
+/// The reason why a node does not run a job.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Refusal {
-    /// There is no link to it.
+    /// The node is not connected.
     Down,
-    /// Its ring is of another epoch.
+    /// The node's ring has another epoch.
     OtherEpoch,
-    /// Its ring contradicts ours.
+    /// The node's ring contradicts the requester's.
     OtherRing,
-    /// It is not the life that the ring names.
+    /// The node's incarnation differs from the one in the ring.
     OtherLife,
-    /// It is still reading or removing what is on its disk.
+    /// The node is still indexing or removing rows on its disk.
     NotReady,
-    /// Too much waits for its disk, or to be handed off.
+    /// The node has too many queued jobs or hints.
     Busy,
-    /// Its disk is nearly full.
+    /// The node's disk is nearly full.
     DiskLow,
-    /// Its disk failed. Unlike with all others, the job may have been done.
+    /// The node's disk failed. Unlike after other refusals, the job may have been done.
     DiskFailed,
     /// The row has too many siblings.
     Crowded,
@@ -53,7 +53,7 @@ impl fmt::Display for Error {
 
 impl core::error::Error for Error {}
 
-/// Follows the name of a node.
+/// Formats a phrase to follow the node's name, such as "is down".
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

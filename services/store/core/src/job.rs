@@ -1,4 +1,4 @@
-//! What is asked of a replica, by its own node or another, and what comes of it.
+//! Jobs that a replica runs for its own node or a peer, and their outcomes.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -9,87 +9,89 @@ use synod_gossip::tree::{Digest, Span};
 
 use crate::{Address, Backlog, Clock, Layout, Life, Range, Refusal, Row, Write};
 
-/// What a replica can do. All but the two that make a version may be done any number of times.
+/// A job for a replica. All jobs are idempotent except the two that create a version.
 #[derive(Clone, Hash, Debug, Serialize, Deserialize)]
 pub enum Job {
-    /// Give the row.
+    /// Return the row.
     Read(Address),
-    /// Give its clock alone.
+    /// Return only the row's version vector.
     Peek(Address),
-    /// Make a version of this write, and give the row.
+    /// Create a version from this write, and return the row.
     Write(Address, Write),
-    /// The same as a stand-in: in a hint, under this new life unless the hint has one.
+    /// Like `Write`, on a stand-in: create the version in a hint, under the given new incarnation
+    /// unless the hint already has one.
     WriteHint(Address, Write, Life),
-    /// Take in these rows.
+    /// Merge these rows into the local ones.
     Merge(Vec<(Address, Row)>),
     /// Keep this row until all its owners have it.
     Hint(Address, Row),
-    /// Give a page of hints from here on.
+    /// Return a page of hints from this address on.
     Hints(Address),
     /// Remove these hints, unless their checksums have changed.
     Unhint(Vec<(Address, u64)>),
-    /// Give a page of the rows whose keys begin so.
+    /// Return a page of the rows whose keys have this prefix.
     Scan(Range, Bytes),
-    /// Give the sums of these spans of a keyspace.
+    /// Return the hash-tree sums of these spans of a keyspace.
     Digest(u8, Vec<Span>),
-    /// Say where the own rows differ from these sums.
+    /// Report where the local rows differ from these sums.
     Compare(u8, Digest),
-    /// Give a page of the checksums of the rows in these ranges, which are in order.
+    /// Return a page of the checksums of the rows in these sorted ranges.
     List(Vec<Range>),
-    /// Give a page of the rows in them, but for those with one of these checksums, which are in order too.
+    /// Return a page of the rows in these sorted ranges, except rows whose checksum is in the
+    /// sorted list.
     Fetch(Vec<Range>, Vec<u64>),
 }
 
-/// What came of a job. A page comes with the address from which on nothing was looked at.
+/// The outcome of a job. A page includes the first address that was not examined.
 #[derive(Clone, Hash, Debug, Serialize, Deserialize)]
 pub enum Outcome {
-    /// It was not done.
+    /// The job was refused.
     Refused(Refusal),
-    /// It is on disk.
+    /// The change is durable.
     Stored,
     /// A row; an empty one if there is none.
     Row(Row),
-    /// Its clock.
+    /// A row's version vector.
     Clock(Clock),
     /// A page of rows.
     Rows(Vec<(Address, Row)>, Address),
     /// A page of checksums.
     Checksums(Vec<u64>, Address),
-    /// Sums.
+    /// Hash-tree sums.
     Digest(Digest),
-    /// Where rows differ.
+    /// The spans in which rows differ.
     Difference {
         /// These spans are to be compared next.
         finer: Vec<Span>,
-        /// In these the rows themselves are.
+        /// The rows of these spans are to be compared directly.
         rows: Vec<Span>,
     },
 }
 
-/// Jobs that share a sync: the task of the engine, which has one under way at a time.
+/// Jobs that share one sync. A batch is the engine's task, and only one runs at a time.
 #[derive(Clone, Debug)]
 pub struct Batch {
     pub(crate) layout: Arc<Layout>,
     pub(crate) is_disk_low: bool,
-    /// Each with the epoch of who asked.
+    /// The jobs, each with the epoch of its requester.
     pub(crate) jobs: Vec<(u64, Job)>,
 }
 
-/// What came of a batch, all of it durable.
+/// The result of a batch. All its changes are durable.
 #[derive(Clone, Debug)]
 pub struct Done {
     pub(crate) outcomes: Vec<Outcome>,
     pub(crate) layout: Arc<Layout>,
     pub(crate) holdings: Holdings,
-    /// Whether it would use another batch, with jobs or without.
+    /// Whether the replica has background work and wants another batch, even an empty one.
     pub(crate) has_chores: bool,
     pub(crate) backlog: Backlog,
 }
 
-/// What a replica has.
+/// A replica's incarnation and row counts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Holdings {
-    /// Its life.
+    /// The replica's incarnation.
     pub life: Life,
     /// Keys with values. After a start this grows until all rows were read once.
     pub keys: u64,
@@ -99,7 +101,7 @@ pub struct Holdings {
     pub hints: u64,
 }
 
-/// What anything that waits is taken to cost beside its keys and values.
+/// Estimated memory of a queued item, excluding its keys and values.
 pub(crate) const OVERHEAD_BYTES: usize = 512;
 
 fn size_bytes(rows: &[(Address, Row)]) -> usize {
@@ -137,7 +139,7 @@ impl Job {
                 Self::Hint(address, row) => address.key.len() + row.size_bytes(),
                 Self::Merge(rows) => size_bytes(rows),
                 Self::Read(address) | Self::Peek(address) => address.key.len(),
-                // Each of them goes over a page.
+                // Each of these jobs processes a page.
                 Self::Hints(_)
                 | Self::Unhint(_)
                 | Self::Scan(..)

@@ -1,7 +1,7 @@
-//! Who owns which key: consistent hashing with virtual nodes, over partitions of equal size.
+//! Key ownership: consistent hashing with virtual nodes, over partitions of equal size.
 //!
-//! Each node stands at many points of a circle. A partition belongs to the first N different nodes that follow its
-//! beginning. So a node that comes or goes takes or leaves its share, and nothing else moves.
+//! Each node has many points on a circle. A partition belongs to the first N distinct nodes after
+//! its start. When a node joins or leaves, only its own share of the data moves.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -19,9 +19,9 @@ const VIRTUAL_NODES: u32 = 256;
 /// A ring, with the owners of every partition worked out.
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Layout {
-    /// What it is made of.
+    /// The underlying ring.
     pub ring: Ring,
-    /// Everybody, old or new, in order.
+    /// The ids of all old and new nodes, sorted.
     ids: Vec<NodeId>,
     /// For the old nodes and the new, for each partition: its first owner, its first two, and so on.
     owners: [Vec<[Nodes; MAX_N as usize]>; 2],
@@ -29,11 +29,11 @@ pub struct Layout {
     pub(crate) everybody: Owners,
 }
 
-/// Some nodes of one layout, a bit for each: 64 old ones and 64 new at most.
+/// A set of nodes of one layout, as a bit mask. Holds up to 64 old and 64 new nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Nodes(u128);
 
-/// Who owns a partition. Both are the same unless data moves.
+/// The old and new owners of a partition. The two are equal unless data is moving.
 #[derive(Clone, Copy, Hash, Debug, Default)]
 pub(crate) struct Owners {
     pub(crate) old: Nodes,
@@ -41,7 +41,7 @@ pub(crate) struct Owners {
 }
 
 impl Layout {
-    /// Works it out.
+    /// Computes the owners of every partition of `ring`.
     #[must_use]
     pub fn of(ring: Ring) -> Self {
         let ids: BTreeSet<_> = ring.nodes.keys().chain(ring.next.keys()).copied().collect();
@@ -73,7 +73,8 @@ impl Layout {
         self.partitions().map(owners).collect()
     }
 
-    /// Who has the copies of a key, and who will when this round has ended; `None` if there is no such keyspace.
+    /// The current owners of a key, and its owners after this round. `None` if the keyspace does
+    /// not exist.
     #[must_use]
     pub fn locate(&self, keyspace: &str, key: Bytes) -> Option<[Vec<NodeId>; 2]> {
         let Owners { old, new } =
@@ -139,13 +140,15 @@ impl Layout {
         self.owners(address.keyspace, self.partition(address))
     }
 
-    /// How many copies a key has among the old nodes, lost or not, and among the new.
+    /// The number of copies of a key among the old nodes, including lost ones, and among the new
+    /// nodes.
     pub(crate) fn copies(&self, keyspace: u8) -> [usize; 2] {
         let n = usize::from(self.ring.keyspaces[usize::from(keyspace)].n);
         [&self.ring.nodes, &self.ring.next].map(|nodes| nodes.len().min(n))
     }
 
-    /// How many a level asks for, and how many of `owners` are among `nodes`, on a side where these are too few.
+    /// The required and the actual number of `owners` among `nodes`, for the first side (old or
+    /// new) that lacks a quorum.
     pub(crate) fn shortfall(
         &self,
         (keyspace, level): (u8, Level),
@@ -162,7 +165,7 @@ impl Layout {
         self.ring.keyspaces.get(usize::from(keyspace)).map(|it| it.conflicts).unwrap_or_default()
     }
 
-    /// This node alone; nobody if it is not in the ring.
+    /// The set with only `node`; empty if it is not in the ring.
     pub(crate) fn one(&self, node: NodeId) -> Nodes {
         Nodes(self.ids.binary_search(&node).map_or(0, |place| 1 << place))
     }

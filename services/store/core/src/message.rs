@@ -1,9 +1,10 @@
-//! What nodes say to each other.
+//! The messages between nodes.
 //!
-//! All of it travels in one ordered lane, and a node greets everybody as soon as it has a new ring. So whoever is asked
-//! has heard of the ring of who asks, and whoever is refused for its epoch has heard of the newer one.
+//! All messages use one ordered lane, and a node sends a hello to all peers as soon as it adopts a
+//! ring. A replica has therefore received the requester's ring before its job, and a requester has
+//! received the newer ring before a refusal for its epoch.
 //!
-//! The engine persists no records: what a reply promises was synced by the task that made it.
+//! The engine persists no records: the task that produces a reply syncs the data first.
 
 use alloc::boxed::Box;
 use core::fmt;
@@ -13,38 +14,38 @@ use synod_engine::Class;
 
 use crate::{Holdings, Job, Outcome, Ring};
 
-/// What nodes say to each other.
+/// A message between nodes.
 #[derive(Clone, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
-    /// How the sender is.
+    /// The sender's status.
     Hello(Box<Hello>),
     /// A job for the receiver's replica.
     Ask {
-        /// Comes back with the reply.
+        /// The id that the reply repeats.
         id: u64,
-        /// Of the ring by which the sender counts.
+        /// The epoch of the ring that the sender uses for quorums.
         epoch: u64,
-        /// What to do.
+        /// The job to run.
         job: Job,
     },
-    /// What came of the job with this id.
+    /// The outcome of the job with this id.
     Reply(u64, Outcome),
 }
 
-/// How a node is.
+/// The status that a node sends to its peers.
 #[derive(Clone, Hash, Debug, Serialize, Deserialize)]
 pub struct Hello {
     pub(crate) ring: Ring,
     /// `None` while it cannot use its disk.
     pub(crate) holdings: Option<Holdings>,
     pub(crate) is_disk_low: bool,
-    /// Whether the rows on its disk are not of the store in its log.
+    /// Whether the rows on the node's disk belong to another store than its log.
     pub(crate) is_astray: bool,
-    /// Whether it has done its part of the round, in the epoch of this ring.
+    /// Whether the node has finished its part of the round, in the epoch of `ring`.
     pub(crate) is_repaired: bool,
     pub(crate) wall_us: Option<u64>,
-    /// By how much the receiver's clock is ahead at least. Only the one that is behind can tell: to the other, a slow clock
-    /// looks like a slow network.
+    /// A lower bound on how far the receiver's clock is ahead. Only the node that is behind can
+    /// measure this: to the other, a slow clock looks like a slow network.
     pub(crate) your_lead_us: u64,
 }
 

@@ -1,7 +1,8 @@
-//! The engine: the table that dispatches every input, and what happens when the ring changes.
+//! The engine: dispatches every input, and handles ring changes.
 //!
-//! Three things go on in it, and all of them work by asking replicas for jobs through the `cluster`: `calls` of clients,
-//! the `handoff` of hints, and `repair`. On the node that leads the log, `succession` says which ring is next.
+//! The engine runs three activities: client `calls`, the `handoff` of hints, and `repair`. Each
+//! sends jobs to replicas through `cluster`. On the leader of the log, `succession` chooses the
+//! next ring.
 
 mod calls;
 mod cluster;
@@ -37,9 +38,9 @@ pub struct Store<R = Sound> {
     calls: Calls,
     handoff: Handoff,
     repair: Repair,
-    /// When it learned of its ring.
+    /// The time at which the current ring was adopted.
     since: Instant,
-    /// Whether its disk has answered once. Until then it says nothing.
+    /// Whether the first disk batch has completed. Until then the node sends no hellos.
     is_awake: bool,
 }
 
@@ -87,14 +88,14 @@ impl<R: Rules> Engine for Store<R> {
             Input::TaskDone { output, .. } => self.done(step, output),
             Input::Timer(()) => self.tick(step),
             Input::Flush => self.flush(step),
-            // A call ends by itself soon enough.
+            // A cancelled call soon ends by its timeout.
             Input::Cancel(_) | Input::Applied(_) => {}
         }
         self.cluster.speak(step);
     }
 
     fn fingerprint<H: Hasher>(&self, now: Instant, hasher: &mut H) {
-        // It is too large to be explored: every moment counts as a state of its own.
+        // The state is too large for the explorer, so every instant counts as a distinct state.
         (now, alloc::format!("{self:?}")).hash(hasher);
     }
 
@@ -121,13 +122,14 @@ impl<R: Rules> Store<R> {
         }
     }
 
-    /// A ring from the log or from the disk. If those two disagree, the disk was brought from elsewhere.
+    /// Adopts a ring from the log or the disk. If these two contradict each other, the disk came
+    /// from another store.
     fn trust(&mut self, ring: &Ring) {
         self.cluster.is_astray |= ring.contradicts(&self.cluster.layout.ring);
         self.adopt(ring);
     }
 
-    /// Whatever was counted by the old ring begins anew.
+    /// Switches to a newer ring, and restarts handoff, repair and quorum counting.
     fn adopt(&mut self, ring: &Ring) {
         let own = &self.cluster.layout.ring;
         if ring.epoch > own.epoch && !ring.contradicts(own) {
@@ -140,7 +142,7 @@ impl<R: Rules> Store<R> {
     }
 
     fn greeted(&mut self, from: NodeId, hello: Hello) {
-        // Without a ring it could not tell that of another store.
+        // A node without a ring cannot recognize a ring of another store.
         if self.cluster.layout.ring.epoch > 0 {
             self.adopt(&hello.ring);
         }

@@ -1,8 +1,9 @@
-//! What a node does to its own disk: the jobs of a batch, a page of chores, one sync.
+//! A node's local storage. Each batch runs its jobs, one page of background work, and one sync.
 //!
-//! It is the task of the engine, and as pure: the simulator gives it a map, a server an embedded store.
+//! The replica is the engine's task, and is equally pure: its disk is a map in the simulator and an
+//! embedded store in a server.
 //!
-//! Next: `disk`, what is kept; `jobs`; `hints`; `chores`.
+//! Next: `disk` (the stored format), `jobs`, `hints`, `chores`.
 
 mod chores;
 mod disk;
@@ -27,10 +28,11 @@ use crate::{
 pub use disk::{Backlog, Disk, Fault, Space, Visitor};
 use disk::{FORMAT, GRAVES, HINTS, META, ROWS, load, save};
 
-/// Once a batch has read so much, its other jobs are refused.
+/// Bytes read after which the remaining jobs of a batch are refused.
 const MAX_READ_BYTES: usize = 24 << 20;
 
-/// Each partition has two to this power leaves in the tree of its keyspace: 1.5 MiB for 1,024 of them.
+/// Base-2 logarithm of the number of hash-tree leaves per partition. The tree of 1,024 partitions
+/// takes 1.5 MiB.
 const LEAF_BITS: u8 = 6;
 
 /// Approximate cost of an entry on disk, beside the user's key and the row.
@@ -43,9 +45,10 @@ pub struct Replica<D, R = Sound> {
     disk: D,
     meta: Meta,
     layout: Arc<Layout>,
-    /// The number of its last dot.
+    /// The number of the last dot that this replica assigned.
     number: u64,
-    /// By keyspace. They, and the counts of keys, know the rows before `indexed`.
+    /// The hash tree of each keyspace. The trees and the key counts cover the rows before
+    /// `indexed`.
     trees: BTreeMap<u8, Tree>,
     indexed: Address,
     holdings: Holdings,
@@ -53,33 +56,36 @@ pub struct Replica<D, R = Sound> {
     row_bytes: u64,
     hint_bytes: u64,
     space: Space,
-    /// Where to look for deletions to forget, unless that was done in this round.
+    /// The key at which the scan for expired tombstones continues; `None` once it is done for this
+    /// round.
     graves: Option<Vec<u8>>,
-    /// How far the first stale partition was removed.
+    /// The address up to which the first stale partition was removed.
     removed: Address,
-    /// What this batch has read.
+    /// Bytes read by the current batch.
     read_bytes: Cell<usize>,
 }
 
-/// What is kept beside the rows, as one value.
+/// The replica's metadata, stored as one value.
 #[derive(Debug, Serialize, Deserialize)]
 struct Meta {
     node: NodeId,
     life: Life,
-    /// No dot has a higher number.
+    /// Upper bound on the numbers of all assigned dots.
     reserved: u64,
     ring: Ring,
-    /// The partitions that it has owned in this round, by keyspace.
+    /// The partitions that this replica has owned in this round, with their keyspaces.
     held: BTreeSet<(u8, Span)>,
-    /// Those that went on without it, and may have forgotten deletions since. Nobody sees their rows, which are removed.
+    /// Partitions that this replica stopped owning, and whose owners may have dropped tombstones
+    /// since. Their rows are hidden and get removed.
     stale: BTreeSet<(u8, Span)>,
 }
 
 impl<D: Disk, R: Rules> Replica<D, R> {
-    /// The replica on `disk`. An empty one begins the life `fresh`, which must never have been used.
+    /// Opens the replica on `disk`. An empty disk gets the incarnation `fresh`, which must never
+    /// have been used.
     ///
     /// # Errors
-    /// If the disk fails, or is of another node or format.
+    /// If the disk fails, belongs to another node, or has another format.
     pub fn open(config: Config<R>, mut disk: D, fresh: Life) -> Result<Self, Fault> {
         match load::<u32>(&disk, FORMAT)? {
             None => save(&mut disk, FORMAT, &1_u32)?,
@@ -95,7 +101,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         if meta.node != config.node {
             return Err(Fault::Broken(format!("these are the rows of node {}", meta.node.0)));
         }
-        // The first batch syncs this, and with it whatever the last life left unsynced.
+        // The first batch syncs this, along with any unsynced changes from before the restart.
         save(&mut disk, META, &meta)?;
         let (mut hints, mut hint_bytes, mut dropped) = (0, 0, Vec::new());
         disk.scan(Address::FIRST.within(HINTS)..Address::END.within(HINTS), &mut |key, value| {
@@ -139,7 +145,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         &mut self.disk
     }
 
-    /// Does a batch.
+    /// Runs a batch.
     ///
     /// # Errors
     /// If the disk fails. Any part of the batch may have been done.
@@ -154,7 +160,8 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         for (epoch, job) in jobs {
             let refusal = match () {
                 () if is_foreign => Some(Refusal::OtherRing),
-                // Once a new owner has pulled from here, no write may arrive that does not count with it.
+                // After a new owner has pulled from here, writes whose quorums ignore that owner
+                // must be refused.
                 () if epoch != self.meta.ring.epoch => Some(Refusal::OtherEpoch),
                 () if self.read_bytes.get() > MAX_READ_BYTES => Some(Refusal::Busy),
                 () if job.writes() && self.disk.backlog() != Backlog::Clear => Some(Refusal::Busy),
@@ -173,7 +180,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         Ok(Done { outcomes, layout, holdings, has_chores, backlog })
     }
 
-    /// This node; nobody if the ring does not name this life of it.
+    /// The set with only this node; empty if the ring does not name this incarnation.
     fn me(&self) -> Nodes {
         let Meta { node, life, ring, .. } = &self.meta;
         if ring.life(*node) == Some(*life) { self.layout.one(*node) } else { Nodes::default() }
@@ -181,7 +188,8 @@ impl<D: Disk, R: Rules> Replica<D, R> {
 
     fn adopt(&mut self, layout: Arc<Layout>) -> Result<(), Fault> {
         let (Meta { node, life, ring: old, .. }, new) = (&self.meta, &layout.ring);
-        // No round ends without a node that holds data, so this one was there, and has forgotten it.
+        // No round ends without every data holder. This node took part in later rounds, so its disk
+        // is an old copy.
         if old.round + 1 < new.round
             && new.nodes.get(node) == Some(life)
             && !new.lost.contains(node)
@@ -232,7 +240,8 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         (self.meta.ring.round + 1).saturating_sub(grace)
     }
 
-    /// The one place where a row changes. A deletion that is old enough leaves nothing.
+    /// Replaces a row. Every change of a row goes through here. An expired tombstone is removed
+    /// instead of stored.
     fn replace(
         &mut self,
         address: &Address,

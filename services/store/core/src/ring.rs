@@ -1,5 +1,6 @@
-//! The nodes and keyspaces of a store. Rings follow each other in a replicated log, so that no two nodes can disagree
-//! about an epoch. Reads and writes never wait for that log: every node has its ring on disk, and passes it on.
+//! The nodes and keyspaces of a store. Successive rings are stored in a replicated log, so all
+//! nodes agree on each epoch. Reads and writes never wait for that log: every node keeps its ring
+//! on disk and sends it to its peers.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -17,50 +18,52 @@ use crate::MAX_N;
 pub const DEFAULT_KEYSPACE: &str = "default";
 
 const MAX_KEYSPACES: usize = 64;
-/// Maximum number of places in [`Ring::keyspaces`], including those of dropped keyspaces.
+/// Maximum number of slots in [`Ring::keyspaces`], including those of dropped keyspaces.
 const MAX_PLACES: usize = 192;
 const MAX_NAME_BYTES: usize = 64;
 
-/// One life of a node's rows, drawn at random when its disk is empty. A node that lost them comes back as another.
+/// The incarnation of a node's rows, chosen at random when its disk is empty. A node that lost its
+/// rows returns with a new incarnation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Life(pub u64);
 
 /// The nodes and keyspaces of a store in one epoch. The default is that of a store which has not begun.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Ring {
-    /// The life that founded the store: it tells this one from all others.
+    /// The incarnation of the founding node, which identifies this store.
     pub founder: Option<Life>,
     /// Grows with every change.
     pub epoch: u64,
-    /// How many rounds of repair have ended.
+    /// The number of completed repair rounds.
     pub round: u64,
-    /// There are two to this power partitions, for ever.
+    /// Base-2 logarithm of the number of partitions. Never changes.
     pub partition_bits: u8,
-    /// Who holds the data.
+    /// The nodes that hold the data.
     pub nodes: BTreeMap<NodeId, Life>,
-    /// Those of them whose data is gone. They count in no quorum, and nobody waits for them.
+    /// The subset of `nodes` whose data is gone. They count in no quorum, and no round waits for
+    /// them.
     pub lost: BTreeSet<NodeId>,
-    /// Who will hold it when this round has ended.
+    /// The nodes that will hold the data after this round.
     pub next: BTreeMap<NodeId, Life>,
-    /// Rows name their keyspace by its place here. A dropped keyspace keeps its place until that
-    /// is reused; the ring that clients get leaves it out.
+    /// The keyspaces, which rows reference by index. A dropped keyspace keeps its slot until that
+    /// is reused; the ring that clients get omits it.
     pub keyspaces: Vec<Keyspace>,
 }
 
-/// Keys that are treated alike.
+/// A named set of keys with common settings.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Keyspace {
     /// Letters, digits, `-` and `_`.
     pub name: String,
-    /// How many copies each key has, as far as there are nodes.
+    /// The number of copies of each key, if there are enough nodes.
     pub n: u8,
-    /// What becomes of writes that did not know of each other.
+    /// The handling of concurrent writes.
     #[serde(default)]
     pub conflicts: Conflicts,
 }
 
-/// What becomes of writes that did not know of each other.
+/// The handling of concurrent writes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Conflicts {
@@ -71,21 +74,21 @@ pub enum Conflicts {
     LastWriterWins,
 }
 
-/// Who belongs to the cluster that a store runs on.
+/// The members of the cluster that a store runs on.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Members {
-    /// Those who are to hold data.
+    /// The members that should hold data.
     pub holders: BTreeSet<NodeId>,
-    /// Those who are not, but can still hand over what they have.
+    /// The members that should hold no data, but can still hand over theirs.
     pub others: BTreeSet<NodeId>,
 }
 
 /// An entry of the log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Command {
-    /// This ring follows the one of the epoch before it, unless another was sooner.
+    /// Installs this ring as the next one, unless another successor came first.
     Follow(Ring),
-    /// One keyspace more, unless this very one is there.
+    /// Creates a keyspace, unless an identical one exists.
     Create(Keyspace),
 }
 
@@ -111,8 +114,8 @@ impl From<Command> for RingChange {
 }
 
 impl Keyspace {
-    /// Whether this is the place of a dropped keyspace. Such a place has no copies, and its name
-    /// is the round in which it was dropped.
+    /// Whether this is the slot of a dropped keyspace. Such a slot has no copies, and its name is
+    /// the round in which it was dropped.
     #[must_use]
     pub fn is_dropped(&self) -> bool {
         self.n == 0
@@ -145,7 +148,7 @@ impl Ring {
         self.nodes != self.next || !self.lost.is_empty()
     }
 
-    /// The life in which `node` takes part, if it does.
+    /// The incarnation with which `node` takes part, if it does.
     #[must_use]
     pub fn life(&self, node: NodeId) -> Option<Life> {
         let old = self.nodes.get(&node).filter(|_| !self.lost.contains(&node));
@@ -158,10 +161,10 @@ impl Ring {
         is_foreign || self.epoch == other.epoch && self != other
     }
 
-    /// Carries out an entry of the log.
+    /// Applies an entry of the log.
     ///
     /// # Errors
-    /// Why nothing was changed.
+    /// The reason why nothing was changed.
     pub fn obey(&mut self, command: Command) -> Result<(), String> {
         self.change(command.into())
     }

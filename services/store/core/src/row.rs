@@ -1,11 +1,12 @@
 //! The versions of one key: a dotted version vector with its values.
 //!
-//! A version is named by its *dot*: who made it, and its number among all that this one made. A row's clock covers the
-//! dots that it has seen. So a version that a row has seen and does not have was replaced, and one that it has not seen is
-//! news. Merging by that rule is commutative, associative and idempotent: rows may be sent in any order, any number of times.
+//! A version is identified by its *dot*: its author, and that author's counter. A row's clock
+//! covers the dots that it has seen. A version that is covered but absent was replaced, and a
+//! version that is not covered is new. Merging by this rule is commutative, associative and
+//! idempotent, so rows may be sent in any order, any number of times.
 //!
-//! A clock may also hold a *cutoff*, a time of day: versions stamped before it are deleted, seen or
-//! not. Only a weak deletion that cannot read every owner sets one.
+//! A clock may also hold a *cutoff*, a wall-clock time. Versions with an earlier timestamp are
+//! deleted, seen or not. Only a weak deletion that cannot read every owner sets a cutoff.
 
 use alloc::format;
 use alloc::string::String;
@@ -24,11 +25,13 @@ use crate::{Conflicts, Life, Rules};
 /// which is gone by the end of g + 4.
 pub const GRACE_ROUNDS: u64 = 5;
 
-/// The life under which a clock holds its cutoff, in microseconds. Programs that know no cutoffs
-/// carry it along like any dot, and learn of the deleted versions from rows that no longer have them.
+/// The pseudo-incarnation under which a clock holds its cutoff, in microseconds. Older programs
+/// carry it along like any dot, and learn of the deleted versions from rows that no longer have
+/// them.
 const CUTOFF: Life = Life(u64::MAX);
 
-/// A version vector: of each life that wrote a key, in order, the highest number that was seen.
+/// A version vector: the highest number seen of each incarnation that wrote the key, sorted by
+/// incarnation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Clock(Vec<Dot>);
 
@@ -38,7 +41,7 @@ pub(crate) struct Dot {
     pub(crate) number: u64,
 }
 
-/// What a node has of a key.
+/// A node's copy of the versions of one key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Row {
     pub(crate) seen: Clock,
@@ -91,21 +94,23 @@ impl Clock {
         other.0.iter().for_each(|dot| self.see(*dot));
     }
 
-    /// The clock as clients keep it. It is bound to its row: that of another would replace versions that nobody has read.
+    /// Encodes the clock as a client context. The context is bound to its row, because on another
+    /// row it would replace unread versions.
     pub(crate) fn context(&self, row: u64) -> String {
         let dots = self.0.iter().map(|dot| format!("{:x}.{:x}-", dot.life.0, dot.number));
         let dots: String = dots.collect();
         format!("{dots}{:08x}", synod_codec::hash_chained(row, dots.as_bytes()) >> 32)
     }
 
-    /// The reverse.
+    /// Decodes a client context. `None` if it is invalid or belongs to another row.
     pub(crate) fn of_context(context: &str, row: u64) -> Option<Self> {
         const MAX_DOTS: usize = 1_024;
         let mut clock = Self::default();
         for dot in context.rsplit('-').skip(1).take(MAX_DOTS) {
             let (life, number) = dot.split_once('.')?;
             let [life, number] = [life, number].map(|hex| u64::from_str_radix(hex, 16).ok());
-            // No disk counts that far, and one that was told so could count no further.
+            // Real counters never get this high, and accepting such a number could exhaust the
+            // counter.
             clock.see(Dot { life: Life(life?), number: number.filter(|it| it >> 60 == 0)? });
         }
         (clock.context(row) == context).then_some(clock)
@@ -113,7 +118,7 @@ impl Clock {
 }
 
 impl Row {
-    /// Takes in another copy.
+    /// Merges another copy into this row.
     pub(crate) fn merge(&mut self, other: &Self, rules: impl Rules) {
         let has = |dot| other.versions.iter().any(|it| it.dot == dot);
         self.versions.retain(|it| has(it.dot) || !other.seen.covers(it.dot));
@@ -127,8 +132,8 @@ impl Row {
         }
     }
 
-    /// Adds a version, with this dot or the first after it that is news. The row has seen every earlier dot of that life,
-    /// which its clock is about to cover.
+    /// Adds a version with this dot, or with the next unseen one. The row must have seen every
+    /// earlier dot of that incarnation, because its clock will cover them.
     pub(crate) fn write(&mut self, write: Write, dot: Dot, round: u64) {
         let Write { value, replaces, is_blind, wall_us } = write;
         self.seen.join(&replaces);
@@ -146,7 +151,7 @@ impl Row {
         self.versions.retain(|version| version.stamp_us >= cutoff_us);
     }
 
-    /// What a reader is shown, oldest first.
+    /// The values visible to a reader, oldest first.
     pub(crate) fn values(&self, conflicts: Conflicts) -> impl Iterator<Item = &Bytes> {
         let losers = match conflicts {
             Conflicts::Siblings => 0,
@@ -155,7 +160,7 @@ impl Row {
         self.versions[losers..].iter().filter_map(|it| it.value.as_ref())
     }
 
-    /// The round in which it was deleted, if it is.
+    /// The round in which the row was deleted; `None` if it has a visible value.
     pub(crate) fn deleted_in(&self, conflicts: Conflicts) -> Option<u64> {
         let newest = self.versions.iter().map(|it| it.round).max();
         self.values(conflicts).next().is_none().then(|| newest.unwrap_or(0))

@@ -1,4 +1,4 @@
-//! What the node around the engine says to it, and is told.
+//! The requests and events between the engine and its host node.
 
 use core::fmt;
 
@@ -6,18 +6,18 @@ use synod_engine::Token;
 
 use crate::{Answer, Call, Error, Members, Ring, View};
 
-/// What the engine is asked or told.
+/// A request to the engine.
 #[derive(Clone, Debug)]
 pub enum Request {
     /// A client's call; it is [answered](Event::Answered) once.
     Call(Call),
-    /// How the store is; see [`Event::Status`].
+    /// Requests the store's status; see [`Event::Status`].
     Status,
-    /// The log has come to this ring.
+    /// The newest ring in the log.
     Ring(Ring),
-    /// This node leads the log, and these belong to the cluster: it may [propose](Event::Propose).
+    /// This node leads the log and may [propose](Event::Propose) rings for these members.
     Lead(Members),
-    /// What an engine cannot see by itself. To be said a few times a second.
+    /// The node's clock and disk state. Send this a few times per second.
     Surroundings {
         /// The time of day, since 1970.
         wall_us: u64,
@@ -26,14 +26,15 @@ pub enum Request {
     },
 }
 
-/// What the engine tells.
+/// An event from the engine.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// What came of a call.
+    /// The result of a call.
     Answered(Token, Result<Answer, Error>),
-    /// How the store is.
+    /// The store's status.
     Status(Token, View),
-    /// This is to [follow](crate::Command::Follow) in the log. If it does not, it is proposed again.
+    /// A ring to append to the log with [`Follow`](crate::Command::Follow). The engine proposes
+    /// again if it is not committed.
     Propose(Ring),
 }
 

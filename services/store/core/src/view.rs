@@ -12,22 +12,22 @@ use crate::{Holdings, Ring};
 /// The store as one node sees it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct View {
-    /// Who sees it.
+    /// The reporting node.
     pub node: NodeId,
-    /// Its ring.
+    /// The reporting node's ring.
     pub ring: Ring,
-    /// All nodes of that, and who sees it.
+    /// All nodes of the ring, and the reporting node.
     pub nodes: Vec<NodeView>,
 }
 
-/// One node, as it said last.
+/// The last reported state of one node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeView {
-    /// Which one.
+    /// The node's id.
     pub node: NodeId,
-    /// What is wrong with it, in words that follow its name.
+    /// The node's problem, as a phrase to follow its name.
     pub trouble: Option<String>,
-    /// What it has, if it is up.
+    /// The node's holdings, if it is up.
     pub holdings: Option<Holdings>,
     /// Whether it has done its part of this round of repair.
     pub is_repaired: bool,

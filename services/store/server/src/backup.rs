@@ -11,7 +11,7 @@ use synod_node::backup::external::{ExternalData, Sink, Source, Step, Transfer};
 use synod_store_client::{Client, Error, Keyspace};
 use synod_tls::DENIED;
 
-/// How rows are saved and written back.
+/// The functions that back up and restore rows.
 pub(crate) const EXTERNAL_DATA: ExternalData = ExternalData {
     items: "keys",
     count: |chunk| {
@@ -22,9 +22,9 @@ pub(crate) const EXTERNAL_DATA: ExternalData = ExternalData {
     connect: |nodes, timeout| Box::new(Rows::new(nodes, timeout)),
 };
 
-/// Writes wait for syncs, which many can share.
+/// Number of concurrent writes. Writes wait for syncs, which many can share.
 const PARALLEL: usize = 256;
-/// A write whose outcome is unknown, as after one slow sync, is made so often again.
+/// Maximum retries of a write whose outcome is unknown, as after one slow sync.
 const REPEATS: usize = 5;
 
 /// One chunk of a backup: some keys of one keyspace, each with its values. The fields are part of the
@@ -47,10 +47,10 @@ impl Page {
     }
 }
 
-/// One backup or restore.
+/// The state of one backup or restore.
 struct Rows {
     client: Client,
-    /// One client for each node alone.
+    /// A separate client for each node.
     nodes: Vec<Client>,
 }
 

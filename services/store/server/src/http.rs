@@ -74,7 +74,7 @@ fn invalid(why: String) -> Refused {
     Refused(Error::Invalid(why))
 }
 
-/// Rights are to `KEYSPACE/KEY`.
+/// Checks the permission for a call. Permissions apply to names of the form `KEYSPACE/KEY`.
 fn permit(caller: &Caller, call: &Call) -> Result<(), Denial> {
     let (kind, key) = match &call.operation {
         _ if !caller.is_restricted() => return Ok(()),
@@ -114,7 +114,7 @@ async fn one(
         None => StatusCode::NO_CONTENT.into_response(),
         Some(read) => {
             say("synod-context", &read.context);
-            // A browser must not run what somebody has stored.
+            // A browser must not execute stored content.
             say("x-content-type-options", "nosniff");
             match &read.values[..] {
                 [] => refuse(StatusCode::NOT_FOUND, "there is no such key"),
@@ -126,7 +126,7 @@ async fn one(
     Ok((headers, response).into_response())
 }
 
-/// Calls that have nothing to do with each other, and their answers in the same order, as the Rust client sends them.
+/// Serves a batch of independent calls from the Rust client. The answers are in the same order.
 async fn many(
     State(server): State<Server>,
     Extension(caller): Extension<Caller>,

@@ -29,7 +29,7 @@ pub struct StoreLifecycle {
     pub(crate) rings: Rings,
 }
 
-/// What the steward remembers of earlier views.
+/// The steward's record of earlier views.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct History {
     epoch: Option<(u64, Instant)>,

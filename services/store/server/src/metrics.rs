@@ -1,4 +1,4 @@
-//! What `/metrics` says of the store.
+//! The store's metrics in `/metrics`.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;

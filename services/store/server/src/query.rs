@@ -1,11 +1,12 @@
-//! The call that a URL means: `/keys/KEYSPACE/KEY?w=2&r=2`. Keys are bytes, so this is not left to a reader of text.
+//! Parses a URL such as `/keys/KEYSPACE/KEY?w=2&r=2` into a call. Keys are bytes, so a text-based
+//! parser would not do.
 
 use axum::http::{Method, Uri};
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use synod_store::{Call, Operation, Tuning};
 
-/// The call, or what is wrong with it. A parameter that does not belong is an error: it may be a mistyped `w`.
+/// Parses the call. An unknown parameter is an error, because it may be a mistyped `w`.
 pub(crate) fn call(method: &Method, uri: &Uri, body: Bytes) -> Result<Call, String> {
     let path = uri.path().strip_prefix("/keys/").unwrap_or_default();
     let (keyspace, key) = path.split_once('/').map_or((path, None), |(it, key)| (it, Some(key)));

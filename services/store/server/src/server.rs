@@ -1,4 +1,4 @@
-//! The way to the engine and back.
+//! Starts the store's engine, and routes requests and events to and from it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
@@ -20,8 +20,8 @@ use crate::{http, steward};
 /// The log of rings.
 pub(crate) type Rings = Handle<Ring, Oneshot<Ring>>;
 
-/// The group of the store's engine, and what is to be [opened](Dormant::open) once its node runs. Rows lie in `store`, in
-/// the node's directory.
+/// Returns the seed of the engine's group, and a store to [open](Dormant::open) once the node runs.
+/// Rows are kept in `store` in the node's directory.
 #[must_use]
 pub fn seed(node: &NodeConfig, rings: GroupId, group: GroupId) -> (AnySeed, Dormant) {
     let (config, mail) = (Config::new(node.node, Sound), Mail::default());
@@ -52,7 +52,8 @@ impl Dormant {
         self
     }
 
-    /// Sets it to work, in the current tokio runtime, and gives what the node is to show of it.
+    /// Starts the store on the current tokio runtime, and returns its service for the node's HTTP
+    /// server.
     ///
     /// # Panics
     /// If `node` does not host the two groups.
@@ -77,14 +78,14 @@ impl Dormant {
     }
 }
 
-/// What the engine's thread shares with the others.
+/// The state that the engine's thread shares with other threads.
 #[derive(Clone, Default)]
 pub(crate) struct Mail(Arc<Mutex<Shared>>);
 
 #[derive(Default)]
 pub(crate) struct Shared {
     last_token: u64,
-    /// The engine answers every request, so none stays.
+    /// The waiting callers. The engine answers every request, so entries do not leak.
     callers: HashMap<Token, oneshot::Sender<Event>>,
     proposal: Option<Ring>,
     metrics: Metrics,
@@ -102,7 +103,7 @@ impl Mail {
 
 struct Listener {
     mail: Mail,
-    /// It never holds more than one batch.
+    /// The channel to the worker. Holds at most one batch.
     worker: mpsc::Sender<(TaskId, Batch)>,
 }
 
@@ -132,7 +133,7 @@ impl User<Store> for Listener {
     }
 }
 
-/// The running store. Clones are the same.
+/// A handle to the running store.
 #[derive(Clone)]
 pub(crate) struct Server {
     engine: EngineHandle<Store>,
@@ -169,7 +170,7 @@ impl Server {
         Ok(view)
     }
 
-    /// Tells the engine something that is told again and again, and so may be lost.
+    /// Sends the engine a periodic request, which may be dropped.
     pub(crate) fn notify(&self, request: Request) {
         self.engine.request(Token(0), request).ok();
     }

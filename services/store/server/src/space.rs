@@ -23,7 +23,7 @@ pub(crate) struct Volume {
     reserve_bytes: u64,
 }
 
-/// What the store may write.
+/// The disk space that the store may use.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Allowance {
     pub(crate) space: Space,

@@ -1,5 +1,5 @@
-//! Between the engine and its node: rings go to the log and come from it, the engine hears of clock, disk and members,
-//! and the operator of what has changed.
+//! Connects the engine to its node. Passes rings to and from the log, reports the clock, the disk
+//! and the members to the engine, and logs changes for the operator.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime};
@@ -14,7 +14,8 @@ use crate::server::{Rings, Server};
 
 const EVERY: Duration = Duration::from_millis(100);
 
-/// Goes on for as long as the node does. It waits for the log only briefly: the store works without it.
+/// Runs for as long as the node does. Waits for the log only briefly, because the store works
+/// without it.
 pub(crate) async fn attend(server: &Server, rings: &Rings) {
     let mut said = BTreeSet::new();
     loop {

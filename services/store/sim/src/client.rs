@@ -1,4 +1,4 @@
-//! What clients ask, and what that is to the judge.
+//! Generates client calls, and translates them for the history checker.
 
 use std::collections::BTreeMap;
 
@@ -6,20 +6,20 @@ use synod_check::regular::{Act, Input, Output};
 use synod_sim::Dice;
 use synod_store::{Answer, Call, DEFAULT_KEYSPACE, Level, Operation, Tuning};
 
-/// A call, and the same in the judge's words.
+/// A call, with its representation for the checker.
 pub type Asked = (Call, Input);
 
-/// A client that reads, writes and deletes. Even keys are written with contexts only, so that the judge knows of each
-/// sibling whether it may go.
+/// A client that reads, writes and deletes. Even keys are written only with contexts, so that the
+/// checker knows which siblings may disappear.
 #[derive(Clone, Debug)]
 pub struct Client {
-    /// Where it works.
+    /// The client's keyspace.
     pub keyspace: &'static str,
-    /// What its keys begin with.
+    /// The prefix of the client's keys.
     prefix: String,
     /// Its usual tuning, with W + R > N.
     pub strict: Tuning,
-    /// That of every third call.
+    /// The tuning of one call in three.
     pub other: Tuning,
     /// Its last value.
     value: u64,
@@ -28,7 +28,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// One that uses quorums. No other has its number.
+    /// Creates a client that uses quorums. `number` must be unique.
     #[must_use]
     pub fn new(number: u32, prefix: String) -> Self {
         let (strict, other, read) = Default::default();
@@ -42,7 +42,7 @@ impl Client {
         }
     }
 
-    /// What it asks of a key next.
+    /// Chooses the next call for a key.
     pub fn draw(&mut self, key: u64, dice: &mut Dice) -> Asked {
         let tuning = if dice.below(3) == 0 { self.other } else { self.strict };
         let (context, replaces) = self.read.remove(&key).unzip();
@@ -62,7 +62,7 @@ impl Client {
         (call, Input { key, act, overlaps: tuning == self.strict })
     }
 
-    /// The read that owes all that was acknowledged, once no hint is left.
+    /// The final read of a key. Once no hint is left, it must reflect all acknowledged writes.
     #[must_use]
     pub fn last(&self, key: u64) -> Asked {
         let (operation, tuning) =
@@ -71,7 +71,7 @@ impl Client {
         (call, Input { key, act: Act::LastRead, overlaps: true })
     }
 
-    /// It was answered about a key.
+    /// Records the answer to a call for `key`.
     pub fn answered(&mut self, key: u64, answer: &Answer) {
         if let [entry] = &answer.entries[..] {
             self.read.insert(key, (entry.context.clone(), shown(answer).0));
@@ -83,7 +83,7 @@ impl Client {
     }
 }
 
-/// An answer in the judge's words. What is no number becomes one that nobody writes.
+/// Translates an answer for the checker. A non-numeric value becomes 0, which no client writes.
 #[must_use]
 pub fn shown(answer: &Answer) -> Output {
     let values = answer.entries.iter().flat_map(|entry| &entry.values);

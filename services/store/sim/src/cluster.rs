@@ -14,10 +14,10 @@ use synod_store::{Answer, Call, Config, Error, Guarantee, Members};
 use crate::machine::{Machine, Node, Shared, World};
 use crate::{Client, deletions, shown};
 
-/// How long it may take to be settled once nothing goes wrong.
+/// Time allowed for the cluster to settle after faults stop.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Who makes calls by hand.
+/// The client id of scripted calls.
 const NARRATOR: ClientId = ClientId(u32::MAX);
 
 pub(crate) type Nodes = Sim<Node, Machine, Unchecked, Clients>;
@@ -41,7 +41,7 @@ pub(crate) struct Clients {
 }
 
 impl Cluster {
-    /// So many nodes, of which the first `holders` found the store.
+    /// Creates a cluster of `nodes` nodes. The first `holders` are the store's founding members.
     pub(crate) fn new(
         plan: Plan,
         config: Config<Without>,
@@ -66,7 +66,7 @@ impl Cluster {
         self.sim.workload_mut().narrated.take().unwrap_or(Err(Error::Unknown("no answer".into())))
     }
 
-    /// A node is to hold data if it does not, and to hand it over if it does.
+    /// Switches a node between holding data and handing it over.
     pub(crate) fn toggle(&self, node: NodeId) {
         if let Some(Members { holders, others }) = &mut self.world.borrow_mut().members {
             let (from, to) =
@@ -83,7 +83,7 @@ impl Cluster {
         self.sim.restart(node);
     }
 
-    /// From here on nothing goes wrong. Runs until the ring is as the members are, and all are repaired.
+    /// Stops all faults. Runs until the ring matches the members and all nodes are repaired.
     pub(crate) fn settle(&mut self) {
         self.world.borrow_mut().failing_ppm = 0;
         self.sim.recover(PATIENCE, |sim| {
@@ -110,7 +110,7 @@ impl Workload<Node, Machine> for Clients {
         if self.have_stopped {
             return;
         }
-        // Most keys are soon left alone, so that nothing covers up what becomes of them.
+        // Most keys soon get no more writes, so later writes do not hide errors.
         self.keys = outside.now().as_secs() + 2;
         let among = if outside.dice().chance(100_000) { self.keys } else { 2 };
         let key = self.keys - 1 - outside.dice().below(among);
@@ -142,7 +142,7 @@ impl Workload<Node, Machine> for Clients {
                 self.all[id.0 as usize].answered(operation.input.key, &answer);
             }
             (Some(_), Err(Error::Unknown(_))) => outside.reached("a write was left in doubt"),
-            // Should its value show all the same, nobody has written it.
+            // If the refused value appears anyway, the checker reports it as never written.
             (Some(_), Err(Error::Invalid(_) | Error::Unavailable(_))) => {
                 self.history.remove(&call);
             }

@@ -1,13 +1,14 @@
-//! The tunable store in the simulator: the engine and the replica that serve, over a disk that is a map.
+//! Simulation of the tunable store: the production engine and replica, over an in-memory disk.
 //!
-//! | part | what it is |
+//! | part | role |
 //! |---|---|
-//! | [`run`] | what a seed stands for: clients, faults, nodes that come, go and lose their disks |
+//! | [`run`] | the run of one seed: clients, faults, and nodes that join, leave and lose their disks |
 //! | [`staleness`] | how often a read misses the last write, for each N, W and R |
-//! | [`Client`] | what clients ask, here and under torture |
-//! | `machine`, `cluster` | a node around the engine; all of them, driven by hand |
+//! | [`Client`] | the client workload, also used by torture tests |
+//! | `machine`, `cluster` | a simulated node; a cluster for scripted tests |
 //!
-//! The log of rings is one register here, which nodes read late and write to at any time. Logs have simulations of their own.
+//! The log of rings is modelled as one register, which nodes read with a delay and write at any
+//! time. Logs have their own simulations.
 
 mod client;
 mod cluster;

@@ -1,4 +1,4 @@
-//! A node around the engine: its disk, its clock, and its way to the log of rings.
+//! A simulated node around the engine: its disk, its clock, and its access to the log of rings.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use synod_store::{
 /// The engine, with all rules or without some: one type for both is compiled once.
 pub(crate) type Node = Store<Without>;
 
-/// What outlives crashes, and what a story may change at any time.
+/// The state that survives crashes, and the settings that a scenario may change at any time.
 pub(crate) struct World {
     pub(crate) config: Config<Without>,
     pub(crate) disks: BTreeMap<NodeId, Memory>,
@@ -27,7 +27,7 @@ pub(crate) struct World {
     pub(crate) clocks_ahead: BTreeMap<NodeId, Duration>,
     /// The longest that a batch waits for its disk, and then for the sync.
     pub(crate) sync: Duration,
-    /// How often a sync fails.
+    /// Probability that a sync fails, in parts per million.
     pub(crate) failing_ppm: u32,
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct Memory(Rc<RefCell<Platter>>);
 #[derive(Clone, Default, Debug)]
 struct Platter {
     map: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// What each change since the last sync has replaced.
+    /// The value that each change since the last sync has replaced.
     undo: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     fails: bool,
     backlog: Backlog,
@@ -131,7 +131,7 @@ pub(crate) struct Machine {
 
 type Here<'a> = Desk<'a, Node, Machine>;
 
-/// Its alarms.
+/// The ids of the node's timers.
 const LOOK: u64 = 0;
 const WORK: u64 = 1;
 

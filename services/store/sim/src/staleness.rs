@@ -1,8 +1,8 @@
-//! How often a read misses the write before it, and what each tuning costs in time.
+//! Measures how often a read misses the preceding write, and the latency of each tuning.
 //!
-//! A client writes at one node, waits, and reads at another. Nothing fails: a message takes 0.2 ms, but one in twenty up
-//! to 20 ms more, and a disk takes up to 1 ms. The question is that of Bailis et al., "Probabilistically Bounded Staleness"
-//! (2012), put to the engine itself.
+//! A client writes at one node, waits, and reads at another. There are no failures. A message takes
+//! 0.2 ms, and one in twenty up to 20 ms more. A disk takes up to 1 ms. This is the question of
+//! Bailis et al., "Probabilistically Bounded Staleness" (2012), measured on the engine itself.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use synod_store::{Call, Command, Config, Conflicts, Keyspace, Level, Operation, 
 
 use crate::cluster::Cluster;
 
-/// How long after the acknowledgement reads are made.
+/// Delays between a write's acknowledgement and the read.
 pub const AFTER_MS: [u64; 4] = [0, 5, 10, 25];
 
 /// The usual choices of N, W and R.
@@ -38,21 +38,21 @@ const MIX: Mix = Mix {
     ..Mix::CALM
 };
 
-/// What one tuning came to.
+/// The measurements of one tuning.
 #[derive(Clone, Debug)]
 pub struct Staleness {
-    /// How many reads were stale, for each of [`AFTER_MS`].
+    /// The number of stale reads for each of [`AFTER_MS`].
     pub stale: [u32; 4],
     /// The mean time of a write.
     pub write: Duration,
-    /// That of a read.
+    /// The mean time of a read.
     pub read: Duration,
 }
 
-/// Makes so many `pairs` of a write and a read for each of [`AFTER_MS`].
+/// Runs `pairs` pairs of a write and a read for each of [`AFTER_MS`].
 ///
 /// # Panics
-/// If the tuning is not one that five nodes can have, or there are no pairs.
+/// If the tuning is invalid for five nodes, or `pairs` is 0.
 #[must_use]
 pub fn measure([n, w, r]: [u8; 3], pairs: u32, seed: u64) -> Staleness {
     let config = Config { partition_bits: 4, ..Config::new(NodeId(0), Without::default()) };

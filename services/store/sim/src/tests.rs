@@ -1,4 +1,4 @@
-//! Random runs, planted faults, and stories of a cluster.
+//! Random runs, injected bugs, and scripted cluster scenarios.
 
 mod operations;
 

@@ -1,7 +1,9 @@
-//! What a seed stands for: three to six nodes under all faults, which come and go while clients work.
+//! The run of one seed: three to six nodes under all faults, joining and leaving while clients
+//! work.
 //!
-//! In half of the runs every write has two copies at least, and nodes lose their disks, one at a time. In the others some
-//! writes have W = 1, or sloppy quorums. In the end all owners must agree, on all that was acknowledged.
+//! In half of the runs, every write has at least two copies, and nodes lose their disks one at a
+//! time. In the others, some writes have W = 1 or sloppy quorums. In the end, all owners must agree
+//! on everything that was acknowledged.
 
 use std::time::Duration;
 
@@ -16,7 +18,7 @@ use crate::{Client, shown};
 /// The mixes of faults that the store survives.
 pub const MIXES: &[Mix] = &[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::STEPPING];
 
-/// What many runs must have reached to have tested anything.
+/// Coverage points that a set of runs must reach.
 pub const POINTS: &[&str] = &[
     "siblings were read",
     "a write was left in doubt",
@@ -56,7 +58,7 @@ pub fn run(plan: Plan, rules: Without) -> Run {
     let create =
         Command::Create(Keyspace { name: KEYSPACE.into(), n, conflicts: Conflicts::Siblings });
     for _ in 0..random.between(10, 30) {
-        // It is refused until the store has begun, and changes nothing a second time.
+        // The command is refused until the store has started, and is idempotent afterwards.
         cluster.world.borrow_mut().ring.obey(create.clone()).ok();
         cluster.sim.run_for(random.duration(Duration::ZERO, Duration::from_secs(1)));
         let node = NodeId(random.between(1, nodes));
@@ -96,7 +98,8 @@ fn clients(random: &mut Random, loses_disks: bool) -> Vec<Client> {
     (0..3).map(client).collect()
 }
 
-/// Destroys the disk of a node, once the copies of the life that was `wiped` last have been made anew.
+/// Destroys a node's disk, provided that the copies of the last `wiped` incarnation have been
+/// rebuilt.
 fn wipe(cluster: &mut Cluster, node: NodeId, wiped: &mut Option<Life>) {
     let ring = cluster.world.borrow().ring.clone();
     let is_mended = !ring.nodes.values().chain(ring.next.values()).any(|it| Some(*it) == *wiped);
@@ -107,7 +110,7 @@ fn wipe(cluster: &mut Cluster, node: NodeId, wiped: &mut Option<Life>) {
     }
 }
 
-/// Demands that all comes to rest, and reads every key.
+/// Waits for the cluster to converge, then reads every key.
 fn conclude(cluster: &mut Cluster) {
     cluster.settle();
     // Calls that were long on their way may have left hints since.
@@ -142,7 +145,7 @@ fn conclude(cluster: &mut Cluster) {
     }
 }
 
-/// Says so if the owners of a key hold different rows, or another node of the ring holds one.
+/// Reports if the owners of a key hold different rows, or a non-owner in the ring holds one.
 fn disagreement(sim: &Nodes, layout: &Layout, key: u64) -> Option<String> {
     let [owners, _] = layout.locate(KEYSPACE, key.to_string().into())?;
     let row = |node| sim.app(node)?.replica.as_ref()?.row_of(1, key.to_string().into()).ok()?;

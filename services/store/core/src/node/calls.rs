@@ -1,7 +1,7 @@
 //! The calls that this node coordinates.
 //!
-//! A call is answered as soon as its quorum is there, and lingers for the other owners: a read to repair them, a write to
-//! leave a hint if they fail.
+//! A call is answered as soon as it has a quorum. It then keeps waiting for the other owners: a
+//! read to repair them, a write to store a hint if they fail.
 //!
 //! Next: `read` and `write`.
 
@@ -21,12 +21,13 @@ use crate::{
     Tuning,
 };
 
-/// Beyond it calls that linger are ended, and then new ones refused.
+/// Memory limit for calls. Beyond it, answered calls are ended first, and then new calls are
+/// refused.
 const MAX_BYTES: usize = 32 << 20;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Calls {
-    /// By the id that replies bear, so the oldest come first.
+    /// The calls by request id, oldest first.
     all: BTreeMap<u64, Box<Pending>>,
     size_bytes: usize,
 }
@@ -46,16 +47,16 @@ enum Work {
     Write(Writing),
 }
 
-/// Who waits, and for what.
+/// The client and the parameters of a call.
 #[derive(Clone, Debug)]
 pub(super) struct Caller {
     /// `None` once it was answered.
     token: Option<Token>,
-    /// Replies that bear another are ignored.
+    /// The current request id. Replies with another id are ignored.
     pub(super) id: u64,
     pub(super) keyspace: u8,
     pub(super) tuning: Tuning,
-    /// Whether nobody is waited for any more.
+    /// Whether the call has stopped waiting for replicas.
     pub(super) is_overdue: bool,
 }
 
@@ -86,7 +87,7 @@ impl Caller {
     }
 }
 
-/// What a context is bound to.
+/// A hash that binds a context to its key, keyspace and store.
 pub(super) fn seal(layout: &Layout, address: &Address) -> u64 {
     address.hash ^ u64::from(address.keyspace) ^ layout.ring.founder.map_or(0, |life| life.0)
 }
@@ -166,7 +167,7 @@ impl Calls {
         });
     }
 
-    /// A node went down.
+    /// Re-evaluates all calls after a node went down.
     pub(super) fn advance_all<R: Rules>(&mut self, cluster: &mut Cluster<R>) {
         self.ids(|_| true).into_iter().for_each(|id| self.update(cluster, id, |_, _| {}));
     }
@@ -218,7 +219,7 @@ impl Calls {
         }
     }
 
-    /// Lets a call do what follows from what it knows, and keeps it if it waits for more.
+    /// Advances a call, and keeps it if it still waits for replies.
     fn advance<R: Rules>(&mut self, cluster: &mut Cluster<R>, mut call: Box<Pending>) {
         let goes_on = match &mut call.work {
             Work::Read(read) => read.advance(cluster, &mut call.caller),

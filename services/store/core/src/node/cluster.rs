@@ -1,6 +1,7 @@
-//! What a node knows of all nodes, itself among them, and how it asks them.
+//! A node's view of all nodes, including itself, and the sending of jobs to them.
 //!
-//! A peer is up while the link to it is: what matters to a coordinator is whom it can reach itself.
+//! A peer counts as up while the link to it is open, because a coordinator needs direct
+//! reachability.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -26,22 +27,22 @@ pub(super) struct Cluster<R> {
     /// The time of this step.
     pub(super) now: Instant,
     pub(super) layout: Arc<Layout>,
-    /// Who of the ring can be read from, and who written to.
+    /// The nodes of the ring that can serve reads, and those that can accept writes.
     pub(super) up: Nodes,
     pub(super) writable: Nodes,
-    /// Those to whom there is a link.
+    /// The peers with an open link.
     peers: BTreeMap<NodeId, Peer>,
     pub(super) queue: Queue,
     pub(super) holdings: Option<Holdings>,
     pub(super) is_disk_low: bool,
     pub(super) backlog: Backlog,
     pub(super) is_repaired: bool,
-    /// Whether the rows on its disk are not of the store in its log.
+    /// Whether the rows on this node's disk belong to another store than its log.
     pub(super) is_astray: bool,
-    /// The time of day in microseconds, and when it was that.
+    /// The last wall-clock reading in microseconds, and the instant at which it was taken.
     wall: Option<(u64, Instant)>,
     last_id: u64,
-    /// What this step has to say.
+    /// The outgoing messages and answers of this step.
     messages: Vec<(NodeId, Message)>,
     answers: Vec<Event>,
 }
@@ -49,7 +50,7 @@ pub(super) struct Cluster<R> {
 #[derive(Clone, Debug, Default)]
 struct Peer {
     hello: Option<Hello>,
-    /// By how much its clock is ahead at least.
+    /// A lower bound on how far the peer's clock is ahead.
     lead_us: u64,
 }
 
@@ -81,7 +82,7 @@ impl<R: Rules> Cluster<R> {
         }
     }
 
-    /// Replies to an earlier life may still come, so ids begin anywhere.
+    /// Starts ids at a random value, because replies from before a restart may still arrive.
     pub(super) fn start(&mut self, random: &mut Random) {
         self.last_id = random.bits() >> 1;
         self.queue.wake();
@@ -108,7 +109,7 @@ impl<R: Rules> Cluster<R> {
         }
     }
 
-    /// Asks for a job whose outcome nobody waits for.
+    /// Sends a job and ignores its outcome.
     pub(super) fn notify(&mut self, node: NodeId, job: Job) {
         let id = self.id();
         self.ask(node, id, job);
@@ -197,7 +198,7 @@ impl<R: Rules> Cluster<R> {
         self.peers.get(&peer)?.hello.as_ref()
     }
 
-    /// Why a node cannot be written to, if it cannot.
+    /// The reason why a node cannot accept writes, if any.
     pub(super) fn trouble(&self, node: NodeId) -> Option<Refusal> {
         let ring = &self.layout.ring;
         let (is_foreign, holdings, is_disk_low) = match self.hello(node) {
@@ -218,7 +219,7 @@ impl<R: Rules> Cluster<R> {
     }
 
     fn judge(&mut self, node: NodeId) {
-        // One whose data is lost may still run, and say hello.
+        // A node whose data is lost may still run and send hellos.
         let one = self.layout.one(node) & self.layout.everybody.all();
         let trouble = self.trouble(node);
         let with = |nodes: Nodes, is_in| if is_in { nodes | one } else { nodes - one };
@@ -232,7 +233,8 @@ impl<R: Rules> Cluster<R> {
         layout.each(layout.everybody.all()).for_each(|node| self.judge(node));
     }
 
-    /// What a node said of itself under this very ring: what it has, and whether it has done its part of the round.
+    /// A node's holdings and whether it has finished the round, if it reported them under the
+    /// current ring.
     pub(super) fn report(&self, node: NodeId) -> Option<(Holdings, bool)> {
         match self.hello(node) {
             Some(hello) if hello.ring == self.layout.ring => {
@@ -245,7 +247,8 @@ impl<R: Rules> Cluster<R> {
         }
     }
 
-    /// What is wrong with a node's clock. A peer's is compared with the own, the own with most of the peers'.
+    /// Describes a node's excessive clock skew, if any. A peer is compared with this node, and this
+    /// node with most of its peers.
     pub(super) fn skew(&self, node: NodeId) -> Option<String> {
         let (skew_ms, whose) = if node == self.config.node {
             let nodes = self.layout.each(self.layout.everybody.all());

@@ -1,7 +1,7 @@
-//! Hinted handoff: a pass over this node's hints, a page at a time.
+//! Hinted handoff: a pass over this node's hints, one page at a time.
 //!
-//! A hint names no node. It goes to whoever owns its row now, and is removed once all of them have it. So it makes no
-//! difference to a hint who has come or gone since it was written.
+//! A hint names no node. It is sent to the current owners of its row, and removed once all of them
+//! have it. Membership changes therefore do not affect stored hints.
 
 use alloc::vec::Vec;
 
@@ -16,7 +16,7 @@ use crate::{Address, Job, Outcome, Rules};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Handoff {
     pass: Option<Pass>,
-    /// Who has been there all the time since the last pass began.
+    /// The nodes that have been writable ever since the last pass began.
     offered: Nodes,
     is_done: bool,
 }
@@ -27,7 +27,7 @@ struct Pass {
     deadline: Instant,
     /// Whether every hint so far was handed off.
     is_clean: bool,
-    /// What is on its way to its owners; `None` while the disk is read.
+    /// The page in flight to its owners; `None` while the disk is read.
     page: Option<Page>,
 }
 
@@ -80,7 +80,7 @@ impl Handoff {
                 page.poll.count(&layout, from, &outcome);
                 page
             }
-            // The pass has ended, and what it removed is off the disk.
+            // The pass has ended, and its removals are durable.
             (None, Outcome::Rows(rows, _)) if rows.is_empty() => {
                 return self.is_done |= pass.is_clean;
             }

@@ -1,4 +1,4 @@
-//! One question to several replicas: who was asked, who has answered, and who never will.
+//! Tracks one request to several replicas: which were asked, have answered, or have failed.
 
 use alloc::format;
 use alloc::string::String;
@@ -44,7 +44,7 @@ impl Poll {
         }
     }
 
-    /// Gives up on who is not among those that are `up`: what was sent to them may be lost.
+    /// Marks awaited nodes that are not `up` as failed, since their requests may be lost.
     pub(super) fn narrow(&mut self, up: Nodes) {
         self.failed |= self.awaited() - up;
     }
@@ -53,12 +53,13 @@ impl Poll {
         self.asked - self.done - self.failed
     }
 
-    /// Who has answered, or still may.
+    /// The nodes that have answered or still may.
     pub(super) fn hopeful(&self) -> Nodes {
         self.done | self.awaited()
     }
 
-    /// Says that a quorum, W or R, is not reached, and what is wrong with each node that is `missing` from it.
+    /// Builds the error message for a missed quorum, W or R, with the problem of each `missing`
+    /// node.
     pub(super) fn explain<R: Rules>(
         &self,
         cluster: &Cluster<R>,

@@ -1,4 +1,5 @@
-//! Jobs that wait for this node's disk. Those that come while one batch is under way are the next: a group commit.
+//! The queue of jobs for this node's disk. Jobs that arrive during one batch form the next (group
+//! commit).
 
 use alloc::vec::Vec;
 use core::mem::take;
@@ -7,10 +8,10 @@ use synod_engine::{NodeId, TaskId};
 
 use crate::Job;
 
-/// Beyond it jobs are refused.
+/// Queue size beyond which jobs are refused.
 const MAX_WAITING_BYTES: usize = 48 << 20;
 
-/// Who asked, and by which id.
+/// The requesting node and its request id.
 type Asker = (NodeId, u64);
 
 #[derive(Clone, Debug, Default)]
@@ -18,16 +19,16 @@ pub(super) struct Queue {
     jobs: Vec<(u64, Job)>,
     askers: Vec<Asker>,
     size_bytes: usize,
-    /// Whether there is to be a batch, if only an empty one.
+    /// Whether a batch must start, even an empty one.
     is_due: bool,
     under_way: Option<Vec<Asker>>,
     batches: u64,
-    /// How many ticks the batch under way has lasted.
+    /// Duration of the running batch, in ticks.
     ticks: u64,
 }
 
 impl Queue {
-    /// Whether there was room.
+    /// Queues a job. Returns false if the queue is full.
     pub(super) fn push(&mut self, asker: Asker, epoch: u64, job: Job) -> bool {
         let has_room = self.size_bytes < MAX_WAITING_BYTES;
         if has_room {
@@ -43,7 +44,7 @@ impl Queue {
         self.is_due = true;
     }
 
-    /// Counts a tick, and gives how many the disk has been at one batch.
+    /// Counts a tick. Returns the duration of the running batch, in ticks.
     pub(super) fn tick(&mut self) -> u64 {
         self.ticks = if self.under_way.is_some() { self.ticks + 1 } else { 0 };
         self.ticks
@@ -59,7 +60,7 @@ impl Queue {
         })
     }
 
-    /// Who waits for the batch that is done, job by job.
+    /// Ends the running batch. Returns the requester of each job.
     pub(super) fn finish(&mut self, has_chores: bool) -> Vec<Asker> {
         self.is_due |= has_chores;
         self.under_way.take().expect("only a batch that began is done")

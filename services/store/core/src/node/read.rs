@@ -1,4 +1,5 @@
-//! A get or a scan: all owners are asked, and the first R answers of each key merged. A get then repairs who was behind.
+//! Gets and scans. All owners are asked, and the first R answers for each key are merged. A get
+//! then repairs stale owners.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -19,7 +20,7 @@ pub(super) struct Reading {
     poll: Poll,
 }
 
-/// What is read, and what the answers so far come to.
+/// The target of a read, with the merged answers so far.
 #[derive(Clone, Debug)]
 enum Subject {
     Key {
@@ -84,7 +85,7 @@ impl Reading {
         }
     }
 
-    /// Whether it waits for more.
+    /// Advances the read. Returns whether it still waits for replies.
     pub(super) fn advance<R: Rules>(
         &mut self,
         cluster: &mut Cluster<R>,

@@ -1,8 +1,10 @@
-//! Anti-entropy: this node pulls what it lacks from one peer after the other. A new owner gets its data the same way.
+//! Anti-entropy: this node pulls missing rows from one peer at a time. New owners get their data
+//! the same way.
 //!
-//! A pull is a dialogue between the two replicas, one job at a time. Sums of trees narrow down where rows differ (`Digest`
-//! here, `Compare` there). In those places checksums say which rows are known (`List` here, `Fetch` there), and only the
-//! others travel (`Merge` here). Each place is looked at once, so a pull ends however much is written meanwhile.
+//! A pull alternates between the two replicas, one job at a time. Hash-tree sums locate the ranges
+//! that differ (local `Digest`, remote `Compare`). Within those, checksums identify the known rows
+//! (local `List`, remote `Fetch`), and only the others are transferred (local `Merge`). Each range
+//! is visited once, so a pull ends despite concurrent writes.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -14,16 +16,17 @@ use super::cluster::Cluster;
 use crate::layout::Nodes;
 use crate::{Address, Job, Outcome, Range, Rules};
 
-/// So many spans are compared at a time.
+/// Maximum number of spans compared in one job.
 const SPANS_AT_ONCE: usize = 256;
 
 /// Repair in one epoch.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Repair {
     pull: Option<Pull>,
-    /// From whom it has everything that they had when the epoch began.
+    /// The peers from which this node has pulled everything that they had at the start of the
+    /// epoch.
     pulled: Nodes,
-    /// Whose turn it was last, and when it ended.
+    /// The source of the last pull, and the time at which it ended.
     last: Option<(NodeId, Instant)>,
 }
 
@@ -32,13 +35,13 @@ struct Pull {
     source: NodeId,
     id: u64,
     deadline: Instant,
-    /// What is still to be compared, by keyspace, the next at the end.
+    /// The spans still to compare, with their keyspaces. The next one is last.
     spans: Vec<(u8, Span)>,
     /// The keyspace that is being compared.
     keyspace: u8,
-    /// Where rows differ and are still to be fetched, in order.
+    /// The differing ranges still to fetch, in order.
     ranges: Vec<Range>,
-    /// How far the own rows in them were listed.
+    /// The address up to which the local rows of `ranges` were listed.
     listed: Address,
 }
 
@@ -51,7 +54,7 @@ impl Repair {
         self.pull.as_ref().is_some_and(|pull| pull.id == id)
     }
 
-    /// Begins a pull: at once from whom the round needs one, else when it is time.
+    /// Starts a pull: immediately if the round needs one, otherwise every `repair_ms`.
     pub(super) fn tick<R: Rules>(&mut self, cluster: &mut Cluster<R>) {
         self.pull.take_if(|pull| pull.deadline <= cluster.now);
         let (layout, me) = (cluster.layout.clone(), cluster.me());
@@ -94,7 +97,7 @@ impl Repair {
                 pull.ranges = clip(&pull.ranges, &(until.min(pull.listed.clone())..Address::END));
                 (here, if rows.is_empty() { pull.next() } else { Some(Job::Merge(rows)) })
             }
-            // It is tried again in its turn, and what has arrived is not fetched twice.
+            // The pull is retried later, and rows already received are not fetched again.
             Outcome::Refused(_) | Outcome::Row(_) | Outcome::Clock(_) => return,
         };
         let Some(job) = job else { return self.pulled |= cluster.layout.one(there) };
@@ -105,7 +108,7 @@ impl Repair {
 }
 
 impl Pull {
-    /// What the own replica is asked next, unless the pull is complete.
+    /// The next job for the local replica; `None` if the pull is complete.
     fn next(&mut self) -> Option<Job> {
         if !self.ranges.is_empty() {
             return Some(Job::List(self.ranges.clone()));

@@ -1,7 +1,8 @@
-//! Which ring is next: the first, one that follows the members of the cluster, or one that ends a round.
+//! Chooses the next ring: the first one, one that follows a membership change, or one that ends a
+//! round.
 //!
-//! Only what nodes said under the present ring counts, and the log takes one successor of each ring. So a leader that was
-//! deposed, or knows too little, does no harm.
+//! Only reports made under the current ring count, and the log accepts one successor per ring. A
+//! deposed or poorly informed leader therefore does no harm.
 
 use alloc::collections::BTreeSet;
 use core::time::Duration;
@@ -13,7 +14,7 @@ use crate::{Conflicts, DEFAULT_KEYSPACE, Keyspace, Members, Ring, Rules};
 /// nodes may return with rings that the survivor never saw, which must all count as older.
 const RECOVERY_EPOCHS: u64 = 1 << 20;
 
-/// What is to follow the ring of `cluster`, which is of this `age`, if anything is yet.
+/// The successor of the ring of `cluster`, if one is due. `age` is the age of the current ring.
 pub(super) fn next<R: Rules>(
     cluster: &Cluster<R>,
     members: &Members,

@@ -1,13 +1,13 @@
 //! A put or a deletion, in three phases.
 //!
-//! 1. Without a context it finds out what R owners have, which it is to replace.
-//! 2. One owner, the *author*, makes the version and has it on disk. It is an old owner: a new one may lack earlier
-//!    versions of its own, which the new dot would cover.
-//! 3. The author's row goes to all other owners.
+//! 1. A write without a context reads the versions of R owners, which it will replace.
+//! 2. One owner, the *author*, creates the version and stores it durably. The author is an old
+//!    owner: a new one may lack its own earlier versions, which the new dot would cover.
+//! 3. The author's row is sent to all other owners.
 //!
-//! A *weak deletion* has no context, and quorums that need not overlap with earlier writes. A value
-//! that it missed would outlive it. It therefore reads every owner that is up in phase 1, and if
-//! that may not find everything, also deletes whatever was stamped before it.
+//! A *weak deletion* has no context, and its quorums need not overlap with earlier writes. A value
+//! that it missed would survive. It therefore reads every owner that is up in phase 1. If that may
+//! miss values, it also deletes all versions with an earlier timestamp.
 
 use alloc::format;
 use alloc::string::String;
@@ -27,7 +27,7 @@ use crate::{
 pub(super) struct Writing {
     address: Address,
     write: Write,
-    /// The life of its dot, should the author be a stand-in.
+    /// The incarnation for the write's dot if the author is a stand-in.
     spare: Life,
     phase: Phase,
     poll: Poll,
@@ -125,12 +125,12 @@ impl Writing {
             Outcome::Refused(why @ Refusal::DiskFailed) => {
                 self.end(cluster, caller, Error::Unknown(blame(why)));
             }
-            // Nothing was written, so another may be the author.
+            // The author wrote nothing, so another node can be chosen.
             _ => self.phase = Phase::Peek,
         }
     }
 
-    /// Whether it waits for more.
+    /// Advances the write. Returns whether it still waits for replies.
     pub(super) fn advance<R: Rules>(
         &mut self,
         cluster: &mut Cluster<R>,
@@ -159,7 +159,8 @@ impl Writing {
         !matches!(self.phase, Phase::Over)
     }
 
-    /// The owners; and who counts for W, which in a sloppy quorum are also those who stay to hand off a hint.
+    /// The owners, and the nodes that count towards W. In a sloppy quorum, the latter include
+    /// non-owners that stay in the ring to hand off a hint.
     fn electorate<R: Rules>(&self, cluster: &Cluster<R>, caller: &Caller) -> (Owners, Owners) {
         let (owners, Owners { old, new }) =
             (cluster.layout.owners_of(&self.address), cluster.layout.everybody);
@@ -183,7 +184,8 @@ impl Writing {
         if self.write.value.is_some() { cluster.writable } else { cluster.up }
     }
 
-    /// This node if it is among them, since that saves a round trip; else the same one for the same key.
+    /// Chooses one of `nodes`: this node if possible, which saves a round trip, otherwise by the
+    /// key's hash.
     fn choose<R: Rules>(&self, cluster: &Cluster<R>, nodes: Nodes) -> Option<NodeId> {
         match nodes.meets(cluster.me()) {
             true => Some(cluster.config.node),
@@ -208,7 +210,7 @@ impl Writing {
         }
         let owner = self.choose(cluster, owners.old & able);
         let node = owner.or(self.choose(cluster, voters.old & able)).expect("W is 1 at least");
-        // The author is one of the R: it replaces what it has as it writes.
+        // The author counts towards R, because its write replaces its own versions.
         let author = cluster.layout.one(node);
         let lacks = |cluster: &Cluster<R>, nodes| {
             cluster.layout.shortfall((keyspace, tuning.r), owners, nodes | author)
@@ -249,7 +251,8 @@ impl Writing {
             Some(_) => Job::Write(address, write),
             None => Job::WriteHint(address, write, self.spare),
         };
-        // Those who have not answered the peek are not heard any more, and may be asked again.
+        // Use a new id, so that late replies to the peek are ignored and those nodes can be asked
+        // again.
         (caller.id, self.poll.asked) = (cluster.id(), self.poll.done);
         self.phase = Phase::Author { node, epoch: cluster.layout.ring.epoch };
         cluster.ask(node, caller.id, job);

@@ -1,4 +1,4 @@
-//! What a replica does unasked, a page with each batch, so that no job waits long for it.
+//! A replica's background work. Each batch does one page of it, so that jobs never wait long.
 
 use alloc::vec::Vec;
 
@@ -15,7 +15,7 @@ pub(super) fn graves(round: u64) -> Vec<u8> {
 const ROW_BYTES: usize = 4 << 10;
 
 impl<D: Disk, R: Rules> Replica<D, R> {
-    /// Does a page of the most urgent one, if there is any.
+    /// Does one page of the most urgent background work. Returns false if there is none.
     pub(super) fn chore(&mut self) -> Result<bool, Fault> {
         // A node that was taken out of the ring keeps what it has until it is taken in again: that may have been a mistake.
         if !self.meta.stale.is_empty() && !self.me().is_empty() {
@@ -73,7 +73,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         })?;
         for grave in &due {
             let address = address(grave.get(GRAVES.len() + size_of::<u64>()..))?;
-            // It stays if it was written since.
+            // The row stays if it was written since.
             let row = self.row(&address)?;
             self.replace(&address, row.as_ref(), row.as_ref())?;
             self.disk.set(grave, None)?;

@@ -1,12 +1,12 @@
-//! What a replica needs of an embedded store, and what it keeps there.
+//! The interface that a replica needs from an embedded store, and the stored format.
 //!
 //! | key | value |
 //! |---|---|
 //! | `f` | the number of this format, 1 |
-//! | `m` | whose rows these are, and by which ring |
+//! | `m` | metadata: the node that owns these rows, and its ring |
 //! | `r`, address | a row |
 //! | `h`, address | a hint; an empty one stands for the row at this address |
-//! | `g`, round, address | nothing: this row was deleted in that round, and may be forgotten in time |
+//! | `g`, round, address | empty: the row was deleted in that round, and its tombstone can expire |
 
 use alloc::format;
 use alloc::string::String;
@@ -24,25 +24,25 @@ pub(super) const ROWS: &[u8] = b"r";
 pub(super) const HINTS: &[u8] = b"h";
 pub(super) const GRAVES: &[u8] = b"g";
 
-/// A page ends once it has so many bytes, however few rows those are.
+/// Size at which a page ends, regardless of its number of rows.
 pub(super) const PAGE_BYTES: usize = 512 << 10;
 
-/// Is shown keys with their values, and says whether it wants the next.
+/// A callback that receives each key and value, and returns whether to continue.
 pub type Visitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<bool, Fault> + 'a;
 
-/// An ordered map of bytes. Reads see all changes at once. A crash keeps those that were synced, and of the others any
-/// number, from the first on.
+/// An ordered map of bytes. Reads see all changes immediately. A crash keeps the synced changes and
+/// some prefix of the others.
 pub trait Disk {
     /// The value of a key.
     fn get(&self, key: &[u8]) -> Result<Option<impl AsRef<[u8]>>, Fault>;
 
-    /// Shows what lies in a range, in order.
+    /// Visits the entries in a range, in order.
     fn scan(&self, range: core::ops::Range<Vec<u8>>, visit: &mut Visitor<'_>) -> Result<(), Fault>;
 
     /// Gives a key this value, or removes it.
     fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), Fault>;
 
-    /// Makes all changes durable. It costs nothing if there are none.
+    /// Makes all changes durable. Free if there are none.
     fn sync(&mut self) -> Result<(), Fault>;
 
     /// Reports whether background work keeps up with the changes. May wait briefly for it.
@@ -51,7 +51,7 @@ pub trait Disk {
     }
 }
 
-/// How far a disk's background work is behind. Writes are refused unless it is clear; reads go on.
+/// The state of a disk's background work. Writes are refused unless it is clear; reads continue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum Backlog {
@@ -64,7 +64,7 @@ pub enum Backlog {
     Stalled,
 }
 
-/// What a replica may still write to its disk.
+/// A replica's remaining allowance of disk space.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Space {
@@ -75,7 +75,7 @@ pub struct Space {
 }
 
 impl Space {
-    /// The space of a replica that was told of no limit.
+    /// An allowance without a limit.
     pub const UNLIMITED: Self = Self::new(u64::MAX, true);
 
     /// See the fields.
@@ -85,12 +85,12 @@ impl Space {
     }
 }
 
-/// Why a disk cannot be used. Its replica is of no use after that, and must be opened anew.
+/// A disk failure. The replica must be reopened afterwards.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Fault {
     /// There is no room.
     Full,
-    /// It failed, or what it holds is damaged or not this node's.
+    /// The disk failed, or its contents are damaged or belong to another node.
     Broken(String),
 }
 
@@ -123,8 +123,8 @@ pub(super) fn save(disk: &mut impl Disk, key: &[u8], value: &impl Serialize) -> 
     disk.set(key, Some(&bytes))
 }
 
-/// The first rows of a table in these ranges, and the address from which on nothing was looked at. Keys of one hash stay
-/// together, so that a hash is enough to say where to go on.
+/// The first rows of a table in these ranges, and the first address not examined. Keys with the
+/// same hash stay on one page, so a hash suffices as a cursor.
 pub(super) fn page<T: DeserializeOwned>(
     disk: &impl Disk,
     table: &[u8],

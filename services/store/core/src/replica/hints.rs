@@ -19,7 +19,7 @@ use crate::{Address, Life, Outcome, Refusal, Row, Rules, Write};
 struct Hint {
     /// The round of its last change.
     round: u64,
-    /// The life under which this node made versions in this hint, and nowhere else.
+    /// The incarnation under which this node created versions in this hint. Used nowhere else.
     life: Option<Life>,
     row: Row,
 }
@@ -46,8 +46,9 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         self.set_hint(address, Some(hint))
     }
 
-    /// Makes a version as a stand-in. A stand-in does not know what it once wrote to this key, and
-    /// a dot of its own life would cover all of that, so the version gets the new `life`.
+    /// Creates a version as a stand-in, under the new incarnation `life`. A stand-in does not
+    /// remember its earlier writes to this key, and a dot of its own incarnation would cover them
+    /// all.
     pub(super) fn write_hint(
         &mut self,
         address: &Address,
@@ -104,7 +105,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         if hint.round + 1 < self.meta.ring.round { Hint::default() } else { hint }
     }
 
-    /// The one place where a hint changes.
+    /// Sets or removes a hint. Every change of a hint goes through here.
     fn set_hint(&mut self, address: &Address, hint: Option<Hint>) -> Result<(), Fault> {
         let key = address.within(HINTS);
         if let Some(old_bytes) = self.disk.get(&key)?.map(|old| old.as_ref().len()) {

@@ -1,4 +1,4 @@
-//! Which jobs a replica takes, and how it does them.
+//! Admission and execution of a replica's jobs.
 
 use alloc::vec::Vec;
 
@@ -9,14 +9,14 @@ use super::{Disk, Fault, Replica};
 use crate::row::Dot;
 use crate::{Address, Job, Outcome, Range, Refusal, Row, Rules, Write};
 
-/// So many numbers of dots are reserved by one write.
+/// Number of dots reserved by one write of the metadata.
 const NUMBERS_AT_ONCE: u64 = 1 << 20;
 
 impl<D: Disk, R: Rules> Replica<D, R> {
-    /// Why a job of the right epoch is not done, if it is not.
+    /// The reason to refuse a job of the current epoch, if any.
     pub(super) fn objection(&self, job: &Job, is_disk_low: bool) -> Option<Refusal> {
         let me = self.me();
-        // What it owns anew may still hold rows from an earlier time.
+        // A partition that this replica owns again may still hold stale rows.
         let is_clean = || self.meta.stale.is_disjoint(&self.meta.held);
         let is_full = is_disk_low || self.space.room_bytes == 0;
         let lacks_room = is_full && !(self.space.takes_deletions && job.only_deletes());
@@ -121,7 +121,8 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         Ok(Outcome::Row(row))
     }
 
-    /// Who pulls has nothing to get where this replica has nothing.
+    /// Compares a peer's digest with the local tree. Locally empty spans are skipped, since they
+    /// have nothing to pull.
     fn compare(&mut self, keyspace: u8, digest: &Digest) -> Outcome {
         let Comparison { rows, absent, crowded, next, .. } =
             self.tree(keyspace).compare(digest, usize::MAX);
