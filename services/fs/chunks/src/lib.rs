@@ -1,24 +1,27 @@
-//! What a chunk server of the file system decides, without sockets, files or clocks.
+//! The logic of a chunk server of the file system, without sockets, files or clocks.
 //!
-//! A file is cut into chunks, and each chunk has a [`Replica`] on several servers. To change a chunk,
-//! the master grants a [`Lease`] to a chain of servers, of which the first is the [`Primary`].
+//! A file is split into chunks, and each chunk has a [`Replica`] on several servers. To change a
+//! chunk, the master grants a [`Lease`] to a chain of servers, of which the first is the
+//! [`Primary`].
 //!
 //! ```text
 //!  client ── Write ──▶ primary ── Mutation ──▶ every replica of the chain: prepared, synced
 //!                         └────── Commit ────▶ master: the chunk has this Stamp now
 //! ```
 //!
-//! Unlike in GFS, a write takes effect in the master's log, not on the replicas. A replica keeps the
-//! prepared contents beside the committed ones, and every request names the stamp that it wants.
+//! Unlike in GFS, a write takes effect in the master's log, not on the replicas. A replica keeps
+//! the prepared contents beside the committed ones, and every request names the stamp that it
+//! needs.
 //!
 //! 1. A stamp is committed only after every replica of the chain has synced it.
 //! 2. A stamp is committed only under the newest lease, and only on top of the committed stamp.
-//! 3. A replica prepares stamps in rising order, and never touches the base that they build on. By 2,
-//!    a prepared stamp that it gives up for a higher one can no longer be committed.
-//! 4. A replica serves the stamp that was asked for, or a later one that it knows to be committed.
+//! 3. A replica prepares stamps in rising order, and never touches the base that they build on. By
+//!    2, a prepared stamp that it discards for a higher one can no longer be committed.
+//! 4. A replica serves the requested stamp, or a later one that it knows to be committed.
 //!
-//! So no acknowledged write is lost while one holder has its disk, a failed write leaves no trace, and
-//! none of this depends on time. The master is `synod-namespace`; `synod-fs` runs both.
+//! As a result, no acknowledged write is lost while one holder has its disk, and a failed write
+//! leaves no trace. None of this depends on timing. The master is `synod-namespace`; `synod-fs`
+//! runs both.
 
 #![no_std]
 
@@ -38,7 +41,7 @@ pub use replica::{Medium, Replica};
 
 /// The size of a chunk, unless its file was created with a smaller one.
 pub const CHUNK_BYTES: u32 = 64 << 20;
-/// The most that one checksum covers.
+/// Size in bytes of the block that one checksum covers.
 pub const BLOCK_BYTES: u32 = 64 << 10;
 /// The largest single write or read. Clients cut larger ones into pieces.
 pub const MAX_PIECE_BYTES: u32 = 8 << 20;

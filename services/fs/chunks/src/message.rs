@@ -1,4 +1,4 @@
-//! What clients, chunk servers and the master say about chunks.
+//! The messages about chunks between clients, chunk servers and the master.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -25,11 +25,12 @@ pub struct Version(pub u64);
 /// Names one state of a chunk's contents. The default names the empty chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct Stamp {
-    /// The lease under which it was written.
+    /// The lease under which this state was written.
     pub version: Version,
-    /// How many mutations led to it.
+    /// The number of mutations that led to this state.
     pub serial: u64,
-    /// A primary that restarts may repeat a serial for other contents; this tells the two apart.
+    /// Distinguishes states with the same serial, which a restarted primary may reuse for other
+    /// contents.
     pub nonce: u32,
 }
 
@@ -44,9 +45,9 @@ impl Stamp {
 /// A committed state of a chunk, and where to read it.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct Chunk {
-    /// Which chunk.
+    /// The chunk's handle.
     pub handle: Handle,
-    /// Which state.
+    /// The stamp of the committed state.
     pub stamp: Stamp,
     /// Its length in bytes. If the file goes on, the rest of the chunk reads as zeros.
     pub length: u32,
@@ -57,13 +58,13 @@ pub struct Chunk {
 /// The right to change a chunk, until the master grants another or revokes it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Lease {
-    /// Which chunk.
+    /// The leased chunk.
     pub handle: Handle,
-    /// Which lease.
+    /// The number of the lease.
     pub version: Version,
-    /// Who holds the chunk after the next commit, the primary first.
+    /// The holders of the chunk after the next commit, primary first.
     pub chain: Vec<NodeId>,
-    /// What to build on. After a snapshot this is another chunk, which the chain copies.
+    /// The state to build on. After a snapshot, this is another chunk, which the chain copies.
     pub base: Chunk,
     /// Whether replicas check all their blocks first, as they do for a repair or before a holder is dropped.
     pub verify: bool,
@@ -72,24 +73,24 @@ pub struct Lease {
 /// Names a request, so that it takes effect once however often it is sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RequestId {
-    /// Drawn at random. A session has one request under way at a time.
+    /// A random session id. A session has one request in flight at a time.
     pub session: u64,
     /// Rises with each request of the session.
     pub number: u64,
 }
 
-/// What a client asks of a primary.
+/// A client's write request to a primary.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Write {
-    /// Which request this is.
+    /// The request's id.
     pub id: RequestId,
-    /// Where the bytes go.
+    /// The position in the chunk.
     pub position: Position,
     /// The bytes.
     pub payload: Payload,
 }
 
-/// Where in a chunk a write goes.
+/// The position of a write in a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Position {
     /// At this offset, over whatever is there.
@@ -100,22 +101,22 @@ pub enum Position {
     EndWithin(u32),
 }
 
-/// The bytes of a write, or their name.
+/// The bytes of a write, or a reference to them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Payload {
     /// The bytes themselves.
     Inline(Bytes),
-    /// They wait in a buffer on each server of the chain.
+    /// The bytes are in a buffer on each server of the chain.
     Pushed {
         /// The buffer's name, drawn at random.
         buffer: u64,
-        /// How many bytes.
+        /// The length in bytes.
         length: u32,
     },
 }
 
 impl Payload {
-    /// How many bytes.
+    /// The length in bytes.
     #[must_use]
     pub fn length(&self) -> u32 {
         match self {
@@ -125,25 +126,25 @@ impl Payload {
     }
 }
 
-/// What a primary asks of each replica of its chain.
+/// A change that a primary asks each replica of its chain to prepare.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Mutation {
-    /// Which chunk.
+    /// The chunk to change.
     pub handle: Handle,
     /// The state before. A server that lacks it fetches it from its holders.
     pub base: Chunk,
     /// The state after.
     pub stamp: Stamp,
-    /// What is written at which offset, in this order. A repair has none.
+    /// The offsets and payloads to write, in order. Empty for a repair.
     pub edits: Vec<(u32, Payload)>,
     /// Whether to check all blocks of the base first.
     pub verify: bool,
 }
 
-/// What a primary tells the master once the whole chain has prepared a mutation.
+/// A primary's request to the master after the whole chain has prepared a mutation.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Commit {
-    /// Which chunk.
+    /// The changed chunk.
     pub handle: Handle,
     /// Its new state.
     pub stamp: Stamp,
@@ -153,16 +154,16 @@ pub struct Commit {
     pub writes: Vec<(RequestId, u32)>,
 }
 
-/// Why a chunk server did not do what it was asked. No committed byte was changed.
+/// The reason why a chunk server failed a request. No committed byte was changed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Fault {
     /// Its replica is missing, or has missed a write.
     Stale,
     /// A block does not match its checksum.
     Damaged,
-    /// It has prepared a later mutation.
+    /// The replica has prepared a later mutation.
     Fenced,
-    /// It lacks the base, and no holder could supply it.
+    /// The server lacks the base, and no holder could supply it.
     NoSource,
     /// Its buffers are all taken, or the pushed bytes have expired.
     Busy,
@@ -197,10 +198,10 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Why a write was not acknowledged.
+/// The reason why a write was not acknowledged.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum WriteError {
-    /// It does not fit at its [`Position`]. Nothing was written.
+    /// The write does not fit at its [`Position`]. Nothing was written.
     NoRoom,
     /// The lease is over. The master knows whether the write took effect.
     LeaseOver,

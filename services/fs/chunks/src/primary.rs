@@ -1,7 +1,7 @@
-//! The holder of a lease: it puts the writes to one chunk in order.
+//! The holder of a lease, which orders the writes to one chunk.
 //!
-//! One round is under way at a time, and all writes that arrive meanwhile share the next one. More
-//! writers therefore make rounds larger, not more frequent.
+//! One round runs at a time, and all writes that arrive meanwhile share the next one. More writers
+//! therefore make rounds larger, not more frequent.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -11,7 +11,7 @@ use crate::{CHUNK_BYTES, Chunk, Commit, Lease, Mutation, Position, Stamp, Write,
 /// Bounds the size of a mutation, and of a commit in the master's log.
 const MAX_ROUND_WRITES: usize = 128;
 
-/// Orders the writes under one lease. `W` is whoever waits for the outcome of a write.
+/// Orders the writes under one lease. `W` identifies the waiter for a write's outcome.
 pub struct Primary<W> {
     lease: Lease,
     nonce: u32,
@@ -27,11 +27,11 @@ enum Phase<W> {
         next: Chunk,
         writers: Vec<(W, u32)>,
     },
-    /// Only the master knows what came of the last round, so nothing can build on it.
+    /// Only the master knows the outcome of the last round, so no round can build on it.
     Failed(WriteError),
 }
 
-/// What a primary's driver must do, before it calls [`Primary::finish`].
+/// The work that a primary's driver must do before it calls [`Primary::finish`].
 #[derive(Clone, Debug)]
 pub struct Round {
     /// First, every server of the chain prepares this.
@@ -78,7 +78,7 @@ impl<W> Primary<W> {
                     writers.push((writer, offset));
                 }
                 None if edits.is_empty() => self.outcomes.push((writer, Err(WriteError::NoRoom))),
-                // What is in its way is not committed yet, and may never be.
+                // The conflicting write is not committed yet, and may never be.
                 None => {
                     self.queue.push_front((write, writer));
                     break;
@@ -121,7 +121,7 @@ impl<W> Primary<W> {
     }
 }
 
-/// Where `write` goes in a chunk of this length, if it fits.
+/// The offset of `write` in a chunk of this length, if it fits.
 fn offset(write: &Write, length: u32) -> Option<u32> {
     let (offset, limit) = match write.position {
         Position::Vacant(offset) if offset < length => return None,

@@ -1,6 +1,7 @@
-//! How records lie in a file: a mark, a length, a checksum and the bytes.
+//! The format of records in a file: a mark, a length, a checksum and the bytes.
 //!
-//! A record never spans two chunks. Zeros fill the end of a chunk in which the next one had no room.
+//! A record never spans two chunks. If the next record does not fit, zeros fill the rest of the
+//! chunk.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use synod_codec::hash;
@@ -10,7 +11,7 @@ use crate::MAX_PIECE_BYTES;
 /// ASCII's record separator.
 const MARK: u8 = 0x1e;
 
-/// What a record takes besides its bytes.
+/// Size of a record's header.
 pub const OVERHEAD_BYTES: usize = 9;
 
 /// The bytes were not written by record append.

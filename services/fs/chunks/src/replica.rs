@@ -26,7 +26,7 @@ pub trait Medium {
     /// How many blocks a chunk can have; at least 16.
     const BLOCKS: usize = (CHUNK_BYTES / BLOCK_BYTES) as usize;
 
-    /// Reads into `zeros`, leaving alone what lies beyond the end of the file.
+    /// Reads into `zeros`. Bytes beyond the end of the file stay zero.
     fn read(&self, offset: usize, zeros: &mut [u8]) -> Result<(), Fault>;
     /// Writes `bytes`. A crash may lose any of them, but changes no others.
     fn write(&mut self, offset: usize, bytes: &[u8]) -> Result<(), Fault>;
@@ -34,7 +34,7 @@ pub trait Medium {
     fn sync(&mut self) -> Result<(), Fault>;
 }
 
-/// A copy of a chunk. Whoever changes it must have the medium to itself.
+/// A copy of a chunk. Changing it requires exclusive access to the medium.
 pub struct Replica<M, R> {
     medium: M,
     headers: [Header; 2],
@@ -114,7 +114,7 @@ impl<M: Medium, R: Rules> Replica<M, R> {
         Ok(Bytes::from(bytes).slice(start - skipped..end - skipped))
     }
 
-    /// Refuses a mutation that is not later than all that it has seen.
+    /// Refuses a mutation that is not later than both stored states.
     pub fn admits(&self, mutation: &Mutation) -> Result<(), Fault> {
         if self.by_age()[1].stamp.precedes(mutation.stamp) { Ok(()) } else { Err(Fault::Fenced) }
     }
@@ -154,7 +154,8 @@ impl<M: Medium, R: Rules> Replica<M, R> {
         if one.stamp.precedes(other.stamp) { [one, other] } else { [other, one] }
     }
 
-    /// The older state is committed, since the newer was built on it. Of the newer only a reader knows.
+    /// The header that can serve `stamp`. The older state is committed, since the newer was built
+    /// on it. The newer is known to be committed only if a reader names it.
     fn committed(&self, stamp: Stamp) -> Option<&Header> {
         let [older, newer] = self.by_age();
         if newer.stamp == stamp {

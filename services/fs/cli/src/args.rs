@@ -1,4 +1,4 @@
-//! What can be typed after `synod fs`.
+//! The arguments of `synod fs`.
 
 use std::path::PathBuf;
 

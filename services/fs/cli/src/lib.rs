@@ -1,7 +1,7 @@
 //! `synod fs`: the commands of the file system.
 //!
-//! `args` says what can be typed, `put` and `get` move files and folders by a `plan`, `stream` moves
-//! standard input and output, `show` prints what the master knows.
+//! `args` defines the arguments. `put` and `get` copy files and folders according to a `plan`.
+//! `stream` handles standard input and output, and `show` prints the master's metadata.
 
 mod args;
 mod get;
@@ -21,7 +21,7 @@ use synod_files::{Attribute, Change, Client, Error, Options, Path, Refusal, chec
 use args::Command;
 pub use args::FsArgs;
 
-/// Does what was typed.
+/// Runs the command.
 pub fn run(args: FsArgs) -> Result<Exit> {
     let FsArgs { cluster, timeout_ms, json, command } = args;
     let mut options = Options::default();
@@ -108,7 +108,7 @@ async fn dispatch(client: &Client, command: Command, json: bool) -> Result<Exit>
     Ok(Exit::Done)
 }
 
-/// As with `cp` and `mv`, what is sent to a directory goes into it.
+/// Resolves a destination. As with `cp` and `mv`, a directory means the entry `name` inside it.
 async fn inside(client: &Client, to: Path, name: Option<&str>) -> Result<Path> {
     match (client.find(&to).await.about(&to)?, name) {
         (Some(status), Some(name)) if status.is_directory() => to.join(name).about(name),
@@ -120,7 +120,7 @@ fn failure(exit: Exit, subject: impl Display, why: impl Display) -> Failure {
     Failure::new(exit, format!("{}: {why}", show::one_line(subject)))
 }
 
-/// Makes a failure of an error, and says what it is about.
+/// Converts an error into a `Failure` that names its subject.
 trait About<T> {
     fn about(self, subject: impl Display) -> Result<T>;
 }

@@ -65,7 +65,7 @@ pub(crate) async fn put(
             creator.create(&name, layout).await
         });
         let file = creation.await.expect("creating a file does not panic").about(path)?;
-        // Whatever was written goes with the draft.
+        // A partial write does not matter, because the draft is removed.
         let explain = |error| match error {
             Error::Partial(_, cause) => Err(*cause).about(path),
             error => Err(error).about(path),

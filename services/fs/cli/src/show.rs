@@ -1,4 +1,4 @@
-//! What the master knows, for people or as one JSON object on each line.
+//! Prints the master's metadata, as text or as one JSON object per line.
 
 use std::fmt::Display;
 use std::time::{Duration, UNIX_EPOCH};
@@ -89,7 +89,7 @@ pub(crate) async fn status(client: &Client, path: &Path, json: bool) -> Result<(
     Ok(())
 }
 
-/// Waits for an addition to a command's output, and says so if it does not come.
+/// Waits for optional details of a command's output, and prints a note if they do not arrive.
 async fn details<T>(
     what: &str,
     query: impl Future<Output = std::result::Result<T, Error>>,

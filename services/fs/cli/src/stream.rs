@@ -12,9 +12,9 @@ use tokio::task::spawn_blocking;
 
 use crate::{About, failure};
 
-/// What a writer sends without copying it.
+/// The piece size that a writer sends without copying.
 const PIECE_BYTES: u64 = 8 << 20;
-/// How much of lines or records is handled at a time.
+/// Bytes of lines or records handled at a time.
 const BATCH_BYTES: usize = 64 << 10;
 
 pub(crate) async fn blocking<T: Send + 'static>(
@@ -23,7 +23,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     spawn_blocking(work).await?
 }
 
-/// Writes all of `source`, durably. `explain` makes a failure of what the writer says.
+/// Writes all of `source`, durably. `explain` converts the writer's errors into failures.
 pub(crate) async fn upload(
     mut source: Box<dyn Read + Send>,
     mut writer: Writer,
@@ -140,7 +140,7 @@ pub(crate) async fn cat_records(client: &Client, path: &Path) -> Result<()> {
     }
 }
 
-/// Whether anybody still reads.
+/// Writes to standard output. Returns false if the pipe is closed.
 async fn print(bytes: Bytes) -> Result<bool> {
     match blocking(move || io::stdout().write_all(&shown(&bytes))).await {
         Ok(()) => Ok(true),

@@ -14,13 +14,14 @@ use crate::{
     Status, Survey, Usage,
 };
 
-/// How a [`Client`] behaves. Begin with the default, and set what differs.
+/// The settings of a [`Client`]. Start with the default and change fields as needed.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
-    /// How long one request, or one piece of a large read or write, is tried: 30 s.
+    /// Timeout, including retries, of one request or one piece of a large read or write. Default:
+    /// 30 s.
     pub timeout_ms: u32,
-    /// The owner of what it makes: `synod`.
+    /// The owner of new files and directories. Default: `synod`.
     pub user: String,
     /// The id of the cluster. Without it, the first that answers is taken.
     pub cluster: Option<u64>,
@@ -86,12 +87,12 @@ impl Client {
         Self(Arc::new(Shared { options, links, sessions, staleness }))
     }
 
-    /// What is at `path`.
+    /// The status of the file or directory at `path`.
     pub async fn status(&self, path: &Path) -> Result<Status, Error> {
         Ok(ask!(self, Status(path.clone())))
     }
 
-    /// The same, or `None` if nothing is there.
+    /// The status at `path`, or `None` if it does not exist.
     pub async fn find(&self, path: &Path) -> Result<Option<Status>, Error> {
         match self.status(path).await {
             Err(Error::Refused(Refusal::NotFound)) => Ok(None),
@@ -121,12 +122,12 @@ impl Client {
         Ok(ask!(self, Entries(path.clone(), after.into())))
     }
 
-    /// How much is at and below `path`.
+    /// The usage of the tree at `path`.
     pub async fn usage(&self, path: &Path) -> Result<Usage, Error> {
         Ok(ask!(self, Usage(path.clone())))
     }
 
-    /// What was deleted at or below `path` and can be brought back, the oldest first.
+    /// The restorable deletions at or below `path`, oldest first.
     pub async fn trash(&self, path: &Path) -> Result<Vec<Deleted>, Error> {
         let mut trash: Vec<Deleted> = Vec::new();
         loop {
@@ -143,7 +144,7 @@ impl Client {
         Ok(ask!(self, Servers))
     }
 
-    /// How safe the chunks are.
+    /// The replication health of all chunks.
     pub async fn health(&self) -> Result<Health, Error> {
         Ok(ask!(self, Health))
     }
@@ -156,7 +157,7 @@ impl Client {
         Ok(*ask!(self, Survey))
     }
 
-    /// How much of the trash was deleted at or below `path`.
+    /// The usage of the trash that was deleted at or below `path`.
     ///
     /// # Errors
     /// [`Error::Unavailable`] after the timeout if all nodes run a program without this query.
@@ -178,7 +179,7 @@ impl Client {
         self.create_as(path, layout, Access::new(&self.0.options.user, 0o644), false).await
     }
 
-    /// The same, with this owner and mode. With `replace`, a file that has the name goes to the trash.
+    /// Like `create`, with this owner and mode. With `replace`, an existing file goes to the trash.
     pub async fn create_as(
         &self,
         path: &Path,
@@ -203,14 +204,14 @@ impl Client {
         self.propose(path, change).await.map(drop)
     }
 
-    /// How far behind its answers may have been, at worst. `None` if one came from a node that has not
-    /// heard from a leader since it started. Zero without [`Options::stale_reads`].
+    /// Upper bound on the age of this client's answers so far. `None` if one came from a node that
+    /// has had no contact with a leader since it started. Zero without [`Options::stale_reads`].
     #[must_use]
     pub fn staleness(&self) -> Option<Duration> {
         *locked(&self.0.staleness)
     }
 
-    /// Its connections.
+    /// The client's connections.
     #[must_use]
     pub fn links(&self) -> &Links {
         &self.0.links

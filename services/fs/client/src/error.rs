@@ -1,25 +1,25 @@
-//! What can go wrong, and whether the request took effect.
+//! The client's errors. Each states whether the request took effect.
 
 use crate::Refusal;
 
-/// Why a request failed. It has had no effect, except after [`Unknown`](Self::Unknown) and
-/// [`Partial`](Self::Partial).
+/// The reason why a request failed. The request had no effect, except after
+/// [`Unknown`](Self::Unknown) and [`Partial`](Self::Partial).
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The master says no.
+    /// The master refused the request.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The user lacks a right, or is not let in.
     #[error("{0}")]
     Denied(String),
-    /// The cluster did not serve it in time.
+    /// The cluster did not serve the request in time.
     #[error("the file system is unavailable: {0}")]
     Unavailable(String),
-    /// It was sent, and no answer came in time.
+    /// The request was sent, and no answer came in time.
     #[error("{0}; it may or may not take effect")]
     Unknown(String),
-    /// So many bytes of a write, or records of an append, have taken effect; then this happened.
+    /// This many bytes of a write, or records of an append, took effect before the inner error.
     #[error("{1}; an earlier part was written")]
     Partial(u64, Box<Error>),
     /// No holder has an intact copy of some of the bytes that follow this offset.
@@ -28,7 +28,7 @@ pub enum Error {
     /// The file no longer ends where [`File::extender`](crate::File::extender) found its end.
     #[error("another client is appending to the file")]
     Conflict,
-    /// A record may have so many bytes at most.
+    /// A record exceeds this limit in bytes.
     #[error("a record of this file has at most {0} bytes")]
     RecordTooLarge(usize),
     /// The offset lies beyond the last of 2³² chunks.
@@ -46,7 +46,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The same failure, after `done` more bytes or records have taken effect.
+    /// Adds `done` bytes or records to the part that took effect before this error.
     #[must_use]
     pub fn after(self, done: u64) -> Self {
         match self {

@@ -20,7 +20,7 @@ use crate::{Client, Error, Layout, Reader, Records, Refusal, Writer};
 pub struct File {
     pub(crate) client: Client,
     pub(crate) id: InodeId,
-    /// Where it was opened, for nodes that check rights.
+    /// The path at which the file was opened, for nodes that check permissions.
     pub(crate) path: Option<Arc<Path>>,
     pub(crate) layout: Layout,
     length: u64,
@@ -50,7 +50,7 @@ impl File {
         self.length
     }
 
-    /// How it is stored.
+    /// The file's replication and chunk size.
     #[must_use]
     pub fn layout(&self) -> Layout {
         self.layout

@@ -1,4 +1,5 @@
-//! Connections to the nodes of one cluster: who leads, where each chunk server is, and which ones fail.
+//! Connections to the nodes of one cluster. Tracks the leader, the chunk servers' addresses, and
+//! recent failures.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,9 +20,9 @@ use crate::wire::{Connection, Declined, IDLE, PATIENCE, Request, fault, within};
 use crate::{Error, Refusal};
 
 const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
-/// How long one node may take to answer for the master, before another is asked.
+/// Timeout for one node's answer to a master request, before another node is tried.
 const MASTER_PATIENCE: Duration = Duration::from_secs(3);
-/// How long a server that has failed is avoided. By then the master knows if it is down.
+/// Time for which a failed server is avoided. By then the master knows if it is down.
 const SUSPICION: Duration = Duration::from_secs(10);
 const MAX_IDLE_CONNECTIONS: usize = 64;
 
@@ -35,9 +36,9 @@ pub struct Links {
 #[derive(Default)]
 struct Known {
     cluster: Option<u64>,
-    /// Where the master may be, the best guess first.
+    /// Candidate addresses of the master, most likely first.
     masters: Vec<String>,
-    /// Who has answered at which address.
+    /// The node that has answered at each address.
     greeted: BTreeMap<String, NodeId>,
     servers: BTreeMap<NodeId, Server>,
     suspects: BTreeMap<NodeId, Instant>,
@@ -79,7 +80,7 @@ impl Links {
                 }
             };
             self.known().turn_from(&address, leader);
-            // Addresses at which nobody has ever answered are wrong, and waiting will not help.
+            // If no address has ever answered, the addresses are wrong, and waiting will not help.
             untried = untried.saturating_sub(1);
             let is_hopeless = untried == 0 && self.known().greeted.is_empty();
             if is_hopeless || !retry.again().await {
@@ -133,7 +134,7 @@ impl Links {
     pub async fn connect(&self, server: NodeId) -> io::Result<Connection> {
         let address = || self.known().servers.get(&server).map(|it| it.address.clone());
         if address().is_none() || self.suspects().contains(&server) {
-            // It may be new, or have moved. Without a master, what is known has to do.
+            // The server may be new or have moved. Without a master, use the known address.
             let answer = self
                 .master::<Result<Answer, Refusal>>(
                     &Request::Query(Query::Servers),
@@ -189,7 +190,7 @@ impl Links {
         self.read_within(None, chunk, range).await
     }
 
-    /// The same, of a chunk of the file at `path` if that is to be said.
+    /// Like `read`, but names the file's `path`, if given, for the permission check.
     pub(crate) async fn read_within(
         &self,
         path: Option<&Path>,

@@ -17,7 +17,7 @@ const PIECES_AHEAD: usize = 4;
 /// Reads a range of a file in order.
 pub struct Reader {
     file: File,
-    /// What has not been asked for yet.
+    /// The range that has not been requested yet.
     range: Range<u64>,
     page: BTreeMap<u32, Chunk>,
     ahead: VecDeque<JoinHandle<Result<Bytes, Error>>>,
@@ -76,7 +76,7 @@ async fn read(file: File, index: u32, mut chunk: Chunk, range: Range<u32>) -> Re
             Ok(bytes) => return Ok(bytes),
             Err(fault) => fault,
         };
-        // It may have moved, or been written, since the master was asked.
+        // The chunk may have moved, or been written, since the master was asked.
         let current = file.page(index).await?.remove(&index).ok_or(Refusal::NotFound)?;
         if current == chunk && fault.needs_copy() {
             return Err(Error::Damaged(file.start(index) + u64::from(range.start)));

@@ -1,4 +1,4 @@
-//! When to try again, and when to give up.
+//! Retries with backoff, up to a deadline.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ impl Retry {
         Self { deadline: Instant::now() + time, pause: MIN_PAUSE }
     }
 
-    /// How long an attempt may take that would like to have `most`.
+    /// The timeout of an attempt: `most`, capped at the time left.
     pub(crate) fn left(&self, most: Duration) -> Duration {
         most.min(self.deadline - Instant::now())
     }

@@ -22,34 +22,35 @@ use synod_tls::{Connector, Stream};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::time::timeout;
 
-/// Where a node takes connections.
+/// The HTTP path at which a node accepts connections.
 pub const ROUTE: &str = "/fs/connect";
 /// The protocol's name and version.
 pub const PROTOCOL: &str = "synod-fs/1";
-/// A node closes a connection that has been idle for so long.
+/// Idle time after which a node closes a connection.
 pub const IDLE: Duration = Duration::from_secs(30);
-/// How long a chunk server may take to read, or to take in a push. Who waits for one that waits for
-/// another allows more, so that the one at fault is blamed.
+/// Timeout for a chunk server to serve a read or receive a push. Callers further up a chain allow
+/// more, so that the failing server is the one blamed.
 pub const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Enough for a full page of the longest paths.
 const MAX_MESSAGE_BYTES: usize = 8 << 20;
 const HEAD_BYTES: usize = 12;
-/// In place of the length of any reply: a message follows that says which right the caller lacks.
+/// Replaces the length of a reply to signal a denial. A message follows that names the missing
+/// permission.
 const DENIAL: u32 = u32::MAX;
 
-/// Who answers at an address.
+/// A node's greeting on a new connection.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Hello {
     /// The id of its cluster.
     pub cluster: u64,
-    /// Its own.
+    /// The node's id.
     pub node: NodeId,
     /// The address of the leader, if that is another node and known.
     pub leader: Option<String>,
 }
 
-/// What a node is asked, each with the type of its reply.
+/// A request to a node. Each variant documents the type of its reply.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
     /// `Result<Response, Declined>`.
@@ -72,7 +73,7 @@ pub enum Request {
 }
 
 impl Request {
-    /// The same, about the file at `path` if that is to be said.
+    /// Wraps the request with the file's `path`, if given, for the permission check.
     pub(crate) fn within(self, path: Option<&Path>) -> Self {
         let Some(path) = path else { return self };
         let mut encoded = Vec::new();
@@ -86,7 +87,7 @@ impl Request {
 pub struct Push {
     /// The name under which they are kept.
     pub buffer: u64,
-    /// How many.
+    /// The length in bytes.
     pub length: u32,
     /// Their checksum.
     pub checksum: u64,
@@ -95,19 +96,19 @@ pub struct Push {
 }
 
 impl Push {
-    /// How long the sender waits for each step.
+    /// The sender's timeout for each step.
     #[must_use]
     pub fn patience(&self) -> Duration {
         PATIENCE + Duration::from_secs(self.onward.len() as u64)
     }
 }
 
-/// Why a node has no answer of the master.
+/// The reason why a node returns no answer from the master.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Declined {
-    /// It does not lead; the node at this address may.
+    /// The node is not the leader. The node at this address may be.
     NotLeader(Option<String>),
-    /// Nothing was changed, for this reason.
+    /// The request was refused for this reason. Nothing was changed.
     Refused(String),
     /// The command may or may not take effect.
     Unknown,
@@ -147,15 +148,16 @@ impl Connection {
         Err(io::Error::other(why))
     }
 
-    /// Whether the other end has neither closed it nor spoken out of turn, as far as is known.
+    /// Whether the peer has neither closed the connection nor sent unexpected data, as far as is
+    /// known.
     pub(crate) fn is_usable(&mut self) -> bool {
         pin!(self.0.fill_buf()).poll(&mut Context::from_waker(Waker::noop())).is_pending()
     }
 
-    /// Why the node does not let this client in: the one line of JSON that it has answered.
+    /// Reads the node's reason for denying access, which is one line of JSON.
     async fn refusal(&mut self) -> io::Error {
         let mut line = String::new();
-        // Without it there is less to tell.
+        // If the read fails, a generic reason is used.
         (&mut self.0).take(4_096).read_line(&mut line).await.ok();
         let why =
             line.trim_end().strip_prefix("{\"error\":\"").and_then(|it| it.strip_suffix("\"}"));
@@ -248,7 +250,7 @@ pub async fn within<T>(
     timeout(patience, work).await?
 }
 
-/// An error of a disk or a connection, as it is told to others.
+/// Converts a disk or connection error into a fault to report to peers.
 #[must_use]
 #[expect(clippy::needless_pass_by_value, reason = "it is made for map_err")]
 pub fn fault(error: io::Error) -> Fault {
@@ -258,7 +260,7 @@ pub fn fault(error: io::Error) -> Fault {
     }
 }
 
-/// A number that nobody else draws, for sessions, buffers and nonces.
+/// A random number, for sessions, buffers and nonces.
 #[must_use]
 pub fn random() -> u64 {
     RandomState::new().hash_one(std::process::id())

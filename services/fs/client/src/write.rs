@@ -24,7 +24,7 @@ use crate::{Error, File, Refusal};
 /// or a call that was cancelled, all further calls fail.
 pub struct Writer {
     file: File,
-    /// Where the buffer begins in the file.
+    /// The file offset at which the buffer begins.
     offset: u64,
     position: fn(u32) -> Position,
     buffer: BytesMut,
@@ -146,11 +146,11 @@ pub(crate) struct Piece {
     failed: Option<(Handle, Version)>,
 }
 
-/// Why an attempt ends without an answer of the primary.
+/// The reason why an attempt ends without a successful reply from the primary.
 enum Halt {
-    /// An earlier one took effect, at this offset.
+    /// An earlier attempt took effect at this offset.
     Written(u64),
-    /// Another may succeed.
+    /// Another attempt may succeed.
     Again(String),
     Failed(Error),
 }
@@ -161,7 +161,7 @@ impl Piece {
         Self { file, id, target, position, bytes, staged: None, failed: None }
     }
 
-    /// Gives the offset in the file at which it took effect.
+    /// Writes the piece. Returns the file offset at which it took effect.
     pub(crate) async fn write(mut self) -> Result<u64, Error> {
         let mut retry = Retry::within(self.file.client.timeout());
         loop {

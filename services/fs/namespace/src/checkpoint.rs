@@ -1,4 +1,4 @@
-//! The state as bytes, which take the place of old log: the rows of all tables, a page to a piece.
+//! Serializes the state for snapshots of the log: the rows of all tables, one page per piece.
 
 use alloc::collections::BTreeSet;
 use alloc::string::ToString;

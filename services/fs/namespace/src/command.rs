@@ -1,4 +1,4 @@
-//! What goes into the master's log, and what it answers.
+//! The commands in the master's log, and their responses.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -16,21 +16,21 @@ use crate::{Error, Path};
 /// The most copies that a file can ask for.
 pub const MAX_COPIES: u8 = 16;
 
-/// A file or directory, wherever it is moved. Never used again.
+/// Identifies a file or directory across renames. Never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct InodeId(pub u64);
 
 /// An entry of the log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Entry {
-    /// The proposer's clock, since 1970. It is shown as a time of modification and decides nothing.
+    /// The proposer's clock, since 1970. Used only for displayed timestamps.
     pub now_ms: u64,
-    /// What to do.
+    /// The command to apply.
     pub command: Command,
 }
 
 impl Entry {
-    /// As the log holds it.
+    /// Encodes the entry for the log.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut bytes = Vec::new();
@@ -39,7 +39,7 @@ impl Entry {
     }
 }
 
-/// What changes the master's state. Each may be repeated without harm.
+/// A change of the master's state. Every command is safe to repeat.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Command {
     /// A client changes the tree at this path: [`Done::Changed`].
@@ -48,7 +48,7 @@ pub enum Command {
     Lease(LeaseRequest),
     /// A primary makes a mutation take effect: [`Done::Committed`].
     Commit(Commit),
-    /// The leader of this epoch does its duty.
+    /// A maintenance command from the leader of this epoch.
     Duty(Epoch, Duty),
     /// A chunk server has these replicas, and becomes a holder of those that are current:
     /// [`Done::Noted`]. Only for a state that [is upgraded](crate::Namespace::is_upgraded).
@@ -62,9 +62,9 @@ pub enum Change {
     MakeDirectory(Access),
     /// Makes an empty file and its missing parents.
     Create {
-        /// Whose it is.
+        /// The file's owner and permissions.
         access: Access,
-        /// How it is stored.
+        /// The file's replication and chunk size.
         layout: Layout,
         /// Whether a file that has the name goes to the trash.
         replace: bool,
@@ -81,7 +81,7 @@ pub enum Change {
         /// Whether a directory may have entries.
         recursive: bool,
     },
-    /// Brings back what was deleted last at the path.
+    /// Restores the most recent deletion at the path.
     Undelete,
     /// Drops from the trash what was deleted at or below the path.
     Purge,
@@ -91,16 +91,16 @@ pub enum Change {
     Set(Vec<Attribute>),
 }
 
-/// What can be set on a file or directory.
+/// A settable attribute of a file or directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Attribute {
-    /// How many copies a file has.
+    /// The number of copies of a file.
     Copies(u8),
-    /// Whose it is.
+    /// The owner and permissions.
     Access {
-        /// What the client saw; [`Error::Superseded`] if that has changed.
+        /// The value that the client read; [`Error::Superseded`] if it has changed.
         from: Access,
-        /// What it wants.
+        /// The new value.
         to: Access,
     },
     /// The time of modification, in milliseconds since 1970.
@@ -123,7 +123,7 @@ pub struct Access {
 }
 
 impl Access {
-    /// That of something new.
+    /// The access of a new file or directory, with the default group and no ACL.
     #[must_use]
     pub fn new(owner: &str, mode: u16) -> Self {
         Self { owner: owner.into(), group: "supergroup".into(), mode, acl: String::new() }
@@ -135,7 +135,7 @@ impl Access {
     }
 }
 
-/// How a file is stored.
+/// The replication and chunk size of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Layout {
     /// 1 to [`MAX_COPIES`], each on another server; 3 by default.
@@ -161,11 +161,11 @@ impl Layout {
 /// A client asks under which lease it can write.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LeaseRequest {
-    /// The write.
+    /// The id of the write.
     pub id: RequestId,
-    /// Its file.
+    /// The file to write.
     pub file: InodeId,
-    /// Its chunk.
+    /// The chunk to write.
     pub target: Target,
     /// The lease under which its last attempt failed. That is revoked, so the attempt has either taken
     /// effect by now or never will.
@@ -177,16 +177,16 @@ pub struct LeaseRequest {
 /// A chunk of a file, by its index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Target {
-    /// This one.
+    /// The chunk with this index.
     Index(u32),
     /// The last one, or this one if the file ends before it.
     LastFrom(u32),
 }
 
-/// What the [`Steward`](crate::Steward) proposes.
+/// A maintenance command that the [`Steward`](crate::Steward) proposes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Duty {
-    /// It takes over; what its predecessors propose is void from now on.
+    /// A new leader takes over. Later proposals of earlier leaders are refused.
     Begin,
     /// A chunk server is new, or has changed.
     Register(NodeId, Server),
@@ -194,9 +194,9 @@ pub enum Duty {
     Repair(Handle, Vec<NodeId>),
     /// Time has passed, for leases and the trash.
     Tick {
-        /// How much.
+        /// The elapsed time.
         elapsed_ms: u64,
-        /// How long the trash keeps things.
+        /// The retention time of the trash.
         trash_ms: u64,
     },
     /// Sets the servers that get no new chunks. Only proposed when every node is upgraded.
@@ -212,21 +212,21 @@ pub struct Server {
     pub address: String,
     /// Servers of one rack may fail together.
     pub rack: String,
-    /// Whether the leader hears from it.
+    /// Whether the leader receives the server's heartbeats.
     pub is_up: bool,
     /// Whether its disk is down to the reserve.
     pub is_full: bool,
-    /// Whether it is the only node of its cluster, so that one copy has to do.
+    /// Whether the server is the only node of its cluster, so that one copy must suffice.
     pub is_alone: bool,
 }
 
-/// What a command answers.
+/// The response to a command.
 pub type Response = Result<Done, Error>;
 
-/// What a command has done.
+/// The result of a successful command.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Done {
-    /// It made or changed this file or directory.
+    /// This file or directory was created or changed.
     Changed(InodeId),
     /// The chunk with this index can be written under this lease.
     Leased(u32, Box<Lease>),

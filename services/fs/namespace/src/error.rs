@@ -1,4 +1,4 @@
-//! Why the master refuses a request.
+//! The master's refusals of requests.
 
 use core::fmt;
 
@@ -21,7 +21,7 @@ pub enum Error {
     IntoItself,
     /// The root was to be moved or deleted.
     IsRoot,
-    /// It is part of a read-only snapshot.
+    /// The path is part of a read-only snapshot.
     ReadOnly,
     /// See [`Path`](crate::Path).
     BadPath,
@@ -33,9 +33,9 @@ pub enum Error {
     TooManyFiles,
     /// Too few chunk servers have room.
     Full,
-    /// Too few chunk servers are up. It may pass.
+    /// Too few chunk servers are up. This may be temporary.
     TooFewServers,
-    /// No holder of the chunk is up. It may pass.
+    /// No holder of the chunk is up. This may be temporary.
     NoHolder,
     /// A later lease, leader, request or change has overtaken this one.
     Superseded,

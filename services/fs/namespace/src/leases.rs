@@ -1,7 +1,8 @@
 //! Chunks, and the leases under which they change.
 //!
-//! A lease changes nothing that a reader sees. Only its first commit puts a new chunk into its file, or
-//! makes its chain the holders. So revoking a lease is forgetting it, and needs no chunk server's consent.
+//! Granting a lease changes nothing that a reader sees. Only its first commit adds a new chunk to
+//! its file, or makes its chain the holders. The master therefore revokes a lease by dropping it,
+//! without contacting any chunk server.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -13,7 +14,7 @@ use synod_engine::NodeId;
 
 use crate::{Done, Error, InodeId, LeaseRequest, Namespace, Response, Target, placement};
 
-/// A lease without a commit for so long is forgotten.
+/// Time without a commit after which a lease expires.
 const LEASE_MS: u64 = 60_000;
 
 /// A file, and the index of a chunk in it.
@@ -28,19 +29,19 @@ pub(crate) struct Stored {
     pub(crate) copies: u8,
     /// Decides its placement. A copy on write inherits it, and so stays on the same disks.
     pub(crate) seed: u32,
-    /// How many slots have it.
+    /// The number of slots that reference the chunk.
     pub(crate) references: u32,
-    /// It has been in a snapshot, and its contents never change again. That holds when one reference is
-    /// left, too: a reader of the other file may still know the handle.
+    /// Whether the chunk has been in a snapshot, which makes its contents immutable. This holds
+    /// even with one reference left, because a reader of the other file may still know the handle.
     is_sealed: bool,
 }
 
-/// What the master keeps of a [`Lease`].
+/// The master's record of a [`Lease`].
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Grant {
     version: Version,
     pub(crate) chain: Vec<NodeId>,
-    /// Where its writes go; none if it is only for a repair.
+    /// The slot that the lease writes to; `None` if it is only for a repair.
     slot: Option<Slot>,
     verify: bool,
     used_at_ms: u64,
@@ -153,8 +154,9 @@ impl<R: Rules> Namespace<R> {
         self.revoke_copies_of(handle);
     }
 
-    /// Revokes the leases that would copy a sealed chunk, since a repair has given it another stamp. If one lease
-    /// had two bases, a primary that starts anew from the later one could overwrite what was committed on the earlier.
+    /// Revokes the leases that would copy a sealed chunk, after a repair has changed its stamp. If
+    /// one lease had two bases, a primary that restarts from the later one could overwrite writes
+    /// committed on the earlier.
     fn revoke_copies_of(&mut self, sealed: Handle) {
         let copies = self.writing.iter().filter(|(slot, _)| self.slots.get(*slot) == Some(&sealed));
         let handles: Vec<Handle> = copies.map(|(_, handle)| *handle).collect();
@@ -178,7 +180,8 @@ impl<R: Rules> Namespace<R> {
         }
     }
 
-    /// What a lease on `handle` builds on: that chunk, else the sealed one in its slot, else nothing.
+    /// The base of a lease on `handle`: that chunk, else the sealed one in its slot, else the empty
+    /// chunk.
     fn base(&self, handle: Handle, slot: Option<Slot>) -> (Handle, Stored) {
         let handle = slot.and_then(|slot| self.slots.get(&slot).copied()).unwrap_or(handle);
         let empty = || Stored { seed: handle.0 as u32, ..Stored::default() };

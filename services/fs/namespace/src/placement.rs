@@ -1,8 +1,8 @@
-//! Which servers hold a chunk, by rendezvous hashing: each chunk ranks all servers in an order of its own,
+//! Places chunks on servers by rendezvous hashing: each chunk ranks all servers in its own order,
 //! and takes the best of each rack in turn.
 //!
-//! This needs no account of load. A new server gets its share of new chunks and no more, only its share of
-//! old ones moves, and the chunks of a dead one spread over all the others.
+//! This needs no load accounting. A new server gets only its share of new and old chunks, and the
+//! chunks of a dead server spread over all the others.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

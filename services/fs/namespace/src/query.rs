@@ -1,4 +1,4 @@
-//! What the master can be asked, and what it answers.
+//! Queries to the master, and their answers.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -16,63 +16,63 @@ use crate::{Access, InodeId, Layout, Path, Reports, Roster, Server, Survey};
 /// The most items in one answer. After a full page, ask for the next.
 pub const PAGE: usize = 500;
 
-/// A question; each has the [`Answer`] of its name.
+/// A read-only request. Each variant has an [`Answer`] of the same name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Query {
-    /// What is at this path?
+    /// The status of the file or directory at this path.
     Status(Path),
-    /// What is in this directory, after this name?
+    /// The entries of this directory, after this name.
     Entries(Path, String),
-    /// How much is at and below this path?
+    /// The usage of the tree at this path.
     Usage(Path),
-    /// Where are the chunks of this file, from this index on?
+    /// The locations of this file's chunks, from this index on.
     Chunks(InodeId, u32),
-    /// What was deleted at or below this path, from this number on?
+    /// The deletions at or below this path, from this number on.
     Trash(Path, u64),
-    /// Which chunk servers are there?
+    /// The list of chunk servers.
     Servers,
-    /// What should this server hold, from this handle on?
+    /// The chunks that this server should hold, from this handle on.
     Holdings(NodeId, Handle),
-    /// How safe are the chunks? For the leader.
+    /// The replication health of all chunks. Only the leader answers.
     Health,
-    /// This server is alive; what should it repair? For the leader.
+    /// A server's heartbeat, which also fetches its pending repairs. Only the leader answers.
     Repairs(NodeId, Heartbeat),
     /// Gives the leader the state of the cluster's nodes. Only its own node sends this.
     Roster(Roster),
-    /// What have the servers reported? For the leader, from its own node.
+    /// The reports of the chunk servers. Only the leader's own node sends this.
     Reports,
-    /// Which files are in danger? The leader's server computes the answer from the [`Reports`].
+    /// The files that lack copies. The leader's server computes the answer from the [`Reports`].
     Survey,
-    /// How much of the trash was deleted at or below this path?
+    /// The usage of the trash that was deleted at or below this path.
     TrashUsage(Path),
 }
 
 /// The answer to the [`Query`] of the same name.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Answer {
-    /// Of one file or directory.
+    /// The status of one file or directory.
     Status(Status),
     /// In the order of the names' bytes.
     Entries(Vec<(String, Status)>),
-    /// Of a tree.
+    /// The usage of a tree.
     Usage(Usage),
     /// The file's length, and its chunks by index, with the holders that are up first. Holes are absent.
     Chunks((u64, BTreeMap<u32, Chunk>)),
     /// The oldest first.
     Trash(Vec<Deleted>),
-    /// All that have reported, until they are removed and hold no chunk.
+    /// All servers that have reported, until they are removed and hold no chunk.
     Servers(BTreeMap<NodeId, Server>),
-    /// Within a range of handles.
+    /// The holdings within a range of handles.
     Holdings(Holdings),
-    /// Of the whole file system.
+    /// The health of the whole file system.
     Health(Health),
     /// Leases of which the server is the primary.
     Repairs(Vec<Lease>),
     /// The leader has received the roster.
     Roster,
-    /// Of all servers.
+    /// The reports of all servers.
     Reports(Reports),
-    /// Of the whole file system.
+    /// The survey of the whole file system.
     Survey(Box<Survey>),
     /// The sum over the deleted trees.
     TrashUsage(Usage),
@@ -81,17 +81,17 @@ pub enum Answer {
 /// A file or directory.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Status {
-    /// Which.
+    /// The inode id.
     pub id: InodeId,
-    /// How a file is stored; `None` for a directory.
+    /// The layout of a file; `None` for a directory.
     pub layout: Option<Layout>,
     /// The bytes of a file, or the entries of a directory.
     pub size: u64,
-    /// Whose it is.
+    /// The owner and permissions.
     pub access: Arc<Access>,
-    /// When it was changed last, since 1970.
+    /// The time of the last change, since 1970.
     pub modified_ms: u64,
-    /// When it was made, unless a client has set another time.
+    /// The time of creation, unless a client has set another access time.
     pub accessed_ms: u64,
 }
 
@@ -109,51 +109,52 @@ impl Status {
     }
 }
 
-/// How much a tree holds.
+/// The totals of a tree.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct Usage {
-    /// With its root.
+    /// The number of directories, including the tree's root.
     pub directories: u64,
-    /// How many files.
+    /// The number of files.
     pub files: u64,
     /// The sum of their lengths.
     pub bytes: u64,
-    /// The same, each times the copies that it asks for.
+    /// The sum of each file's length times its requested copies.
     pub bytes_with_copies: u64,
 }
 
-/// Something in the trash.
+/// A file or directory in the trash.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Deleted {
     /// Rises with each deletion.
     pub number: u64,
-    /// Where it was.
+    /// The path before the deletion.
     pub path: Path,
-    /// What it is.
+    /// The status of the deleted file or directory.
     pub status: Status,
 }
 
-/// What a chunk server tells the leader, again and again.
+/// A chunk server's periodic report to the leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Heartbeat {
-    /// How it is.
+    /// The server's address and state.
     pub server: Server,
     /// The handles that this heartbeat reports on. A long report takes several.
     pub range: Range<Handle>,
-    /// Those whose replica it found damaged, stale or missing; a [`PAGE`] at most.
+    /// The chunks whose replica is damaged, stale or missing; at most a [`PAGE`].
     pub damaged: Vec<Handle>,
 }
 
-/// What a chunk server should hold within a range of handles. Its other replicas in the range are garbage.
+/// The chunks that a server should hold within a range of handles. Its other replicas in the range
+/// are garbage.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Holdings {
-    /// Where the next range begins; `None` if this is the last.
+    /// The start of the next range; `None` if this is the last.
     pub next: Option<Handle>,
     /// The chunks of which it is a holder, in order.
     pub held: Vec<Chunk>,
-    /// Those in whose lease's chain it is, in order.
+    /// The chunks whose lease has the server in its chain, in order.
     pub leased: Vec<Handle>,
-    /// No lease had a higher version when this was true.
+    /// Upper bound on the versions of all leases at the time of this answer.
     pub horizon: Version,
 }
 
@@ -167,28 +168,29 @@ impl Holdings {
     }
 }
 
-/// How safe the chunks are, those in the trash included.
+/// The replication health of all chunks, including those in the trash.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct Health {
-    /// How many there are.
+    /// The number of chunks.
     pub chunks: u64,
-    /// Those with fewer intact copies on servers that are up than they ask for, or than there are servers.
+    /// Chunks with fewer intact copies on live servers than requested. The request is capped at the
+    /// number of servers.
     pub under_replicated: u64,
-    /// Those with none.
+    /// Chunks without an intact copy on a live server.
     pub unavailable: u64,
     /// Each server.
     pub servers: BTreeMap<NodeId, ServerHealth>,
 }
 
-/// How a chunk server is.
+/// The health of a chunk server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ServerHealth {
-    /// Where and how it is.
+    /// The server's address and state.
     pub server: Server,
-    /// How many chunks it holds.
+    /// The number of chunks that the server holds.
     pub chunks: u64,
     /// The sum of their lengths.
     pub bytes: u64,
-    /// How many of them it reports as damaged, stale or missing.
+    /// The number of those chunks that it reports as damaged, stale or missing.
     pub damaged: u64,
 }

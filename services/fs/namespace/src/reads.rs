@@ -8,7 +8,7 @@ use synod_engine::NodeId;
 use crate::tree::Inode;
 use crate::{Answer, Deleted, Error, Holdings, InodeId, Namespace, PAGE, Query, Status, Usage};
 
-/// How many chunks one answer about holdings covers.
+/// The number of chunks that one answer about holdings covers.
 const HOLDINGS_PAGE: usize = 4_096;
 
 impl<R: Rules> Namespace<R> {

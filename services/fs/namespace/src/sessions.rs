@@ -7,7 +7,7 @@ use synod_chunks::RequestId;
 
 use crate::{Error, Response};
 
-/// A session is remembered until at least so many others have been active after it.
+/// A session is remembered until at least this many others have been active after it.
 const GENERATION: usize = 65_536;
 
 /// Two generations: when the young one is full, the old one is dropped.
@@ -18,7 +18,7 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
-    /// What to answer, unless the request is new.
+    /// The response to a repeated or outdated request; `None` if the request is new.
     pub(crate) fn recall(&self, id: RequestId) -> Option<Response> {
         let (last, response) = self.young.get(&id.session).or_else(|| self.old.get(&id.session))?;
         match id.number.cmp(last) {

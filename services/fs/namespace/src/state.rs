@@ -19,14 +19,16 @@ use crate::{
     Server,
 };
 
-/// What a node goes by while it leads. Only its duties read this, so nodes may differ.
+/// The settings that a node applies while it leads. Only the leader's duties read them, so nodes
+/// may differ.
 #[derive(Clone, Copy, Debug)]
 pub struct Policy {
-    /// A chunk server that is silent for so long is down, and its chunks are copied elsewhere.
+    /// Time without a heartbeat after which a chunk server is down, and its chunks are copied
+    /// elsewhere.
     pub silence_ms: u64,
-    /// How much repair and balance may copy, in the whole cluster.
+    /// Cluster-wide bandwidth limit for repair and rebalancing.
     pub repair_bytes_per_s: u64,
-    /// How long what is deleted can be brought back, counted while the cluster runs.
+    /// Retention time of the trash, counted only while the cluster runs.
     pub trash_ms: u64,
 }
 
@@ -65,7 +67,7 @@ pub struct Namespace<R = Sound> {
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct Counters {
-    /// Whose duties are obeyed.
+    /// The epoch of the current leader. Duties of earlier epochs are refused.
     pub(crate) reign: Epoch,
     /// Leases up to this one were granted under earlier leaders.
     pub(crate) inherited: Version,
@@ -108,13 +110,13 @@ impl<R: Rules> Namespace<R> {
         }
     }
 
-    /// How many files and directories there are, with those in the trash.
+    /// The number of files and directories, including those in the trash.
     #[must_use]
     pub fn inode_count(&self) -> usize {
         self.inodes.len()
     }
 
-    /// How many chunks they have.
+    /// The number of chunks.
     #[must_use]
     pub fn chunk_count(&self) -> usize {
         self.chunks.len()

@@ -1,6 +1,7 @@
-//! Deletion is lazy: a tree waits in the trash, and is then freed a bounded part at a time.
+//! Lazy deletion: a tree waits in the trash, and is then freed in bounded steps.
 //!
-//! Nobody tells the chunk servers. They find their garbage by asking for their [`Holdings`](crate::Holdings).
+//! Chunk servers are not notified. They find their garbage by requesting their
+//! [`Holdings`](crate::Holdings).
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -11,9 +12,9 @@ use synod_chunks::Rules;
 
 use crate::{Error, InodeId, Namespace, Path};
 
-/// Beyond so many deletions, the oldest leaves the trash early.
+/// Maximum number of deletions in the trash. Beyond it, the oldest is purged early.
 const MAX_TRASHED: usize = 100_000;
-/// How many entries and inodes one command frees.
+/// Maximum number of entries and inodes that one command frees.
 const FREE_STEPS: usize = 20_000;
 /// Maximum number of deleted files that are searched for a chunk on a full server.
 const SEARCH_STEPS: usize = 20_000;

@@ -14,7 +14,7 @@ use crate::{Access, Attribute, Error, InodeId, Layout, Namespace, Path, SNAPSHOT
 pub(crate) const ROOT: InodeId = InodeId(1);
 
 const MAX_INODES: usize = 20_000_000;
-/// A snapshot is one command, and everything else waits for it.
+/// Limits the size of a snapshot, which is one command and blocks all others.
 const MAX_SNAPSHOT_ROWS: usize = 1_000_000;
 const MAX_INTERNED: usize = 4_096;
 
@@ -79,7 +79,7 @@ impl<R: Rules> Namespace<R> {
             .map_while(move |((parent, name), id)| (*parent == directory).then_some((&**name, *id)))
     }
 
-    /// The same, without the directory of snapshots.
+    /// Like `children`, without the directory of snapshots.
     pub(crate) fn visible<'a>(
         &'a self,
         directory: InodeId,
@@ -217,13 +217,13 @@ impl<R: Rules> Namespace<R> {
         Ok(id)
     }
 
-    /// The place of `path`, in a directory that exists and can be changed.
+    /// The parent directory and the name of `path`. The directory must exist and be writable.
     pub(crate) fn place<'a>(&self, path: &'a Path) -> Result<Place<'a>, Error> {
         let name = path.name().ok_or(Error::IsRoot)?;
         Ok((self.changeable(self.resolve(&path.parent())?)?, name))
     }
 
-    /// The same, after making the directories that are missing.
+    /// Like `place`, but creates missing parent directories.
     pub(crate) fn make_parents<'a>(
         &mut self,
         path: &'a Path,

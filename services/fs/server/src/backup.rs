@@ -18,7 +18,7 @@ use synod_files::{
 };
 use synod_node::backup::external::{ExternalData, Sink, Source, Step, Transfer};
 
-/// How files are saved and written back.
+/// The functions that back up and restore files.
 pub(crate) const EXTERNAL_DATA: ExternalData = ExternalData {
     items: "files",
     count: |chunk| {
@@ -31,7 +31,7 @@ pub(crate) const EXTERNAL_DATA: ExternalData = ExternalData {
 const PIECE_BYTES: u64 = 4 << 20;
 /// Pieces that are read or written at a time.
 const PARALLEL: usize = 16;
-/// Snapshots are named so, then by the second in which they were made.
+/// The prefix of snapshot names. The creation time in seconds follows it.
 const PREFIX: &str = "backup-";
 /// Age at which a snapshot counts as left behind by a killed backup.
 const ABANDONED: Duration = Duration::from_hours(72);
@@ -104,7 +104,7 @@ struct Unread {
     piece: Piece,
 }
 
-/// One backup or restore.
+/// The state of one backup or restore.
 struct Files {
     client: Client,
     detector: LossDetector,

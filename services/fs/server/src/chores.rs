@@ -1,5 +1,5 @@
-//! What a chunk server does unasked. A read that fails here marks its replica, like any other, and the
-//! next heartbeat reports it.
+//! A chunk server's background tasks. A read that fails here marks its replica as damaged, like any
+//! other read, and the next heartbeat reports it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +40,7 @@ impl Node {
         }
     }
 
-    /// Reports damage from this handle on, and moves it to where the next heartbeat goes on.
+    /// Builds a heartbeat that reports damage from `from` on, and advances `from` for the next one.
     fn heartbeat(&self, from: &mut Handle) -> Heartbeat {
         let host = self.address.rsplit_once(':').map_or(&*self.address, |(host, _)| host);
         let server = Server {
@@ -56,7 +56,8 @@ impl Node {
         Heartbeat { server, range, damaged }
     }
 
-    /// While this node leads, tells its steward which nodes are members, draining or restarting.
+    /// While this node leads, reports to its steward which nodes are members, draining or
+    /// restarting.
     pub(crate) async fn send_rosters(self: Arc<Self>) {
         loop {
             let cluster = locked(&self.cluster_state).clone();
@@ -65,7 +66,7 @@ impl Node {
         }
     }
 
-    /// Reads all replicas slowly, to find damage in those that nobody else reads.
+    /// Reads all replicas slowly, to find damage in those that no client reads.
     pub(crate) async fn scrub(self: Arc<Self>) {
         // A pass may take longer than the node runs, so the first does not always begin at the same end.
         let mut start = self.store.random_handle();
@@ -87,7 +88,8 @@ impl Node {
             let end = length.min(start + SCRUB_PIECE_BYTES);
             let cost_bytes = u64::from(BLOCK_BYTES.max(end - start));
             sleep(Duration::from_millis(1_000 * cost_bytes / self.config.scrub_bytes_per_s)).await;
-            // It may have been collected since the master was asked, which is no damage.
+            // The replica may have been garbage-collected since the master was asked. That is not
+            // damage.
             if !self.store.has(handle)
                 || self.on_disk(move |store| store.read(handle, stamp, start..end)).await.is_err()
             {

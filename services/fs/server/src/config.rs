@@ -78,7 +78,7 @@ impl Config {
         Ok(self)
     }
 
-    /// What the node goes by while it leads.
+    /// The settings that the node applies while it leads.
     #[must_use]
     pub fn policy(&self) -> Policy {
         let Self { silence_ms, repair_bytes_per_s, trash_ms, .. } = *self;

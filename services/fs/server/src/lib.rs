@@ -1,19 +1,19 @@
-//! A node's part of the file system: it is a chunk server, and the front of its copy of the master.
+//! A node's part of the file system: a chunk server, and the interface to its copy of the master.
 //!
-//! What is decided is decided by `synod-chunks` and `synod-namespace`. This crate gives them files,
-//! sockets and time. Bulk bytes never pass through the log or its connections.
+//! `synod-chunks` and `synod-namespace` contain the logic. This crate adds files, sockets and time.
+//! Bulk data never passes through the log or its connections.
 //!
 //! | module | job |
 //! |---|---|
 //! | `config` | the file `fs.toml` |
-//! | `server`, `connection` | start and stop; the table of requests |
-//! | `master` | commands and queries, to this node's copy of the master |
-//! | `push` | bytes on their way along a chain |
+//! | `server`, `connection` | start and stop; the dispatch of requests |
+//! | `master` | commands and queries to this node's copy of the master |
+//! | `push` | forwards data along a chain |
 //! | `rounds` | the primary's rounds, and a replica's part in them |
-//! | `store`, `owner`, `space` | chunk files; whose they are; the disk reserve |
+//! | `store`, `owner`, `space` | chunk files; their ownership; the disk reserve |
 //! | `chores`, `audit` | heartbeats and the scrub; garbage collection and adoption |
 //! | `lifecycle`, `scan` | answers to operator commands |
-//! | `backup` | saves the files through a client, and writes them back |
+//! | `backup` | saves the files through a client, and restores them |
 
 mod audit;
 mod backup;

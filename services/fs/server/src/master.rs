@@ -150,7 +150,8 @@ impl Master {
         Ok((answer, current_at.map(|at| at.elapsed())))
     }
 
-    /// How many nodes the master has. None on a node that joined a cluster without a file system.
+    /// The number of members of the master's group. Zero on a node that joined a cluster without a
+    /// file system.
     pub(crate) fn members(&self) -> usize {
         self.group.status().log.members.iter().count()
     }

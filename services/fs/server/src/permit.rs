@@ -1,8 +1,9 @@
-//! Which right each request of the file system needs.
+//! Checks the permissions of file system requests.
 //!
-//! Rights are to paths, and a path counts with a `/` at its end: `/data/` covers `/data` and all below it. Requests
-//! about contents name a file or a chunk by its number, which anybody can guess. So who has no right to the whole file
-//! system says [where the file is](Request::Within), and this node's copy of the master must agree.
+//! Permissions apply to paths with a trailing `/`: `/data/` covers `/data` and everything below it.
+//! Requests about contents name a file or a chunk by a guessable number. A caller without access to
+//! the whole file system must therefore state [the file's path](Request::Within), which this node's
+//! copy of the master must confirm.
 
 use synod_auth::{Kind, Names};
 use synod_files::wire::Request;
@@ -13,7 +14,7 @@ use crate::server::Node;
 
 const FS: &str = "fs";
 
-/// What becomes of a request.
+/// The result of a permission check.
 pub(crate) enum Verdict {
     Allowed,
     Denied(Denial),
@@ -25,7 +26,8 @@ fn may(caller: &Caller, kind: Kind, path: &Path) -> Result<(), Denial> {
     caller.may(kind.on(FS, Names::One(name(path).as_bytes())))
 }
 
-/// Who may write somewhere must see what is there, to open it.
+/// Checks the permission to see a path's status. Write permission suffices, since a writer must
+/// open the file.
 fn may_see(caller: &Caller, path: &Path) -> Result<(), Denial> {
     let writes = caller.has(Kind::Write.on(FS, Names::One(name(path).as_bytes())));
     if writes { Ok(()) } else { may(caller, Kind::Read, path) }
@@ -53,7 +55,8 @@ impl Node {
                     .map_or_else(Verdict::Denied, |()| Verdict::Allowed);
             }
         };
-        // Who writes by a lease that nobody checks can copy any chunk.
+        // Writing under an unchecked lease can copy any chunk, so it also needs read access to
+        // everything.
         let has_all = |kind: Kind| caller.has(kind.on(FS, Names::One(b"/")));
         if has_all(kind) && has_all(Kind::Read) {
             return Verdict::Allowed;

@@ -1,8 +1,8 @@
-//! Bytes on their way along a chain: each server forwards what it receives at once, and keeps it in memory
-//! until the primary says where it goes.
+//! Forwards data along a chain. Each server forwards bytes as they arrive, and buffers them in
+//! memory until the primary's mutation places them.
 //!
-//! The whole chain reserves memory before the first byte is sent, and a server without any refuses. If it
-//! waited, two chains that cross could wait for each other.
+//! The whole chain reserves memory before the first byte is sent, and a server without free memory
+//! refuses. If it waited, two crossing chains could deadlock.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,7 +20,7 @@ use crate::locked;
 use crate::server::Node;
 
 const MAX_BUFFERED_BYTES: usize = 256 << 20;
-/// How long bytes wait for their mutation.
+/// Time for which pushed bytes wait for their mutation.
 const KEEP: Duration = Duration::from_secs(10);
 
 pub(crate) struct Buffers {
@@ -80,7 +80,8 @@ impl Node {
         let Ok((_room, mut next)) = reserved else { return Ok(()) };
         let length = push.length as usize;
         let (mut bytes, mut outcome) = (Vec::with_capacity(length), Ok(()));
-        // If the next server fails, the rest is still received, so that the sender hears whom to blame.
+        // If the next server fails, the rest is still received, so that the sender learns which
+        // server failed.
         while bytes.len() < length {
             let forwarded = bytes.len();
             within(PATIENCE, from.receive_some(&mut bytes, length)).await?;

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use crate::locked;
 use crate::server::Node;
 
-/// A primary that is idle for so long is forgotten. Its clients then get a new lease.
+/// Idle time after which a primary is dropped. Its clients then get a new lease.
 const KEEP: Duration = Duration::from_secs(20);
 const FETCH_PIECE_BYTES: u32 = 1 << 20;
 

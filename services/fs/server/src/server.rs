@@ -1,4 +1,4 @@
-//! What the tasks of one node share, and how they start and stop.
+//! The state that the tasks of one node share, and their start and stop.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -28,7 +28,7 @@ const MAX_CONNECTIONS: u32 = 1_024;
 const MAX_READING_BYTES: usize = 128 << 20;
 /// Bytes of chunks that are being fetched. Further fetches wait.
 const MAX_FETCHING_BYTES: usize = 128 << 20;
-/// How long requests under way may take when the node stops.
+/// Time allowed for in-flight requests when the node stops.
 const DRAIN: Duration = Duration::from_secs(1);
 
 /// The running file system of one node.
@@ -106,7 +106,7 @@ impl FileServer {
         FileLifecycle::new(self.node.clone())
     }
 
-    /// What the node's HTTP server must show for the file system to work.
+    /// The service that the node's HTTP server must host for the file system to work.
     #[must_use]
     pub fn shown(&self) -> Small<Namespace> {
         Small::new("fs", self.node.master.group.clone(), Query::Servers)

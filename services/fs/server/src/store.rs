@@ -22,7 +22,7 @@ use crate::{Config, locked};
 
 /// The reserve of a store that is given neither the node's nor one in `fs.toml`.
 const DEFAULT_RESERVE_BYTES: u64 = 512 << 20;
-/// Chunks share so many locks. It is a prime, since handles come in strides.
+/// The number of locks that all chunks share. A prime, since handles come in strides.
 const LOCKS: usize = 1_021;
 
 /// The replicas of one chunk server.

@@ -7,10 +7,10 @@ use synod_files::{Access, Attribute, Change, Error, Refusal};
 
 use crate::{Call, Exception, Reply, empty, reply};
 
-/// How often a change is tried while others change the same attributes.
+/// Maximum attempts of a change that conflicts with concurrent changes of the same attributes.
 const ATTEMPTS: usize = 16;
 
-/// What is done to an access control list.
+/// An edit of an access control list.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Edit {
     Replace,

@@ -1,4 +1,4 @@
-//! One request: its path and its parameters. Those that nobody asks for are ignored, as clients expect.
+//! The path and parameters of one request. Unknown parameters are ignored, as clients expect.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;

@@ -121,7 +121,7 @@ impl Call {
         reply(&json!({ "BlockLocations": { "BlockLocation": locations } }))
     }
 
-    /// The same, in the older form that Hadoop's `JsonUtilClient` reads.
+    /// The block locations, in the older form that Hadoop's `JsonUtilClient` reads.
     pub(crate) async fn located_blocks(&self) -> Reply {
         let file = self.file().await?;
         let data_node = |server: &Server| {

@@ -24,7 +24,7 @@ use synod_files::{Client, Layout};
 use call::Call;
 use exception::Exception;
 
-/// Where its routes begin. They check rights themselves.
+/// The common prefix of the WebHDFS routes, which check permissions themselves.
 pub const PREFIX: &str = "/webhdfs/v1";
 
 type Reply = Result<Response, Exception>;
@@ -95,7 +95,7 @@ fn server_defaults() -> Reply {
     reply(&json!({ "FsServerDefaults": {
         "blockSize": chunk_bytes,
         "replication": copies,
-        // Nothing empties `.Trash`, so clients should delete at once. Synod has its own trash.
+        // No process empties `.Trash`, so clients should delete at once. Synod has its own trash.
         "trashInterval": 0,
         "encryptDataTransfer": false,
         // Clients require the rest, which has no effect over WebHDFS. These are the defaults of HDFS.

@@ -1,5 +1,5 @@
-//! Which right each operation needs. The node does the work under its own name, so this is the only check.
-//! A path counts with a `/` at its end, as in the file system's own protocol.
+//! Checks the permissions of operations. The node does the work under its own identity, so this is
+//! the only check. Paths are matched with a trailing `/`, as in the file system's own protocol.
 
 use synod_auth::{Kind, Names};
 use synod_files::{Path, SNAPSHOTS};
@@ -7,7 +7,7 @@ use synod_files::{Path, SNAPSHOTS};
 use crate::{Call, Exception};
 
 impl Call {
-    /// Whatever is no `GET` writes.
+    /// Checks the caller's permission. Every method other than `GET` counts as a write.
     pub(crate) fn permit(&self, method: &str, operation: &str) -> Result<(), Exception> {
         let may = |kind: Kind, path: &Path| {
             let allowed = self.caller.may(kind.on("fs", Names::One(name(path).as_bytes())));

@@ -157,7 +157,7 @@ impl Call {
         empty(self.change(Change::Set(times.into_iter().flatten().collect())).await)
     }
 
-    /// Where the snapshots of this directory are. It allows snapshots if that exists.
+    /// The path of this directory's snapshots. Snapshots are allowed if that path exists.
     async fn snapshots(&self) -> Result<Path, Exception> {
         if !self.client.status(&self.path).await?.is_directory() {
             return Err(Refusal::NotADirectory.into());

@@ -1,4 +1,4 @@
-//! What reads may return. Files are made of cells, and each write puts a new, higher value into one.
+//! The checker of reads. Files consist of cells, and each write puts a new, higher value into one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use synod_namespace::{Answer, InodeId, Namespace, Query};
 use crate::disk::CHUNK_BYTES;
 use crate::world::World;
 
-/// Neither blocks nor chunks are a multiple of it.
+/// Size of a cell. Neither blocks nor chunks are a multiple of it.
 pub(crate) const CELL_BYTES: u32 = 5;
 pub(crate) const CELLS: u32 = CHUNK_BYTES / CELL_BYTES;
 
@@ -33,7 +33,7 @@ pub(crate) struct Judge {
     pub(crate) violation: Option<Violation>,
     pub(crate) busy_clients: u32,
     files: BTreeMap<InodeId, (Kind, Floor)>,
-    /// Where each value has been seen.
+    /// The offset at which each value was seen.
     offsets: BTreeMap<u32, u32>,
     /// Cells of snapshots and of the log, which never change once they have been seen.
     fixed: BTreeMap<(InodeId, u32), u32>,

@@ -1,5 +1,5 @@
-//! All that is outside the master: chunk servers, clients, and a network between them that delays,
-//! reorders and loses. What happens later is a closure.
+//! The master's environment: chunk servers, clients, and a network that delays, reorders and loses
+//! messages. Future events are closures.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(crate) struct World {
     pub(crate) points: Vec<&'static str>,
     numbers: u32,
     timers: BTreeMap<u32, Then<()>>,
-    /// What the master is asked until it answers, and the simulator's calls for it.
+    /// Requests that are retried until the master answers, and the simulator's calls for them.
     asking: BTreeMap<u32, (Call<Query>, Then<Told>)>,
     calls: BTreeMap<u64, NodeId>,
     leader: NodeId,
@@ -82,14 +82,14 @@ impl World {
         self.new_timers.push((timer, time_ms));
     }
 
-    /// Most things take a moment; a few take longer than anybody waits.
+    /// Schedules `then` after a random delay: usually short, sometimes up to 4 s.
     pub(crate) fn soon(&mut self, then: impl FnOnce(&mut Self) + 'static) {
         let most_ms = if self.mishap(20_000) { 4_000 } else { 10 };
         let time_ms = self.dice.below(most_ms);
         self.after(time_ms, then);
     }
 
-    /// Has a chunk server `serve` a request. `then` gets its reply, or `None` when patience runs out.
+    /// Has a chunk server `serve` a request. `then` gets its reply, or `None` after the timeout.
     pub(crate) fn call<T: 'static>(
         &mut self,
         (server, patience_ms): (NodeId, u64),
