@@ -23,7 +23,7 @@ use crate::{BLOCK_BYTES, CHUNK_BYTES, Fault, Mutation, Rules, Stamp, Version};
 pub trait Medium {
     /// The size of a block. Simulations make it small.
     const BLOCK_BYTES: usize = BLOCK_BYTES as usize;
-    /// How many blocks a chunk can have; at least 16.
+    /// Maximum number of blocks in a chunk; at least 16.
     const BLOCKS: usize = (CHUNK_BYTES / BLOCK_BYTES) as usize;
 
     /// Reads into `zeros`. Bytes beyond the end of the file stay zero.

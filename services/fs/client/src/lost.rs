@@ -9,7 +9,8 @@ use synod_engine::NodeId;
 use crate::client::locked;
 use crate::{Client, Error, File, Refusal};
 
-/// Tells the loss of one file from an outage of the file system, for programs that copy whole trees.
+/// Distinguishes the loss of one file from an outage of the file system, for programs that copy
+/// whole trees.
 ///
 /// A read waits for the client's full timeout when all holders of a chunk are down. Only the first
 /// such files cost that time: [`check`](Self::check) fails at once for the others.

@@ -242,7 +242,7 @@ impl Connection {
     }
 }
 
-/// Gives up on `work` after `patience`.
+/// Runs `work` with the timeout `patience`.
 pub async fn within<T>(
     patience: Duration,
     work: impl Future<Output = io::Result<T>>,

@@ -26,9 +26,11 @@
 //! ```
 //!
 //! **Design.** All clones of a clerk share one driver task with one connection. Calls reach the
-//! driver through a bounded channel and are written in batches; each waits for its own reply.
+//! driver through a channel and are written in batches; each waits for its own reply.
 //! Dropping a call's future abandons the call. It may still take effect, and the clerk stays
 //! usable.
+//!
+//! A semaphore bounds the number of pending calls.
 //!
 //! **Exactly once.** Writes use a session, which is opened before the first write. The store caches
 //! the response to each number until the clerk acknowledges it, so a retry gets the original

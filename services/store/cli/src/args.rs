@@ -120,7 +120,7 @@ pub struct TuningArgs {
 }
 
 impl TuningArgs {
-    /// What was typed, with the defaults.
+    /// The tuning from the arguments, with defaults filled in.
     #[must_use]
     pub fn tuning(&self) -> Tuning {
         Tuning::of(self.w, self.r, self.sloppy)

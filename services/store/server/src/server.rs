@@ -44,7 +44,7 @@ pub struct Dormant {
 }
 
 impl Dormant {
-    /// Makes the store move no data until its lifecycle has been told the cluster's state. A node
+    /// Makes the store move no data until its lifecycle has received the cluster's state. A node
     /// that has just started would otherwise give rows back to a draining node.
     #[must_use]
     pub fn awaiting_cluster_state(self) -> Self {
