@@ -29,9 +29,10 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 pub(crate) const ROUTE: &str = "/api/v1/executor";
 const MAX_CONNECTIONS: usize = 4_096;
-/// Events that wait for one executor. With more its stream ends, and it hears what matters when it subscribes again.
+/// Maximum events queued for one executor. Beyond it the stream is closed, and the executor catches
+/// up when it subscribes again.
 const MAX_UNSENT: usize = 4_096;
-/// Beyond so many, messages of its scheduler are dropped.
+/// Queue length above which messages from the scheduler are dropped.
 const MAX_UNSENT_MESSAGES: usize = 64;
 
 pub(crate) struct Api {
@@ -45,7 +46,7 @@ struct Waiting {
     streams: HashMap<u64, mpsc::Sender<Bytes>>,
 }
 
-/// Tells the agent when a stream ends.
+/// An executor's event stream. Notifies the agent when dropped.
 struct Stream(Arc<Api>, Link, mpsc::Receiver<Bytes>);
 
 impl Drop for Stream {
@@ -84,7 +85,7 @@ impl Api {
     }
 
     pub(crate) fn reply(&self, link: Link, result: Result<(), Refusal>) {
-        // Who asked may have gone.
+        // The requester may have disconnected.
         self.waiting().replies.remove(&link.0).map(|it| it.send(result));
     }
 

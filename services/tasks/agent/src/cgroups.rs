@@ -1,7 +1,7 @@
-//! Limits by control groups, of version 1 or 2.
+//! Resource limits through control groups, version 1 or 2.
 //!
-//! The agent makes a group for each container below groups that the operator has made for it. It makes none
-//! elsewhere: those trees belong to whoever manages the machine.
+//! The agent creates a group for each container, below parent groups that the operator has created.
+//! It creates none elsewhere, because those trees belong to the machine's administrator.
 
 use std::fs;
 use std::io;
@@ -14,10 +14,10 @@ use synod_tasks::{ContainerId, Resources};
 const USUAL: [&str; 3] =
     ["/sys/fs/cgroup/synod", "/sys/fs/cgroup/memory/synod", "/sys/fs/cgroup/cpu/synod"];
 const PERIOD_US: u64 = 100_000;
-/// For the built-in executor, which lives beside its tasks.
+/// Extra memory for the built-in executor, which shares the group with its tasks.
 const EXECUTOR_BYTES: u64 = 32 << 20;
 
-/// The groups below which containers get theirs.
+/// The parent groups of the containers' groups.
 #[derive(Debug)]
 pub(crate) struct Cgroups(Vec<Parent>);
 
@@ -66,7 +66,7 @@ impl Cgroups {
         self.0.iter().any(|it| it.has_memory)
     }
 
-    /// What is enforced, for people.
+    /// Describes the enforced limits, for display.
     pub(crate) fn describe(&self) -> String {
         let memory = if self.has_memory() { "mem (cgroup)" } else { "mem of commands (rlimit)" };
         let cpu = if self.0.iter().any(|it| it.has_cpu) { "cpus (cgroup)" } else { "not cpus" };
@@ -113,7 +113,7 @@ impl Cgroups {
         texts.iter().flat_map(|text| text.lines().filter_map(|it| it.parse().ok())).collect()
     }
 
-    /// Whether the kernel has killed a process of it for want of memory.
+    /// Whether the kernel's OOM killer has killed a process of the container.
     pub(crate) fn is_out_of_memory(&self, id: ContainerId) -> bool {
         self.of(id).filter(|(parent, _)| parent.has_memory).any(|(parent, path)| {
             let file = if parent.is_v2 { "memory.events" } else { "memory.oom_control" };
@@ -123,7 +123,7 @@ impl Cgroups {
     }
 
     pub(crate) fn remove(&self, id: ContainerId) {
-        // It may never have been made.
+        // The group may never have been created.
         self.of(id).for_each(|(_, path)| drop(fs::remove_dir(path)));
     }
 }
@@ -134,7 +134,8 @@ mod tests {
 
     use super::*;
 
-    /// Plain directories stand in for the kernel's: this shows which files are written, not what comes of it.
+    /// Plain directories replace the cgroup file system, so this tests which files are written, not
+    /// their effect.
     #[test]
     fn each_version_gets_its_own_files() {
         let root = tempfile::tempdir().unwrap();

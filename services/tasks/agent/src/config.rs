@@ -62,7 +62,7 @@ impl Config {
     /// Reads the settings in `dir`.
     ///
     /// # Errors
-    /// What is wrong with the file, for the operator.
+    /// A message for the operator if the file is unreadable or invalid.
     pub fn read(dir: &Path) -> Result<Self, String> {
         let bounded = |file: File| io::read_to_string(file.take(MAX_FILE_BYTES as u64 + 1));
         let config = match File::open(dir.join(FILE)).and_then(bounded) {
@@ -109,7 +109,7 @@ impl Config {
         Ok(self)
     }
 
-    /// What a node goes by while it is the master.
+    /// The policy that a node applies while it is the master.
     #[must_use]
     pub fn policy(&self) -> Policy {
         self.master
@@ -127,13 +127,13 @@ impl Config {
         DiskReserve::new(FreeSpace::default(), kept_bytes.unwrap_or(RESERVE_BYTES))
     }
 
-    /// What the agent says of itself: what is set, else what the machine has.
+    /// The agent's description: configured values, or else those detected on the machine.
     pub(crate) fn info(&self, seat: &Seat, isolation: &str) -> io::Result<AgentInfo> {
         let memory = fs::read_to_string("/proc/meminfo")?;
         let memory_kib =
             memory.split_whitespace().nth(1).and_then(|it| it.parse::<u64>().ok()).unwrap_or(0);
         let disk_bytes = sandbox::disk_size(&seat.home())?;
-        // As Mesos does, it leaves some to the system.
+        // As in Mesos, some memory and disk are left to the system.
         let spare = |mib: u64, kept: u64| 1_000 * (mib - kept.min(mib / 2));
         let mut scalars = BTreeMap::from([
             ("cpus", 1_000 * std::thread::available_parallelism()?.get() as u64),

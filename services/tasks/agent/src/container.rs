@@ -1,7 +1,8 @@
-//! The life of one container: started or found again, watched, and emptied of all its processes.
+//! The lifecycle of one container: start or recover it, monitor it, and kill all its processes.
 //!
-//! A new process waits for a line on its standard input, and ends if none comes. The agent sends it once the pid is in
-//! a file. So whenever the agent is killed, a container either has that file or has run nothing.
+//! A new process waits for a line on its standard input, and exits if none comes. The agent sends
+//! the line after writing the pid file. Whenever the agent is killed, a container therefore either
+//! has that file or has run nothing.
 
 use std::fs::{self, File};
 use std::io;
@@ -28,14 +29,14 @@ use crate::executor::{RECOVERY, RLIMIT};
 use crate::process::{self, Process};
 use crate::sandbox;
 
-/// What containers inherit of the agent's environment.
+/// Environment variables that containers inherit from the agent.
 const INHERITED: [&str; 6] = ["PATH", "HOME", "USER", "LANG", "TZ", "TMPDIR"];
-/// How often one that is no child is looked at.
+/// Polling interval for a container that is not a child of this process.
 const LOOK: Duration = Duration::from_millis(250);
-/// How often its sandbox is measured.
+/// Interval between measurements of the sandbox.
 const MEASURE: Duration = Duration::from_secs(2);
 
-/// What all containers of an agent share.
+/// State shared by all containers of an agent.
 pub(crate) struct Machine {
     pub(crate) home: PathBuf,
     pub(crate) program: PathBuf,
@@ -45,14 +46,15 @@ pub(crate) struct Machine {
     pub(crate) reserve: DiskReserve,
 }
 
-/// What a container may use; `None` once it is to be destroyed.
+/// The resources that a container may use; `None` once it must be destroyed.
 pub(crate) type Allowance = watch::Receiver<Option<Resources>>;
 
 pub(crate) struct Life {
     pub(crate) machine: Arc<Machine>,
     pub(crate) agent: AgentId,
     pub(crate) container: Arc<Container>,
-    /// The machine was started anew since the container was launched: its pid file may be lost, and it has ended.
+    /// Whether the machine has rebooted since the launch. If so, the container has ended and its
+    /// pid file may be lost.
     pub(crate) is_of_another_boot: bool,
     pub(crate) inputs: mpsc::Sender<Input>,
 }
@@ -83,7 +85,7 @@ impl Life {
         };
         self.machine.cgroups.remove(id);
         sandbox::retire(home, id);
-        // Without a receiver the agent is ending, and its successor finds this out again.
+        // Without a receiver the agent is exiting, and the next agent detects the exit again.
         self.inputs.send(Input::Exited(id, status, cause)).await.ok();
     }
 
@@ -134,7 +136,7 @@ impl Life {
         Ok((process, child))
     }
 
-    /// Until none of its processes is left.
+    /// Monitors the container until none of its processes is left.
     async fn watch(
         &self,
         process: Process,
@@ -186,7 +188,7 @@ impl Life {
         }
     }
 
-    /// Tells the agent when the container has too much; it never returns.
+    /// Notifies the agent when the container exceeds a limit. Never returns.
     async fn measure(&self, allowance: Allowance) {
         let Machine { home, sandbox_bytes, cgroups, reserve, .. } = &*self.machine;
         loop {

@@ -26,18 +26,19 @@ use crate::container::{Life, Machine, out_of_memory};
 use crate::journal::Journal;
 use crate::{Config, Seat, logs, process, sandbox};
 
-/// How long an agent that is stopped waits for its executors. They have their grace, and a second.
+/// Maximum wait of a stopping agent for its executors. They get their grace period plus one second.
 pub(crate) const STOP: Duration = Duration::from_secs(7);
 const TICK: Duration = Duration::from_millis(200);
-/// How often the disk is looked after.
+/// Interval between rounds of disk maintenance.
 const CHORES: Duration = Duration::from_secs(2);
 const MAX_INPUTS: usize = 256;
-/// Messages that wait for the master. With more, the link is broken, and the next registration says it all.
+/// Maximum messages queued for the master. Beyond it the link is closed, and the next registration
+/// carries the full state.
 const MAX_UNSENT: usize = 16_384;
-/// Beyond so many, messages of executors are dropped.
+/// Queue length above which messages from executors are dropped.
 const MAX_UNSENT_MESSAGES: usize = 64;
 
-/// What the link to the master brings. A number is that of the link.
+/// An event on the link to the master, with the link's number.
 enum Arrival {
     Opened(u64, mpsc::Sender<Up>),
     Message(u64, Down),
@@ -51,17 +52,18 @@ struct Driver {
     api: Arc<Api>,
     inputs: mpsc::Sender<Input>,
     link: Option<(u64, mpsc::Sender<Up>)>,
-    /// Why it last left a master; the same is not logged again.
+    /// The reason for the last disconnect, kept so that it is not logged repeatedly.
     complaint: Option<Text>,
     containers: BTreeMap<ContainerId, watch::Sender<Option<Resources>>>,
     is_of_another_boot: bool,
     collecting: Option<JoinHandle<()>>,
 }
 
-/// Is the agent of `seat`, as its [`Supervisor`](crate::Supervisor) has started it, until `stop`.
+/// Runs the agent that its [`Supervisor`](crate::Supervisor) started for `seat`, until `stop`
+/// completes.
 ///
 /// # Errors
-/// If its settings or its directory are of no use, or its disk fails.
+/// If the settings or the directory are unusable, or the disk fails.
 pub async fn serve(seat: Seat, stop: impl Future<Output = ()>) -> io::Result<()> {
     let (config, home) = (Config::read(&seat.dir).map_err(io::Error::other)?, seat.home());
     let listener = std::net::TcpListener::from(io::stdin().as_fd().try_clone_to_owned()?);
@@ -120,17 +122,17 @@ pub async fn serve(seat: Seat, stop: impl Future<Output = ()>) -> io::Result<()>
                 }
             },
         }
-        // All that is at hand shares one sync.
+        // All queued inputs share one sync.
         std::iter::from_fn(|| arrived.try_recv().ok()).try_for_each(|it| driver.arrive(it))?;
         std::iter::from_fn(|| inbox.try_recv().ok()).for_each(|it| driver.step(it));
         driver.flush()?;
     }
-    // Lets the last reports leave; if they do not, they are in the journal.
+    // Gives the last reports time to be sent. Unsent ones are in the journal.
     sleep(Duration::from_millis(20)).await;
     Ok(())
 }
 
-/// Each executor takes some, and the usual limit is 1,024.
+/// Raises the limit of open files. Each executor needs several, and the usual limit is 1,024.
 fn allow_files() -> io::Result<()> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let current = current.map(|it| it.max(8_192).min(maximum.unwrap_or(u64::MAX)));
@@ -138,7 +140,8 @@ fn allow_files() -> io::Result<()> {
 }
 
 impl Driver {
-    /// Looks for the containers of the journal. After a new boot, their ends are recorded before the boot is.
+    /// Recovers the containers in the journal. After a reboot, their exits are recorded before the
+    /// new boot id.
     async fn recover(&mut self, inbox: &mut mpsc::Receiver<Input>) -> io::Result<()> {
         self.flush()?;
         while self.is_of_another_boot
@@ -183,7 +186,7 @@ impl Driver {
         let current = self.link.as_ref().map(|(number, _)| *number);
         match arrival {
             Arrival::Opened(number, sender) => {
-                // What was said for the last link must not go over this one.
+                // Messages for the previous link must not be sent over this one.
                 self.flush()?;
                 self.link = Some((number, sender));
                 self.step(Input::Connected);
@@ -265,7 +268,7 @@ impl Driver {
             self.journal.take_ballast();
         }
         if self.collecting.as_ref().is_none_or(JoinHandle::is_finished) {
-            // Listed here, where no container can begin between the two looks.
+            // Listed here, so that no container can start between the listing and the filter.
             let all = BTreeSet::from_iter(sandbox::list(home));
             let ended: Vec<_> =
                 all.into_iter().filter(|id| !self.containers.contains_key(id)).collect();
@@ -311,7 +314,7 @@ fn joined(first: &[String], others: &[String]) -> Vec<String> {
     first.iter().chain(others.iter().filter(|address| !first.contains(address))).cloned().collect()
 }
 
-/// Makes one link after the other.
+/// Connects to the master, and reconnects whenever the link breaks.
 async fn stay_linked(mut known: KnownMasters, arrivals: mpsc::Sender<Arrival>) {
     let mut failures = 0;
     for number in 0.. {

@@ -1,5 +1,5 @@
-//! The first process of each container. It becomes the executor of a framework, or is the built-in one, which runs
-//! commands and speaks the same API as any other.
+//! The first process of each container. It either executes a framework's executor or acts as the
+//! built-in executor, which runs commands and uses the same API as any other.
 
 mod health;
 mod task;
@@ -25,19 +25,19 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::api::ROUTE;
 
-/// An executor that finds no agent for so long ends its tasks.
+/// An executor that cannot reach its agent for this time ends its tasks.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(900);
-/// In its environment, if it must limit memory itself.
+/// Environment variable that is set if the executor must limit memory itself.
 pub(crate) const RLIMIT: &str = "SYNOD_LIMIT_MEMORY";
 const AGAIN: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Waits for the agent's word, and does what it says.
+/// Waits for the agent's start line on standard input, then runs the executor that it specifies.
 ///
 /// # Errors
-/// If no word comes, or the framework's executor cannot be started.
+/// If no line arrives, or the framework's executor cannot be started.
 pub async fn execute() -> io::Result<()> {
-    // By its session the agent finds all its processes.
+    // The agent finds all processes of the container by their session.
     rustix::process::setsid()?;
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;
@@ -81,7 +81,7 @@ impl Running {
 
 struct Executor {
     port: u16,
-    /// Of its framework, and its own.
+    /// The framework id and the executor id.
     ids: (Value, Value),
     sandbox: PathBuf,
     tasks: BTreeMap<TaskId, Running>,
@@ -100,7 +100,7 @@ impl Executor {
         {
             match self.subscribe().await {
                 Ok(answer) if answer.status() == StatusCode::OK => {
-                    // However it ends, the next subscription says what is not acknowledged.
+                    // Errors are ignored: the next subscription carries everything unacknowledged.
                     self.listen(Events::of(answer), &mut changed).await.ok();
                     heard = Instant::now();
                 }
@@ -144,7 +144,8 @@ impl Executor {
         let carried: Vec<_> = self.unacknowledged_updates.iter().map(|(_, it)| it.uuid).collect();
         let again = Instant::now() + 5 * AGAIN;
         while !(self.is_ending && self.tasks.is_empty() && self.unacknowledged_updates.is_empty()) {
-            // What the subscription carried may have been refused: it goes again, and nothing overtakes it.
+            // Updates in the subscription may have been refused. They are sent again before any
+            // newer one.
             let is_behind =
                 self.unacknowledged_updates.iter().any(|(_, it)| carried.contains(&it.uuid));
             tokio::select! {
@@ -153,7 +154,8 @@ impl Executor {
                 Some((task, status)) = changed.recv(), if !is_behind => {
                     let update = self.note(task, status);
                     if !self.call("UPDATE", json!({ "status": update })).await?.status().is_success() {
-                        // The agent has no room for it yet. It goes along with the next subscription.
+                        // The agent has no room for the update yet. The next subscription carries
+                        // it.
                         sleep(AGAIN).await;
                         return Ok(());
                     }
@@ -206,7 +208,7 @@ impl Executor {
         }
     }
 
-    /// Makes an update of a change.
+    /// Turns a status change into an update, and keeps it until it is acknowledged.
     fn note(&mut self, task: TaskId, mut status: Status) -> Value {
         if status.state.is_terminal() {
             if status.state != State::Finished {
@@ -214,7 +216,7 @@ impl Executor {
             }
             self.tasks.remove(&task);
         }
-        // Of a health that flaps while nobody listens, the latest is enough.
+        // If the health flaps while the agent is down, only the latest change is needed.
         if self.unacknowledged_updates.iter().filter(|(it, _)| *it == task).count() >= 8 {
             let newest = self.unacknowledged_updates.iter().rposition(|(it, _)| *it == task);
             self.unacknowledged_updates.remove(newest.expect("there are eight"));
@@ -255,7 +257,7 @@ mod tests {
             stream.readable().await.unwrap();
             stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
             for _ in 0..3_000 {
-                // It may have hung up just now.
+                // The executor may just have disconnected.
                 stream.write_all(&record(&json!({ "type": "MESSAGE" }))).await.ok();
                 sleep(Duration::from_millis(10)).await;
             }

@@ -1,6 +1,8 @@
-//! The agent's journal: one file of checksummed frames, a batch of records in each, rewritten when it has grown.
+//! The agent's journal: one file of checksummed frames, each with a batch of records. The file is
+//! rewritten when it has grown.
 //!
-//! It holds kilobytes and has one writer, so the segments and groups of a node's log would be too much for it.
+//! The journal holds kilobytes and has one writer, so it does not need the segments and groups of a
+//! node's log.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -11,9 +13,10 @@ use std::time::Duration;
 use synod_codec::{decode, encode, frame};
 use synod_tasks::agent::Record;
 
-/// It is rewritten once it is so much longer than twice what it was then.
+/// The journal is rewritten when it exceeds twice its size after the last rewrite by this amount.
 const SLACK_BYTES: u64 = 1 << 20;
-/// Taken from the disk while there is room, and given back when there is none: then the ends of tasks can be written.
+/// Size of a file that reserves disk space. It is deleted when the disk is full, so that task exits
+/// can still be recorded.
 const BALLAST_BYTES: usize = 2 << 20;
 
 pub(crate) struct Journal {
@@ -25,7 +28,7 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// Opens it, once the last agent has let go, and reads it.
+    /// Opens and reads the journal, after the previous agent has released its lock.
     pub(crate) fn open(home: &Path) -> io::Result<(Self, Vec<Record>)> {
         let lock = File::create(home.join("journal.lock"))?;
         lock.lock()?;
@@ -46,7 +49,7 @@ impl Journal {
         }
         let length = length as u64;
         file.set_len(length)?;
-        // What is read counts as durable from here on.
+        // The records that were read count as durable from here on.
         file.sync_all()?;
         File::open(home)?.sync_all()?;
         let journal =
@@ -55,7 +58,7 @@ impl Journal {
         Ok((journal, records))
     }
 
-    /// To be called when the disk has room.
+    /// Creates the file that reserves disk space. Call this when the disk has room.
     pub(crate) fn take_ballast(&self) {
         let path = self.home.join("ballast");
         if !path.exists() && fs::write(&path, vec![1; BALLAST_BYTES]).is_err() {
@@ -63,7 +66,7 @@ impl Journal {
         }
     }
 
-    /// Makes `records` durable. While the disk is full it waits, and nobody hears of them.
+    /// Makes `records` durable. Blocks while the disk is full, which also holds back their effects.
     pub(crate) fn append(
         &mut self,
         records: &[Record],
@@ -140,7 +143,7 @@ mod tests {
         Agent::new(Sound, info.into(), records, seed, 0)
     }
 
-    /// Starts an agent on this journal; its id.
+    /// Starts an agent on this journal and returns its id.
     fn start(home: &Path, seed: u64, rewrite_at: u64) -> io::Result<String> {
         let (mut journal, records) = Journal::open(home)?;
         let mut agent = agent(records, seed);

@@ -1,5 +1,5 @@
-//! The agent of the cluster manager on a Linux machine. [`synod_tasks::agent`] decides; here are its processes, files
-//! and sockets.
+//! The agent of the cluster manager on a Linux machine. [`synod_tasks::agent`] makes the decisions;
+//! this crate has the processes, files and sockets.
 //!
 //! ```text
 //!  node, or `synod tasks agent`     supervise: keeps the executors' port, and starts the agent again
@@ -9,16 +9,16 @@
 //!        └─ tasks
 //! ```
 //!
-//! The two inner processes are this program again, with the hidden commands `tasks agent-process` and
-//! `tasks executor`. What an agent has on disk is below one directory:
+//! The two inner processes run this same program, with the hidden commands `tasks agent-process`
+//! and `tasks executor`. An agent keeps all its files below one directory:
 //!
-//! | there | what |
+//! | path | contents |
 //! |---|---|
-//! | `journal` | its id, tasks and updates; synced before anybody hears of them |
+//! | `journal` | the agent's id, tasks and updates; synced before they are reported |
 //! | `masters` | the HTTP addresses of the members, as the last master reported them |
-//! | `port` | where its executors look for it |
-//! | `pids/ID` | the process of a container, written before that may run |
-//! | `sandboxes/ID/` | where a container runs, with `stdout` and `stderr` |
+//! | `port` | the port on which executors reach the agent |
+//! | `pids/ID` | the process of a container, written before the container may run |
+//! | `sandboxes/ID/` | a container's working directory, with `stdout` and `stderr` |
 
 mod api;
 mod cgroups;

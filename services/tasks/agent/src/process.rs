@@ -5,7 +5,7 @@ use std::fs;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 
-/// One process. Its number may be given to another, but not with the same time of start in the same boot.
+/// Identifies a process. A pid may be reused, but not with the same start time in the same boot.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Process {
     pub(crate) pid: i32,
@@ -13,7 +13,7 @@ pub(crate) struct Process {
     boot: String,
 }
 
-/// What `/proc/PID/stat` says of one that has not ended.
+/// Fields of `/proc/PID/stat` for a live process.
 struct Stat {
     session: i32,
     start_ticks: u64,
@@ -22,9 +22,9 @@ struct Stat {
 fn stat(pid: i32) -> Option<Stat> {
     let text = fs::read(format!("/proc/{pid}/stat")).ok()?;
     let text = String::from_utf8_lossy(&text);
-    // The name before these is in brackets, and may hold anything.
+    // The process name before these fields is in parentheses and may contain any character.
     let fields: Vec<_> = text.rsplit_once(") ")?.1.split(' ').collect();
-    // One whose first thread has ended is a zombie too, while the others go on.
+    // A process also shows as a zombie when only its first thread has exited.
     let has_ended = matches!(*fields.first()?, "Z" | "X") && *fields.get(17)? == "1";
     let stat =
         Stat { session: fields.get(3)?.parse().ok()?, start_ticks: fields.get(19)?.parse().ok()? };
@@ -36,7 +36,7 @@ pub(crate) fn boot() -> String {
 }
 
 pub(crate) fn signal(pid: i32, signal: Signal) {
-    // It may have ended just now.
+    // The process may just have exited.
     Pid::from_raw(pid).map(|pid| kill_process(pid, signal));
 }
 
@@ -49,13 +49,14 @@ impl Process {
         self.boot == boot()
     }
 
-    /// Within this boot.
+    /// Whether the process still runs. Valid only for a process of this boot.
     pub(crate) fn is_alive(&self) -> bool {
         stat(self.pid).is_some_and(|it| it.start_ticks == self.start_ticks)
     }
 
-    /// It, and all in the session that it began. If nobody saw it end, the session's number may have been used again
-    /// since: then only those count that have `mark` in their environment.
+    /// The pids of this process and its session. If its exit was not observed, the session id may
+    /// have been reused. Pass `mark` then, to count only processes with that entry in their
+    /// environment.
     pub(crate) fn session(&self, mark: Option<&str>) -> Vec<i32> {
         let pids = fs::read_dir("/proc").into_iter().flatten().flatten();
         let pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());

@@ -1,4 +1,4 @@
-//! Sandboxes: how large they are, and when they go. Every call here may take long.
+//! Measuring and removing sandboxes. Every function here may block for a long time.
 
 use std::fs::{self, File};
 use std::io;
@@ -12,7 +12,7 @@ use synod_tasks::ContainerId;
 use crate::logs;
 use crate::process::Process;
 
-/// The sandbox of a container that has ended stays so long, if it is among so many.
+/// Maximum age and number of the retained sandboxes of ended containers.
 const KEPT: (Duration, usize) = (Duration::from_secs(86_400), 500);
 /// The end of each log that a running container keeps while the disk is full.
 const FULL_DISK_LOG_BYTES: u64 = 1 << 20;
@@ -21,7 +21,8 @@ pub(crate) fn path(home: &Path, id: ContainerId) -> PathBuf {
     home.join("sandboxes").join(id.to_string())
 }
 
-/// Where the process of a container is noted. It goes with the sandbox, long after the journal has the end.
+/// The path of a container's pid file. It is removed with the sandbox, long after the journal has
+/// recorded the exit.
 pub(crate) fn pid_file(home: &Path, id: ContainerId) -> PathBuf {
     home.join("pids").join(id.to_string())
 }
@@ -66,9 +67,9 @@ pub(crate) fn fit(sandbox: &Path, max_bytes: u64, is_disk_full: bool) -> bool {
     true
 }
 
-/// Notes that a container has ended: its sandbox is kept from now on.
+/// Marks a container as ended, which starts the retention period of its sandbox.
 pub(crate) fn retire(home: &Path, id: ContainerId) {
-    // One that was never made needs no keeping.
+    // The sandbox may never have been created.
     File::open(path(home, id)).and_then(|it| it.set_modified(std::time::SystemTime::now())).ok();
 }
 
@@ -97,7 +98,7 @@ pub(crate) fn collect(home: &Path, ended: &[ContainerId], reserve: &DiskReserve)
     }
 }
 
-/// A task may leave folders that nobody may write. Links are not followed.
+/// Makes all folders writable, because a task may leave read-only ones. Links are not followed.
 fn unlock(sandbox: PathBuf) {
     let mut folders = vec![sandbox];
     while let Some(folder) = folders.pop() {

@@ -27,14 +27,14 @@ const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// An agent that ends sooner has failed to start.
 const SHORT_RUN: Duration = Duration::from_secs(1);
 
-/// Where an agent is, and whom it serves.
+/// The location of an agent and the cluster that it serves.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Seat {
-    /// It has `tasks.toml`; the agent keeps its own in `agent` below it.
+    /// The directory with `tasks.toml`. The agent's own files are in its subdirectory `agent`.
     pub dir: PathBuf,
-    /// Where nodes serve HTTP.
+    /// The HTTP addresses of the nodes.
     pub masters: Vec<String>,
-    /// The node that runs it, if one does.
+    /// The node that runs the agent, if any.
     pub node: Option<u64>,
     /// That node's host.
     pub host: Option<String>,
@@ -63,7 +63,7 @@ pub(crate) fn home(dir: &Path) -> PathBuf {
     dir.join("agent")
 }
 
-/// Why an agent stops. `keep_tasks` overrides the effect on its tasks.
+/// The reason for stopping an agent. `keep_tasks` overrides the effect on its tasks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Stop {
@@ -92,7 +92,7 @@ impl Failures {
     }
 }
 
-/// An agent's directory and port, taken.
+/// Holds an agent's directory and port, and runs its process.
 pub struct Supervisor {
     seat: Seat,
     program: PathBuf,
@@ -101,10 +101,10 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    /// Takes them.
+    /// Locks the agent's directory and binds its port.
     ///
     /// # Errors
-    /// If the directory cannot be used, or another agent has it.
+    /// If the directory cannot be used, or another agent has locked it.
     pub async fn take(mut seat: Seat) -> io::Result<Self> {
         if !cfg!(target_os = "linux") {
             return Err(io::Error::other("an agent needs Linux"));
@@ -120,8 +120,8 @@ impl Supervisor {
         Ok(Self { seat, program: std::env::current_exe()?, listener, _lock: lock })
     }
 
-    /// Runs the agent, and again whenever it dies, until `stop`; then waits for it to end. It dies with the thread
-    /// that polls this.
+    /// Runs the agent and restarts it whenever it dies, until `stop` completes; then waits for it
+    /// to exit. The agent dies with the thread that polls this future.
     pub async fn run(self, stop: impl Future<Output = ()>) {
         let stop = async {
             stop.await;
@@ -165,7 +165,7 @@ impl Supervisor {
     }
 
     fn start(&self) -> io::Result<Child> {
-        // It writes into the same log.
+        // The agent writes to the same log, so it uses the same format.
         let is_json = std::env::args_os().any(|word| word == "json" || word == "--log-format=json");
         Command::new(&self.program)
             .args(is_json.then_some("--log-format=json"))
@@ -174,7 +174,7 @@ impl Supervisor {
             .envs(Connector::current().environment())
             .stdin(OwnedFd::from(self.listener.try_clone()?))
             .stdout(Stdio::null())
-            // Ctrl-C is for the supervisor; it passes on what it means.
+            // Only the supervisor receives Ctrl-C, and it then stops the agent.
             .process_group(0)
             .spawn()
     }
@@ -209,7 +209,7 @@ async fn terminate(mut child: Child) {
     }
 }
 
-/// Listens where executors of an earlier life look, if there was one.
+/// Listens on the port of the previous run, if any, because surviving executors connect there.
 async fn listen(file: &Path) -> io::Result<TcpListener> {
     if let Some(port) = fs::read_to_string(file).ok().and_then(|it| it.parse::<u16>().ok()) {
         // The last agent dies a moment after its supervisor.
@@ -224,7 +224,8 @@ async fn listen(file: &Path) -> io::Result<TcpListener> {
             "the agent's port is taken; executors that look for it there will be ended"
         );
     }
-    // Above those that Linux gives to outgoing connections, one of which might else take it while no agent runs.
+    // Uses a port above Linux's ephemeral range, so that no outgoing connection takes it while the
+    // agent is down.
     let bind = |_| TcpListener::bind(("127.0.0.1", 61_000 + (random() % 4_500) as u16)).ok();
     let listener =
         (0..100).find_map(bind).ok_or_else(|| io::Error::other("no port from 61000 on is free"))?;

@@ -1,4 +1,4 @@
-//! Waiting for an app: until it is as it was asked for, or until it has ended.
+//! Waiting for an app to reach its requested state, or to end.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -15,15 +15,15 @@ use tokio::time::{Instant, sleep};
 use crate::master::{Answer, Master};
 use crate::show::{self, list, text};
 
-/// After so long without a task, people are told why.
+/// Time without a task after which the reason is printed.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(2);
 
-/// The next look comes soon at first, since most tasks start at once.
+/// Sleeps between polls, briefly at first, since most tasks start at once.
 async fn pause(begin: Instant) {
     sleep((begin.elapsed() / 8).clamp(Duration::from_millis(2), Duration::from_millis(300))).await;
 }
 
-/// The latest task of each instance of an app; or all tasks of something else.
+/// The latest task of each instance of an app, or all tasks if the overview has no app.
 fn latest(overview: &Value) -> Vec<&Value> {
     let is_app = !list(&overview["apps"]).is_empty();
     list(&overview["tasks"]).iter().filter(|it| !is_app || it["is_latest"] == true).collect()
@@ -104,7 +104,7 @@ pub(crate) async fn wait(master: &mut Master, name: &str, json: bool) -> Result<
     }
 }
 
-/// Prints what tasks have printed, each stream to its like; returns how they were at last.
+/// Copies the tasks' stdout and stderr to the matching streams. Returns the last overview.
 pub(crate) async fn logs(master: &mut Master, name: &str, follow: bool) -> Result<Value> {
     let (begin, mut offsets, mut last, mut is_explained) =
         (Instant::now(), BTreeMap::new(), String::new(), false);
@@ -139,7 +139,7 @@ pub(crate) async fn logs(master: &mut Master, name: &str, follow: bool) -> Resul
     }
 }
 
-/// The next piece of a log, if there is one. If there will be no later look, an agent is waited for that may only be
+/// The next piece of a log, if any. On the last poll, waits for the agent, which may only be
 /// registering with a new master.
 async fn piece(
     master: &mut Master,
@@ -179,7 +179,7 @@ async fn piece(
 }
 
 fn print(file: &str, bytes: &[u8]) {
-    // As with any note, whether standard error takes it changes nothing.
+    // Errors in writing to standard error are ignored.
     match file {
         "stdout" => write_raw(&shown(bytes)),
         _ => drop(std::io::stderr().write_all(&shown(bytes))),

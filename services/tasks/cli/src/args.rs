@@ -1,4 +1,4 @@
-//! What can be typed after `synod tasks`.
+//! The command-line arguments of `synod tasks`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use synod_tasks_client::random;
 use synod_tasks_client::write::{nanoseconds, sparse};
 
-/// What follows `synod tasks`.
+/// The arguments of `synod tasks`.
 #[derive(Args, Debug)]
 pub struct TasksArgs {
     /// A cluster.toml, or HTTP addresses `host:port,host:port`; else the cluster of the running `synod up`
@@ -154,7 +154,7 @@ impl Run {
         let policy = json!({ "grace_period": nanoseconds(self.grace.as_millis().try_into().unwrap_or(u64::MAX)) });
         json!({
             "name": self.name,
-            // What a double holds exactly.
+            // 52 bits, which a JSON double holds exactly.
             "request": random() >> 12,
             "role": self.role,
             "resources": sparse(json!({ "cpus": self.cpus, "mem": self.mem, "disk": self.disk })),

@@ -1,7 +1,7 @@
 //! `synod tasks`: the commands of the cluster manager.
 //!
-//! `args` says what can be typed, `master` asks, `apps` starts and stops and follows, `show` prints. The processes of
-//! an agent begin here too.
+//! `args` defines the arguments, `master` sends requests, `apps` waits for apps and follows their
+//! logs, and `show` prints. The entry points of an agent's processes are here too.
 
 mod apps;
 mod args;
@@ -25,13 +25,14 @@ pub use args::TasksArgs;
 use master::Master;
 pub use synod_agent::end_tasks;
 
-/// Does what was typed.
+/// Runs the command.
 pub fn run(args: TasksArgs, log_format: LogFormat) -> Result<Exit> {
     let json = args.json;
     block_on(dispatch(args, log_format)).map_err(|failure| failure.in_json(json))
 }
 
-/// Is the first process of a container. Each task starts with this, so it is called before the command line is parsed.
+/// Runs the first process of a container. Every task starts here, so this is called before the
+/// command line is parsed.
 #[must_use]
 pub fn execute() -> ExitCode {
     let done = block_on(async {
@@ -81,7 +82,7 @@ async fn dispatch(
     }
 }
 
-/// Where the nodes serve HTTP.
+/// The HTTP addresses of the nodes.
 fn addresses(cluster: Option<String>) -> Result<Vec<String>> {
     let target = ClusterArgs { cluster, timeout_ms: None, json: false }.target()?;
     Ok(target

@@ -1,4 +1,4 @@
-//! Requests to the master, repeated while it changes. None of them does harm if it arrives twice.
+//! Requests to the master, retried during a failover. All of them are idempotent.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ pub(crate) struct Master {
     pub(crate) patience: Duration,
 }
 
-/// An answer that says yes.
+/// A successful response.
 pub(crate) struct Answer {
     pub(crate) bytes: Vec<u8>,
-    /// Of a log: where its next piece begins.
+    /// For a log, the offset of the next piece.
     pub(crate) next: Option<u64>,
 }
 

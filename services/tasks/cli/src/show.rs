@@ -1,4 +1,4 @@
-//! Tables for people, and the same as JSON.
+//! Output as tables or as JSON.
 
 use serde_json::Value;
 use synod_cli::exit::{Exit, Result};
@@ -11,7 +11,8 @@ pub(crate) fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// A value in a cell. Frameworks and tasks choose these words, and a terminal must not obey them.
+/// Formats a table cell. Control characters are replaced, because frameworks and tasks choose the
+/// text.
 pub(crate) fn text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),

@@ -1,6 +1,7 @@
-//! Agents that run nothing and say that they do, on real links: `crowd AGENTS FRAMEWORKS TASKS ADDRESS…`.
+//! Fake agents that report running tasks over real links: `crowd AGENTS FRAMEWORKS TASKS ADDRESS…`.
 //!
-//! Whenever all of them have registered, it prints when the last did. `benches/tasks/run` kills masters under it.
+//! Whenever all have registered, the program prints the time of the last registration.
+//! `benches/tasks/run` kills masters meanwhile.
 
 use std::io;
 use std::sync::Arc;
@@ -54,7 +55,7 @@ fn registration(agent: u64, frameworks: u64, tasks: u64) -> Registration {
     }
 }
 
-/// One link, until it breaks.
+/// Serves one link until it breaks.
 async fn attend(
     masters: &mut Masters,
     registration: &mut Arc<Registration>,

@@ -1,4 +1,5 @@
-//! What a `TaskInfo` says of its program. The master reads it to refuse it early, the executor to run it.
+//! The program that a `TaskInfo` describes. The master parses it to reject invalid tasks early, and
+//! the executor to run it.
 
 use std::os::unix::process::CommandExt;
 use std::time::Duration;
@@ -12,12 +13,12 @@ pub struct Command {
     pub program: String,
     /// All arguments, with the program's own name.
     pub arguments: Vec<String>,
-    /// Variables besides those that it inherits.
+    /// Environment variables in addition to the inherited ones.
     pub environment: Vec<(String, String)>,
 }
 
 impl Command {
-    /// Reads one.
+    /// Parses a `CommandInfo`.
     pub fn read(info: Field<'_>) -> Result<Self> {
         let value = info.object()?.at("value").text()?.to_owned();
         if !info.at("uris").each(Ok)?.is_empty() {
@@ -35,7 +36,7 @@ impl Command {
         Ok(Self { program, arguments, environment })
     }
 
-    /// A process that runs it.
+    /// Builds a process that runs the command.
     #[must_use]
     pub fn process(&self) -> std::process::Command {
         let mut process = std::process::Command::new(&self.program);
@@ -47,31 +48,31 @@ impl Command {
     }
 }
 
-/// How a task is asked whether it is healthy. Without a port, it is the task's first.
+/// The method of a health check. The port defaults to the task's first port.
 #[derive(Clone, Debug)]
 pub enum Probe {
-    /// It is if this ends with 0.
+    /// Passes if the command exits with 0.
     Command(Command),
-    /// It is if this path answers 200 to 399.
+    /// Passes if the path responds with a status from 200 to 399.
     Http(Option<u16>, String),
-    /// It is if it takes a connection.
+    /// Passes if the port accepts a connection.
     Tcp(Option<u16>),
 }
 
 /// A `HealthCheck`.
 #[derive(Clone, Debug)]
 pub struct HealthCheck {
-    /// How.
+    /// The method of the check.
     pub probe: Probe,
-    /// Until the first.
+    /// Delay before the first check.
     pub delay: Duration,
-    /// Between two.
+    /// Interval between checks.
     pub interval: Duration,
-    /// For one.
+    /// Timeout of one check.
     pub timeout: Duration,
-    /// From the start, failures do not count for so long, unless one has passed.
+    /// Time after the start during which failures are ignored, unless a check has already passed.
     pub grace: Duration,
-    /// After so many failures in a row the task is killed; never if it is 0.
+    /// Number of consecutive failures after which the task is killed; 0 means never.
     pub failures: u32,
 }
 
@@ -114,11 +115,11 @@ impl HealthCheck {
 /// A task of the built-in executor.
 #[derive(Clone, Debug)]
 pub struct Launchable {
-    /// What it runs.
+    /// The command to run.
     pub command: Command,
-    /// How it is watched.
+    /// The health check, if any.
     pub health: Option<HealthCheck>,
-    /// From TERM to KILL, if it says.
+    /// Time from TERM to KILL, if the task specifies it.
     pub grace_ms: Option<u64>,
 }
 

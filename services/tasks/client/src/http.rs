@@ -17,25 +17,26 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// Longer than a node holds a request while a master is elected.
+/// Request timeout. Longer than a node holds a request during the election of a master.
 const PATIENCE: Duration = Duration::from_secs(5);
 const MAX_ANSWER_BYTES: usize = 256 << 20;
 
 /// An answer whose body is still to be read.
 pub type Response = hyper::Response<Incoming>;
 
-/// What is asked of a path.
+/// The kind of request.
 #[derive(Clone, Copy)]
 pub enum Ask<'a> {
     /// `GET`.
     Get,
-    /// `POST` this.
+    /// `POST` with this JSON body.
     Post(&'a Value),
-    /// Speak this protocol from here on.
+    /// Upgrades the connection to this protocol.
     Upgrade(&'static str),
 }
 
-/// Asks the node at `address`. All that goes from one machine to another goes through here.
+/// Sends a request to the node at `address`. All traffic between machines goes through this
+/// function.
 async fn ask_node(address: &str, path: &str, ask: Ask<'_>) -> io::Result<Response> {
     let connector = Connector::current();
     let mut request = Request::builder().uri(path).header(HOST, address);
@@ -45,10 +46,10 @@ async fn ask_node(address: &str, path: &str, ask: Ask<'_>) -> io::Result<Respons
     exchange(connector.connect(address).await?, request, ask).await
 }
 
-/// Asks a process of this machine: an agent, or a task about its health.
+/// Sends a request to a local process: an agent, or a task for a health check.
 ///
 /// # Errors
-/// If no answer comes.
+/// If no response arrives.
 pub async fn ask_local(port: u16, path: &str, ask: Ask<'_>) -> io::Result<Response> {
     let stream = TcpStream::connect(("127.0.0.1", port)).await?;
     stream.set_nodelay(true)?;
@@ -75,7 +76,7 @@ async fn exchange(
     let request = request.body(Full::new(Bytes::from(body))).map_err(io::Error::other)?;
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    // It ends with the answer, or when nobody waits for that any more.
+    // The connection ends with the response, or when the request is dropped.
     tokio::spawn(connection.with_upgrades());
     sender.send_request(request).await.map_err(io::Error::other)
 }
@@ -104,10 +105,11 @@ impl Masters {
         Self { addresses, next: 0, leader: None }
     }
 
-    /// Asks the master: who answered last, else each node in turn and whom it names. What is asked may arrive twice.
+    /// Sends a request to the master. Tries the node that last responded, then each node in turn,
+    /// following redirects. The request may arrive twice.
     ///
     /// # Errors
-    /// Why the last node did not answer.
+    /// The failure of the last node that was tried.
     pub async fn ask(&mut self, path: &str, ask: Ask<'_>) -> io::Result<Response> {
         let mut failure = io::Error::other("no node has an HTTP address");
         for _ in 0..=2 * self.addresses.len() {
@@ -133,7 +135,7 @@ impl Masters {
         Err(failure)
     }
 
-    /// Turns to another node: the one that answered last is not to be relied on.
+    /// Forgets the node that last responded, so that the next request tries another.
     pub fn forget_leader(&mut self) {
         self.leader = None;
     }

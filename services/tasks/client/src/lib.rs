@@ -1,12 +1,12 @@
-//! How the parts of synod's cluster manager talk to each other.
+//! Communication between the parts of synod's cluster manager.
 //!
-//! | module | what it has |
+//! | module | contents |
 //! |---|---|
 //! | [`http`] | requests, and finding the master among the nodes |
 //! | [`link`] | the connection between an agent and the master |
-//! | [`recordio`] | the streams of events of Mesos |
-//! | [`read`], [`mod@write`] | the JSON of Mesos v1, from and to the words of [`synod_tasks`] |
-//! | [`command`] | what that JSON says of programs and their health checks |
+//! | [`recordio`] | the event streams of Mesos |
+//! | [`read`], [`mod@write`] | conversion between Mesos v1 JSON and the types of [`synod_tasks`] |
+//! | [`command`] | the programs and health checks in that JSON |
 
 pub mod command;
 pub mod http;
@@ -19,7 +19,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
 use std::time::{Instant, UNIX_EPOCH};
 
-/// 64 bits that nobody else draws.
+/// Returns 64 random bits.
 #[must_use]
 pub fn random() -> u64 {
     RandomState::new().hash_one(Instant::now())

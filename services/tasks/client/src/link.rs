@@ -16,51 +16,51 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
 
 use crate::http::{Ask, Masters};
 
-/// Where agents connect.
+/// The path to which agents connect.
 pub const ROUTE: &str = "/tasks/link";
-/// What they upgrade to; it changes with the messages.
+/// The name of the upgraded protocol. It changes when the messages change.
 pub const PROTOCOL: &str = "synod-tasks/1";
 /// The query of an agent that understands [`Down::Masters`]. Older masters ignore it.
 pub const FOLLOWS_MASTERS: &str = "follows=masters";
 const MAX_FRAME_BYTES: usize = 32 << 20;
 
-/// From the agent.
+/// A frame from the agent.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Up {
-    /// For the master.
+    /// A message for the master.
     Message(ToMaster),
     /// The answer to the [`Down::Read`] of this number.
     Piece(u64, Result<Piece, String>),
 }
 
-/// To the agent.
+/// A frame to the agent.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Down {
-    /// From the master.
+    /// A message from the master.
     Message(ToAgent),
-    /// Somebody reads a log.
+    /// A numbered request to read a log.
     Read(u64, Read),
     /// The HTTP addresses of the members, that of the sender last. Sent only after [`FOLLOWS_MASTERS`].
     Masters(Vec<String>),
 }
 
-/// Which part of which log.
+/// A request for part of a log.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Read {
-    /// Whose.
+    /// The container whose log is read.
     pub container: ContainerId,
-    /// Else standard output.
+    /// Whether to read standard error instead of standard output.
     pub is_stderr: bool,
-    /// From where on; counted from the end if it is negative.
+    /// The byte offset to start at. A negative one counts from the end.
     pub offset: i64,
 }
 
 /// A part of a log. It is empty at the end.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Piece {
-    /// Where the next begins.
+    /// The offset of the next piece.
     pub next: u64,
-    /// What was printed.
+    /// The log's contents.
     pub bytes: Vec<u8>,
 }
 
@@ -83,7 +83,7 @@ pub fn halves(upgraded: Upgraded) -> (Reader, Writer) {
 /// If none is found, or it does not take agents.
 pub async fn connect(masters: &mut Masters) -> io::Result<(Reader, Writer)> {
     let answer = masters.ask(&format!("{ROUTE}?{FOLLOWS_MASTERS}"), Ask::Upgrade(PROTOCOL)).await?;
-    // Whatever ends this link, that node is the last to be trusted next time.
+    // When this link ends, the next attempt should try other nodes first.
     masters.forget_leader();
     if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Err(io::Error::other(format!("a node answers {} to {ROUTE}", answer.status())));
@@ -91,7 +91,8 @@ pub async fn connect(masters: &mut Masters) -> io::Result<(Reader, Writer)> {
     Ok(halves(hyper::upgrade::on(answer).await.map_err(io::Error::other)?))
 }
 
-/// How long to wait after so many links in a row that failed or were short. It is random, so that a crowd spreads out.
+/// The backoff after `failures` consecutive failed or short links. It is random, so that agents do
+/// not reconnect all at once.
 #[must_use]
 pub fn pause(failures: u32) -> Duration {
     Duration::from_millis(crate::random() % (50 << failures.min(4)))
@@ -124,7 +125,7 @@ impl Writer {
         self.1.len() < 64 << 10
     }
 
-    /// Sends them.
+    /// Sends the buffered messages.
     ///
     /// # Errors
     /// If the link has ended.

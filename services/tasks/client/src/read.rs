@@ -1,4 +1,4 @@
-//! From the JSON of Mesos v1. Keys that are not known are passed over, as Mesos does; an error names the key.
+//! Parsing of Mesos v1 JSON. Unknown keys are ignored, as in Mesos. Errors name the key.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,17 +14,17 @@ use synod_tasks::{
 use crate::command::{Command, Launchable};
 use crate::write::STATES;
 
-/// What is wrong with a request.
+/// A result whose error describes what is wrong with a request.
 pub type Result<T> = std::result::Result<T, String>;
 
-/// A `FrameworkInfo` or an `ExecutorInfo`.
+/// Maximum size of a `FrameworkInfo` or an `ExecutorInfo`.
 const MAX_INFO_BYTES: usize = 64 << 10;
-/// A `TaskInfo` or a `TaskStatus`.
+/// Maximum size of a `TaskInfo` or a `TaskStatus`.
 const MAX_TASK_BYTES: usize = 512 << 10;
 const MAX_MESSAGE_BYTES: usize = 1 << 10;
-/// Resources in one list, and roles of one framework.
+/// Maximum resources in one list, and maximum roles of one framework.
 const MAX_ENTRIES: usize = 64;
-/// For a framework that names no `failover_timeout`. In Mesos it is 0, which ends all tasks with the first broken
+/// The default `failover_timeout`. In Mesos it is 0, which ends all tasks at the first broken
 /// connection.
 const FAILOVER_MS: u64 = 600_000;
 
@@ -33,7 +33,7 @@ const FAILOVER_MS: u64 = 600_000;
 pub struct Field<'a>(pub &'a str, pub &'a Value);
 
 impl<'a> Field<'a> {
-    /// One of its own.
+    /// The child field at `key`.
     #[must_use]
     pub fn at(self, key: &'a str) -> Self {
         Self(key, &self.1[key])
@@ -45,7 +45,7 @@ impl<'a> Field<'a> {
         (!self.1.is_null()).then_some(self)
     }
 
-    /// What `read` makes of it, if it is there.
+    /// Parses the field with `read`, if it is present.
     pub fn maybe<T>(self, read: impl FnOnce(Self) -> Result<T>) -> Result<Option<T>> {
         self.given().map(read).transpose()
     }
@@ -54,7 +54,7 @@ impl<'a> Field<'a> {
         value.ok_or_else(|| format!("'{}' must be {what}", self.0))
     }
 
-    /// Itself, if it is an object.
+    /// Checks that the field is an object.
     pub fn object(self) -> Result<Self> {
         self.must_be("an object", self.1.is_object().then_some(self))
     }
@@ -94,7 +94,8 @@ impl<'a> Field<'a> {
         )
     }
 
-    /// A thousand times a number: milliseconds of seconds, for one. Beyond some 30,000 years it makes no difference.
+    /// The number times 1,000, such as seconds in milliseconds. The number is capped at 10^12
+    /// (about 30,000 years in seconds).
     pub fn thousandths(self) -> Result<u64> {
         self.must_be(
             "a number, not below 0",
@@ -102,7 +103,7 @@ impl<'a> Field<'a> {
         )
     }
 
-    /// What `read` makes of each in a list; one that is missing is empty.
+    /// Parses each element of a list with `read`. A missing list is empty.
     pub fn each<T>(self, read: impl Fn(Self) -> Result<T>) -> Result<Vec<T>> {
         let list = self.maybe(|it| it.must_be("a list", it.1.as_array()))?;
         list.into_iter().flatten().map(|it| read(Self(self.0, it))).collect()
@@ -206,8 +207,8 @@ impl<'a> Field<'a> {
         Ok(ExecutorSpec { id, kind, resources, json: self.json(MAX_INFO_BYTES)? })
     }
 
-    /// A `TaskInfo`, perhaps in a group with this executor. Once its ids are read, what is wrong is its flaw: the
-    /// scheduler hears `TASK_ERROR`, and the other tasks of the call are launched.
+    /// A `TaskInfo`, optionally in a group with this executor. Errors after the ids are stored in
+    /// `flaw`: the scheduler receives `TASK_ERROR`, and the other tasks of the call are launched.
     pub fn task(self, group: Option<&ExecutorSpec>) -> Result<TaskSpec> {
         let mut task = TaskSpec {
             id: self.at("task_id").id()?,
@@ -273,7 +274,7 @@ impl<'a> Field<'a> {
     }
 }
 
-/// The beginning of a text for people.
+/// Truncates a display text to `max_bytes`.
 fn label(text: &str, max_bytes: usize) -> Text {
     text[..text.floor_char_boundary(max_bytes)].into()
 }

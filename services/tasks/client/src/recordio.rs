@@ -1,4 +1,4 @@
-//! RecordIO: each event is its length in decimal digits, a line feed, and so many bytes of JSON.
+//! RecordIO: each event is its length in decimal digits, a line feed, and that many bytes of JSON.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use crate::http::Response;
 
 const MAX_RECORD_BYTES: usize = 16 << 20;
 
-/// One event. Sent as one chunk, it also suits clients that take chunks for records.
+/// Encodes one event. Sent as one chunk, it also suits clients that treat chunks as records.
 #[must_use]
 pub fn record(event: &Value) -> Bytes {
     let text = event.to_string();
@@ -22,16 +22,16 @@ pub fn record(event: &Value) -> Bytes {
 pub struct Events(Incoming, BytesMut);
 
 impl Events {
-    /// Those of this one.
+    /// Reads events from the body of `response`.
     #[must_use]
     pub fn of(response: Response) -> Self {
         Self(response.into_body(), BytesMut::new())
     }
 
-    /// The next one. Nothing is lost if this is given up.
+    /// Returns the next event. Safe to cancel.
     ///
     /// # Errors
-    /// If the stream ends, or is no RecordIO.
+    /// If the stream ends or is not valid RecordIO.
     pub async fn next(&mut self) -> io::Result<Value> {
         loop {
             if let Some(digits) = self.1.iter().position(|byte| !byte.is_ascii_digit()) {

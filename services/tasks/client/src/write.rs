@@ -1,4 +1,4 @@
-//! To the JSON of Mesos v1.
+//! Conversion to Mesos v1 JSON.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

@@ -1,7 +1,8 @@
-//! The agent: it owns the tasks of one machine and their updates, and may be killed at any time.
+//! The agent, which owns the tasks of one machine and their updates. It may be killed at any time.
 //!
-//! Its driver feeds it [`Input`]s, [takes](Agent::take) records and effects, makes the records durable, and only then
-//! performs the effects. This file has what concerns the master; `executors` what concerns those.
+//! The driver feeds it [`Input`]s, [takes](Agent::take) records and effects, makes the records
+//! durable, and only then performs the effects. This file handles the master; `executors` handles
+//! the executors.
 
 mod executors;
 mod journal;
@@ -24,66 +25,68 @@ pub use executors::{GRACE_MS, SUBSCRIBE_MS};
 pub use journal::Record;
 use journal::{Fact, Held, Ledger};
 
-/// How often the master is told that the agent is there.
+/// Interval between pings to the master.
 pub const PING_MS: u64 = 1_000;
-/// A master that is silent for so long is left for another.
+/// Time without a message from the master after which the agent reconnects.
 const SILENCE_MS: u64 = 8_000;
 
-/// Why a container ends: a reason of Mesos, and words for people.
+/// The cause of a container's end: a Mesos reason code and a readable message.
 pub type Cause = (&'static str, Text);
 
-/// What an executor asks.
+/// A request from an executor.
 #[derive(Clone, Debug)]
 pub enum ExecutorCall {
-    /// The link becomes its stream. It names the tasks and updates of which it has heard no acknowledgement.
+    /// Makes the link the executor's event stream. Lists its unacknowledged tasks and updates.
     Subscribe(Vec<TaskId>, Vec<(TaskId, Status)>),
     /// A task has changed.
     Update(TaskId, Status),
-    /// For its scheduler.
+    /// A message for the executor's scheduler.
     Message(Text),
 }
 
-/// What reaches the agent.
+/// An input to the agent.
 #[derive(Clone, Debug)]
 pub enum Input {
     /// There is a new link to a master.
     Connected,
-    /// It broke.
+    /// The link to the master broke.
     Disconnected,
-    /// It brought this.
+    /// A message from the master.
     Master(ToAgent),
-    /// An executor asks, and gets a [`Effect::Reply`].
+    /// A request from an executor, which gets an [`Effect::Reply`].
     Executor(Link, (FrameworkId, ExecutorId), ExecutorCall),
     /// The stream of an executor broke.
     Closed(Link),
-    /// No process of a container is left. With the status of `wait`, or -1, and the cause if the driver knows one.
+    /// All processes of a container have exited. Carries the `wait` status, or -1, and the cause if
+    /// the driver knows it.
     Exited(ContainerId, i32, Option<Cause>),
     /// A container uses more than it may.
     Exceeded(ContainerId, Cause),
-    /// From now on it takes no tasks, for this reason; or it does again.
+    /// Sets the reason why the agent accepts no tasks, or clears it with `None`.
     Trouble(Option<Text>),
     /// All executors are to end.
     Stop,
-    /// Time has passed; some ten of these should come in a second.
+    /// Time has passed. Expected about ten times per second.
     Tick,
 }
 
-/// What the agent has done.
+/// An action that the driver must perform.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// Send this over the link to the master.
     Master(ToMaster),
-    /// Break that link, for this reason, and make another.
+    /// Close the link to the master for this reason, and reconnect.
     Disconnect(Text),
     /// Answer an executor.
     Reply(Link, Result<(), Refusal>),
     /// Send this on the stream of an executor.
     Executor(Link, ToExecutor),
-    /// End that stream.
+    /// Close the stream of an executor.
     Close(Link),
-    /// Start this container unless it ever was, watch it, and let it use so much.
+    /// Start this container unless it was ever started, monitor it, and limit it to these
+    /// resources.
     Run(Arc<Container>, Resources),
-    /// Kill all its processes.
+    /// Kill all processes of the container.
     Destroy(ContainerId),
 }
 
@@ -96,11 +99,12 @@ pub struct Agent<R = Sound> {
     ledger: Ledger,
     runs: BTreeMap<ContainerId, Run>,
     connections: u64,
-    /// When the master was last heard, while there is a link.
+    /// Time of the last message from the master; `None` without a link.
     heard_ms: Option<u64>,
     ping_ms: u64,
     trouble: Option<Text>,
-    /// The cluster has given it up: once its containers have ended it is another agent.
+    /// Whether the master has declared this agent gone. It takes a new id once its containers have
+    /// ended.
     is_gone: bool,
     records: Vec<Record>,
     effects: Vec<Effect>,
@@ -139,12 +143,12 @@ impl<R: Rules> Agent<R> {
         agent
     }
 
-    /// Its id.
+    /// The agent's id.
     pub fn id(&self) -> &AgentId {
         self.ledger.id.as_ref().expect("it takes one when it starts")
     }
 
-    /// What it says of itself.
+    /// The description that the agent registers with.
     pub fn info(&self) -> &AgentInfo {
         &self.info
     }
@@ -154,17 +158,17 @@ impl<R: Rules> Agent<R> {
         self.runs.is_empty()
     }
 
-    /// One record that stands for all so far.
+    /// Returns a record that replaces all earlier ones.
     pub fn checkpoint(&self) -> Record {
         Record(Fact::Checkpoint(Arc::new(self.ledger.clone())))
     }
 
-    /// What is to be made durable, and what is to be done after that.
+    /// Takes the records to make durable, and the effects to perform afterwards.
     pub fn take(&mut self) -> (Vec<Record>, Vec<Effect>) {
         (take(&mut self.records), take(&mut self.effects))
     }
 
-    /// Takes one input, at so many milliseconds since 1970.
+    /// Handles one input. `now_ms` is in milliseconds since 1970.
     pub fn step(&mut self, now_ms: u64, input: Input) {
         self.now_ms = now_ms;
         match input {
@@ -305,7 +309,7 @@ impl<R: Rules> Agent<R> {
         }
     }
 
-    /// Makes an update of its own.
+    /// Creates a status update with the agent as its source.
     fn declare(&mut self, key: &TaskKey, state: State, (reason, message): &Cause) {
         let uuid = Some(u128::from(self.random.bits()) << 64 | u128::from(self.random.bits()));
         let status = Status::new(state, Source::Agent, self.now_ms).because(reason, message);
@@ -326,7 +330,7 @@ impl<R: Rules> Agent<R> {
         self.records.push(Record(fact));
     }
 
-    /// Sends to the master, if there is a link; else the next registration says it.
+    /// Sends to the master if connected. Otherwise the next registration carries the state.
     fn tell(&mut self, message: ToMaster) {
         if self.heard_ms.is_some() {
             self.effects.push(Effect::Master(message));

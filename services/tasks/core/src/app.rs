@@ -1,4 +1,4 @@
-//! Apps: commands of which the built-in scheduler keeps so many instances running.
+//! Apps: commands of which the built-in scheduler keeps a given number of instances running.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -16,37 +16,37 @@ pub const BUILT_IN: &str = "synod";
 /// The pause before an instance is started again doubles with each early end, up to this.
 pub(crate) const MAX_PAUSE_MS: u64 = 30_000;
 
-/// When an instance that has ended is started again.
+/// The restart policy for an instance that has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Restart {
-    /// However it ended.
+    /// Restart after any exit.
     Always,
-    /// Unless it finished with exit code 0.
+    /// Restart unless the exit code was 0.
     OnFailure,
-    /// Only if it never ran.
+    /// Restart only if the task never ran.
     Never,
 }
 
-/// An app as somebody asks for it.
+/// The specification of an app.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AppSpec {
-    /// Its name.
+    /// The app's name.
     pub name: AppName,
-    /// Drawn by who asks, so that a repeated request is recognised.
+    /// A random id from the client, which identifies a repeated request.
     pub request: u64,
-    /// Whose share it counts for.
+    /// The role whose share the app counts against.
     pub role: Role,
     /// The scalars of each instance.
     pub resources: Resources,
-    /// How many ports each gets.
+    /// Number of ports per instance.
     pub ports: u32,
-    /// How many there are at first.
+    /// Initial number of instances.
     pub instances: u32,
-    /// When one is started again.
+    /// The restart policy.
     pub restart: Restart,
     /// Attributes that its agents must have.
     pub attributes: Vec<(Text, Text)>,
-    /// The `TaskInfo` of each, without ids and resources.
+    /// The `TaskInfo` of each instance, without ids and resources.
     pub json: Json,
 }
 
@@ -55,18 +55,18 @@ pub struct AppSpec {
 pub struct Slot {
     /// The task.
     pub task: Arc<Task>,
-    /// Where it was launched.
+    /// The agent on which the task was launched.
     pub agent: AgentId,
-    /// When.
+    /// The launch time.
     pub since_ms: u64,
-    /// How many tasks before it ended early, in a row.
+    /// Number of consecutive earlier tasks that ended early.
     pub failures: u32,
-    /// How it ended.
+    /// The final status, once the task has ended.
     pub end: Option<Arc<Status>>,
 }
 
 impl Slot {
-    /// The same count with this task, which has ended.
+    /// The number of consecutive early ends, including this task's `end`.
     pub(crate) fn failures_after(&self, end: &Status) -> u32 {
         let is_early = end.at_ms.saturating_sub(self.since_ms) < MAX_PAUSE_MS;
         if is_early { self.failures.saturating_add(1) } else { 0 }
@@ -76,16 +76,16 @@ impl Slot {
 /// An app in the registry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct App {
-    /// What was asked for.
+    /// The app's specification.
     pub spec: Arc<AppSpec>,
-    /// How many instances it is to have.
+    /// The desired number of instances.
     pub instances: u32,
-    /// By the number of the instance.
+    /// The latest task of each instance, by instance number.
     pub slots: BTreeMap<u32, Slot>,
 }
 
 impl App {
-    /// From when on this instance needs a new task; `None` if it needs none.
+    /// The time from which this instance needs a new task; `None` if it needs none.
     #[must_use]
     pub fn due_ms(&self, instance: u32) -> Option<u64> {
         if instance >= self.instances {
@@ -102,7 +102,7 @@ impl App {
         is_again.then(|| end.at_ms.saturating_add(pause_ms))
     }
 
-    /// Whether nothing of it runs, or will.
+    /// Whether no task of the app runs or will run.
     #[must_use]
     pub fn is_over(&self) -> bool {
         self.slots.values().all(|slot| slot.end.is_some())

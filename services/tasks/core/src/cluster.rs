@@ -1,5 +1,5 @@
-//! The cluster as the master sees it. A copy shares nearly all with the original, so whoever wants to look takes one
-//! and keeps the master waiting for microseconds.
+//! The master's view of the cluster. A clone shares almost all data with the original, so a reader
+//! takes a clone and delays the master by only microseconds.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
@@ -25,36 +25,37 @@ pub struct Offer {
     pub since_ms: u64,
 }
 
-/// Quantities, by whom they count for.
+/// Resource quantities by role and framework.
 pub(crate) type Holdings = BTreeMap<(Role, FrameworkId), Resources>;
 
 /// An agent that is not gone.
 #[derive(Clone, Debug, Default)]
 pub struct AgentView {
-    /// Its link, while it is connected.
+    /// The agent's link, while it is connected.
     pub link: Option<Link>,
-    /// That of its latest registration with this master; `None` until then, and its tasks are not known.
+    /// The session of the latest registration with this master. While it is `None`, the agent's
+    /// tasks are unknown.
     pub session: Option<(u64, u64)>,
-    /// Why it takes no tasks.
+    /// The reason why the agent accepts no tasks.
     pub trouble: Option<Text>,
-    /// What it has, with reservations.
+    /// All resources of the agent, with reservations.
     pub total: Resources,
-    /// What of that is neither used nor offered.
+    /// The resources that are neither used nor offered.
     pub free: Resources,
-    /// Its tasks, until their end is acknowledged.
+    /// The agent's tasks, until their end is acknowledged.
     pub tasks: BTreeMap<TaskKey, Report>,
-    /// Its executors, without those of commands.
+    /// The agent's executors, except those of commands.
     pub containers: BTreeMap<ContainerId, Arc<Container>>,
-    /// What is offered of it.
+    /// The outstanding offers of the agent's resources.
     pub offers: BTreeMap<OfferId, Arc<Offer>>,
-    /// Tasks that were killed and have not ended, with their grace; it is told again when it comes back.
+    /// Pending kills with their grace periods. They are sent again when the agent reconnects.
     pub(crate) kills: BTreeMap<TaskKey, Option<u64>>,
-    /// What it adds to the sums of the cluster.
+    /// The agent's contribution to the cluster's totals.
     pub(crate) counted: (Resources, Holdings),
 }
 
 impl AgentView {
-    /// What its tasks and executors use, and for whom.
+    /// The resources used by tasks and executors, with their role and framework.
     pub fn uses(&self) -> impl Iterator<Item = (&Role, &FrameworkId, &Resources)> {
         let tasks = self.tasks.values().filter(|it| it.is_live()).map(|it| &*it.task);
         let tasks = tasks.map(|task| (&task.role, &task.key.0, &task.resources));
@@ -63,7 +64,7 @@ impl AgentView {
         )
     }
 
-    /// The same, with what is offered.
+    /// The resources that are used or offered.
     pub(crate) fn claims(&self) -> impl Iterator<Item = (&Role, &FrameworkId, &Resources)> {
         self.uses().chain(self.offers.values().map(|it| (&it.role, &it.framework, &it.resources)))
     }
@@ -74,30 +75,31 @@ impl AgentView {
 pub struct FrameworkView {
     /// The stream of its scheduler.
     pub link: Option<Link>,
-    /// Who takes over, in this order.
+    /// Standby schedulers, in order of takeover.
     pub standbys: VecDeque<(Link, Subscription)>,
     /// Roles for which it wants no offers.
     pub suppressed: BTreeSet<Role>,
-    /// Its offers, and whose resources they hold.
+    /// The framework's offers, each with its agent.
     pub offers: BTreeMap<OfferId, AgentId>,
-    /// What it has declined, and until when.
+    /// Declined resources, each with the expiry time of the filter.
     pub(crate) filters: BTreeMap<(AgentId, Role), (u64, Resources)>,
-    /// It let an offer lapse and has answered none since: it comes last, and gets one at a time.
+    /// Whether the framework let an offer expire and has answered none since. If so, it is served
+    /// last, one offer at a time.
     pub(crate) is_sluggish: bool,
-    /// Among equal shares, who was served longest ago comes first.
+    /// Orders frameworks with equal shares: the least recently served comes first.
     pub(crate) served: u64,
 }
 
-/// All that a master knows.
+/// The master's view of the cluster.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     /// The time, in milliseconds since 1970.
     pub now_ms: u64,
-    /// When this master began.
+    /// The start time of this master.
     pub since_ms: u64,
-    /// What it goes by.
+    /// The master's timeouts.
     pub policy: Policy,
-    /// What is in the log.
+    /// The replicated state.
     pub registry: Arc<Registry>,
     /// The nodes of the cluster.
     pub nodes: Arc<Nodes>,
@@ -111,18 +113,18 @@ pub struct Cluster {
     pub total: Resources,
     /// The quantities that are used or offered.
     pub held: Holdings,
-    /// How many agents have neither registered with this master nor been found unreachable.
+    /// Number of agents that have neither registered with this master nor been found unreachable.
     pub awaited: usize,
 }
 
 impl Cluster {
-    /// What the registry says of one of [`agents`](Self::agents).
+    /// The registry entry of one of [`agents`](Self::agents).
     #[must_use]
     pub fn admission(&self, agent: &AgentId) -> &Arc<Admission> {
         &self.registry.agents[agent]
     }
 
-    /// What the registry says of one of [`frameworks`](Self::frameworks).
+    /// The registry entry of one of [`frameworks`](Self::frameworks).
     #[must_use]
     pub fn info(&self, framework: &FrameworkId) -> &Arc<FrameworkInfo> {
         &self.registry.frameworks[framework]
@@ -155,7 +157,7 @@ impl Cluster {
         self.agents.iter().flat_map(|(id, agent)| agent.tasks.values().map(move |it| (id, it)))
     }
 
-    /// All roles that anybody has named.
+    /// All roles that have a framework, a weight, a quota or resources.
     #[must_use]
     pub fn roles(&self) -> BTreeSet<&Role> {
         let Registry { frameworks, weights, quotas, .. } = &*self.registry;
@@ -166,7 +168,7 @@ impl Cluster {
     /// Checks invariant 1.
     ///
     /// # Errors
-    /// What was given twice.
+    /// Names the agent on which a resource is allocated twice.
     pub fn check(&self) -> Result<(), String> {
         for (id, agent) in self.agents.iter().filter(|(_, agent)| agent.link.is_some()) {
             let (mut rest, claims) = (agent.total.clone(), agent.claims().collect::<Vec<_>>());

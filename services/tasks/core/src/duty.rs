@@ -1,9 +1,9 @@
 //! The registry as a state machine, and the master as the duties of its leader.
 //!
-//! The front hands the master its inputs in [`Turn`]s, each a linearizable read: so a deposed leader hears nothing and
-//! says nothing. The master changes its own copy of the registry at once and proposes the changes. Each proposal
-//! names the one before it, so that those that are lost, repeated or reordered apply once and in order, and those of
-//! another master not at all.
+//! The server passes inputs to the master in batches called [`Turn`]s. Each is a linearizable read,
+//! so a deposed leader receives and sends nothing. The master changes its own copy of the registry
+//! at once and proposes the changes. Each proposal names its predecessor. Lost, repeated or
+//! reordered proposals therefore apply once and in order, and those of another master do not apply.
 
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;
@@ -23,15 +23,16 @@ use crate::{App, Registry, Rules};
 
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// What a node goes by while it leads.
+/// The timeouts that a node applies while it is the master.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Policy {
-    /// An agent that is silent for so long is unreachable. Schedulers have twice that to find a new master.
+    /// Time without a message after which an agent is unreachable. Schedulers get twice this time
+    /// to find a new master.
     pub unreachable_ms: u64,
-    /// An agent that is unreachable for so long is gone.
+    /// Time after which an unreachable agent is declared gone.
     pub gone_ms: u64,
-    /// An offer that is not answered for so long is taken back.
+    /// Time after which an unanswered offer is rescinded.
     pub offer_ms: u64,
 }
 
@@ -41,7 +42,8 @@ impl Default for Policy {
     }
 }
 
-/// A proposal: the life of the master that made it, and its number in that life.
+/// Identifies a proposal: the incarnation of its master, and a sequence number within that
+/// incarnation.
 pub(crate) type Mark = (u64, u64);
 
 #[derive(Serialize, Deserialize)]
@@ -70,12 +72,12 @@ pub struct Replicated<R = Sound> {
 }
 
 impl<R> Replicated<R> {
-    /// An empty one.
+    /// Creates an empty registry.
     pub fn new(policy: Policy, rules: R) -> Self {
         Self { policy, rules, epoch: Epoch::default(), mark: (0, 0), registry: Arc::default() }
     }
 
-    /// What is committed.
+    /// The committed registry.
     pub fn registry(&self) -> &Registry {
         &self.registry
     }
@@ -105,7 +107,8 @@ impl<R: Rules> StateMachine for Replicated<R> {
     type Response = ();
     /// `None` only asks whether the node keeps up.
     type Query = Option<Arc<Turn>>;
-    /// `None` where no master takes the turn: all links must be closed, and the next turn begins another life.
+    /// `None` if no master takes the turn. All links must then be closed, and the next turn starts
+    /// a new incarnation.
     type Answer = Option<Told>;
     type Frozen = (Epoch, Mark, Arc<Registry>);
 
@@ -147,11 +150,12 @@ impl<R: Rules> StateMachine for Replicated<R> {
     }
 }
 
-/// What the leader does: it is the master, from the first turn on.
+/// The leader's duties: it runs the master from the first turn on.
 pub struct Duty<R = Sound>(Option<Master<R>>);
 
 impl<R: Rules> Duties<Replicated<R>> for Duty<R> {
-    /// It has none: turns bring the time, since only they can carry away what a timer would cause.
+    /// No timers: turns carry the time, because only a turn can return the outputs that a timer
+    /// would cause.
     type Timer = ();
 
     fn begin(epoch: Epoch) -> Option<Bytes> {

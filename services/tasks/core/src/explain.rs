@@ -1,5 +1,5 @@
-//! Who may have what of an agent, and why not. The allocator asks just these questions, so an explanation is never
-//! a guess.
+//! Decides which resources of an agent a framework or app may get, and explains refusals. The
+//! allocator uses the same functions, so explanations match its decisions.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -9,16 +9,16 @@ use core::fmt;
 
 use crate::{AgentId, App, AppSpec, Cluster, FrameworkId, Resource, Resources, Role, Text};
 
-/// Offers that one framework may hold.
+/// Maximum outstanding offers per framework.
 const MAX_OFFERS: usize = 50;
-/// Tasks that run on one agent.
+/// Maximum tasks per agent.
 pub(crate) const MAX_TASKS: usize = 1_000;
-/// Less than both is not offered: thousandths of a core and of a MiB.
+/// Minimum offer, in thousandths of a core and of a MiB. Resources below both are not offered.
 const LEAST: [(&str, u64); 2] = [("cpus", 10), ("mem", 32_000)];
-/// So many agents are named for each obstacle.
+/// Number of agents named for each obstacle.
 const NAMED: usize = 3;
 
-/// Why an agent gives nothing.
+/// The reason why an agent's resources are not granted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "each is put into words below")]
 pub enum Obstacle {
@@ -64,7 +64,7 @@ impl fmt::Display for Obstacle {
 }
 
 impl Cluster {
-    /// What would be offered of `agent` to `id` for `role`.
+    /// The resources of `agent` that would be offered to `id` for `role`.
     pub(crate) fn offerable(
         &self,
         id: &FrameworkId,
@@ -95,7 +95,7 @@ impl Cluster {
         }
     }
 
-    /// What an instance of `app` would get of `agent`.
+    /// The resources of `agent` that an instance of `app` would get.
     pub(crate) fn placeable(&self, app: &AppSpec, agent: &AgentId) -> Result<Resources, Obstacle> {
         let info = &self.admission(agent).info;
         let lacked =
@@ -113,7 +113,7 @@ impl Cluster {
         self.available(&app.role, agent, |free| free.pick(&app.resources, app.ports))
     }
 
-    /// What `pick` takes of all that `role` may have of this agent.
+    /// Applies `pick` to the resources that `role` may use on this agent.
     fn available(
         &self,
         role: &Role,
@@ -154,7 +154,8 @@ impl Cluster {
         Ok(picked)
     }
 
-    /// Why the app, framework or task of this name is as it is, in sentences; `None` if there is none.
+    /// Explains the state of the app, framework or task with this name, in sentences; `None` if
+    /// there is none.
     #[must_use]
     pub fn explain(&self, name: &str) -> Option<Vec<String>> {
         if let Some(app) = self.registry.apps.get(&name.into()) {

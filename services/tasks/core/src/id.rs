@@ -1,4 +1,4 @@
-//! Names of things. Clients choose most of them, so they are text, and never a path.
+//! Identifiers. Clients choose most of them, so they are text and are never used as a path.
 
 use alloc::format;
 use alloc::string::String;
@@ -51,7 +51,7 @@ macro_rules! names {
 names! {
     /// An agent. It draws its id when it first starts, and another after it was declared gone.
     AgentId;
-    /// A framework, whichever of its schedulers speaks for it.
+    /// A framework. The id stays the same when its scheduler changes.
     FrameworkId;
     /// A task within its framework.
     TaskId;
@@ -59,7 +59,7 @@ names! {
     ExecutorId;
     /// An offer.
     OfferId;
-    /// Whom resources are shared among. `*` is the role of those who name none.
+    /// A role: the unit among which resources are shared. The default is `*`.
     Role;
     /// An app of the built-in scheduler.
     AppName;
@@ -85,7 +85,7 @@ pub struct Link(pub u64);
 /// Checks a name that a client chose.
 ///
 /// # Errors
-/// What is wrong with it.
+/// If the name is empty, is longer than 255 bytes, or has control characters.
 pub fn check_name(what: &str, name: &str) -> Result<(), String> {
     if (1..=255).contains(&name.len()) && !name.contains(char::is_control) {
         return Ok(());

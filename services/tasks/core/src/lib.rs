@@ -1,4 +1,4 @@
-//! A cluster manager in the shape of Mesos, as pure machines.
+//! A cluster manager modelled on Mesos, as pure state machines.
 //!
 //! ```text
 //!  schedulers ──Call──▶ ┌────────┐ ──ToAgent──▶ ┌───────┐ ──ToExecutor──▶ executors ──▶ tasks
@@ -7,10 +7,11 @@
 //!                 Registry, in the log      its journal, on its disk
 //! ```
 //!
-//! The [`Registry`] holds what nobody else could tell again: frameworks and their deadlines, agents, quotas,
-//! reservations, and the apps of the built-in scheduler. The leader's [`Duty`] is a [`master`], which learns the rest
-//! from the agents that register with it and offers what is free by dominant-resource fairness. An [`agent`] owns its
-//! tasks and their updates. Both follow one law: what they say is held until what they have recorded is durable.
+//! The [`Registry`] holds the state that cannot be rebuilt from reports: frameworks and their
+//! deadlines, agents, quotas, reservations, and the apps of the built-in scheduler. The leader's
+//! [`Duty`] is a [`master`], which learns the rest from the agents that register with it, and
+//! offers free resources by dominant-resource fairness. An [`agent`] owns its tasks and their
+//! updates. Both hold back their messages until their records are durable.
 //!
 //! # Invariants
 //!
@@ -19,11 +20,13 @@
 //! 3. Each update reaches the scheduler at least once, in order, and always with the same uuid.
 //! 4. A task that is killed, or whose framework is removed, ends once its agent can be reached.
 //! 5. A scheduler that was replaced changes nothing.
-//! 6. A task that is reported dropped never ran, and a framework that was told its id is in the registry.
+//! 6. A task that is reported dropped never ran, and a framework that has received its id is in the
+//!    registry.
 //!
 //! All but the first span several machines; the simulated runs in `tests/all` check them.
 //!
-//! Papers: B. Hindman et al., *Mesos*, NSDI 2011; A. Ghodsi et al., *Dominant Resource Fairness*, NSDI 2011.
+//! Papers: B. Hindman et al., *Mesos*, NSDI 2011; A. Ghodsi et al., *Dominant Resource Fairness*,
+//! NSDI 2011.
 
 #![no_std]
 

@@ -1,7 +1,7 @@
-//! The master: one dispatch table, and the holding of what it says until the log has what it recorded.
+//! The master's dispatch table. Outputs are held until the log has the changes that precede them.
 //!
-//! Beside this file, one for each party: `agents`, `frameworks`, `operators`; and one for each thing that is done:
-//! `allocator`, `launch`, `reconcile`, `apps`, `drain`.
+//! There is one module per party (`agents`, `frameworks`, `operators`) and one per activity
+//! (`allocator`, `launch`, `reconcile`, `apps`, `drain`).
 
 mod agents;
 mod allocator;
@@ -30,16 +30,17 @@ use crate::{
     ToMaster,
 };
 
-/// How often deadlines are looked at; turns should come at least so often.
+/// Interval between checks of deadlines. Turns should come at least this often.
 pub const TICK_MS: u64 = 100;
-/// A proposal that is not applied after so long is made again.
+/// Time after which an unapplied proposal is repeated.
 const PROPOSE_AGAIN_MS: u64 = 500;
-/// A proposal takes no further change once it is so long.
+/// Size at which a proposal takes no further change.
 const PROPOSAL_BYTES: usize = 512 << 10;
-/// How often updates that are not acknowledged are sent again.
+/// Interval between retransmissions of unacknowledged updates.
 const UPDATE_AGAIN_MS: u64 = 10_000;
 
-/// What reaches the master. Each [`Link`] that is no stream or connection gets one [`Output::Reply`].
+/// An input to the master. Each [`Link`] that is not a stream or connection gets one
+/// [`Output::Reply`].
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the messages are explained where they are defined")]
 pub enum Input {
@@ -54,14 +55,14 @@ pub enum Input {
     Order(Link, Order),
     /// Asks for an [`Output::View`].
     Look(Link),
-    /// The same, and for all [`News`] after it.
+    /// Asks for a view, and for all [`News`] after it.
     Watch(Link),
     Closed(Link),
     /// The nodes have changed. It is also the first input of every master, if the cluster has nodes.
     Nodes(Arc<Nodes>),
 }
 
-/// What the master says.
+/// An output of the master.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the messages are explained where they are defined")]
 pub enum Output {
@@ -73,29 +74,31 @@ pub enum Output {
     Close,
 }
 
-/// All that has come since the last turn.
+/// A batch of all inputs since the previous turn.
 #[derive(Clone, Debug)]
 pub struct Turn {
-    /// Drawn anew whenever a turn was not taken; it seeds the ids that the master makes.
+    /// The master's incarnation: a random number, replaced whenever a turn was not taken. It seeds
+    /// the ids that the master generates.
     pub life: u64,
-    /// Whether it is the first of this life: then a master begins, without any link.
+    /// Whether this is the incarnation's first turn, which starts a master without links.
     pub is_first: bool,
-    /// Milliseconds since 1970, on a clock that does not step within one life.
+    /// Milliseconds since 1970, on a clock that does not step within one incarnation.
     pub now_ms: u64,
-    /// In the order in which they came.
+    /// The inputs, in order of arrival.
     pub inputs: Vec<Input>,
 }
 
-/// What comes of a turn.
+/// The result of a turn.
 #[derive(Debug)]
 pub struct Told {
-    /// To be sent in this order.
+    /// The outputs, to be sent in this order.
     pub outputs: Vec<(Link, Output)>,
-    /// More is held until the log has applied a proposal: the next turn should come soon.
+    /// Whether more outputs wait for a proposal to be applied. If so, the next turn should come
+    /// soon.
     pub is_holding: bool,
 }
 
-/// A proposal that is not applied yet, and what waits for it.
+/// A proposal that is not applied yet, and the outputs that wait for it.
 struct Proposal {
     mark: Mark,
     command: Bytes,
@@ -115,7 +118,7 @@ pub(crate) struct Master<R> {
     random: Random,
     epoch: Epoch,
     life: u64,
-    /// The last of its proposals that was applied, or what the registry had when it began.
+    /// This master's last applied proposal, or the registry's mark when the master started.
     applied: Mark,
     proposals: VecDeque<Proposal>,
     changes: Vec<Change>,
@@ -123,12 +126,13 @@ pub(crate) struct Master<R> {
     parties: BTreeMap<Link, Party>,
     watchers: BTreeSet<Link>,
     heard_ms: BTreeMap<AgentId, u64>,
-    /// Where each task is. An id is at two agents only if it was used again before a new master knew of it.
+    /// The agent of each task. An id is at two agents only if it was reused before a new master
+    /// knew of it.
     places: BTreeSet<(TaskKey, AgentId)>,
     questions: reconcile::Questions,
     /// Agents whose resources must be counted again.
     changed: BTreeSet<AgentId>,
-    /// Whether somebody may want what was refused or free before, at any agent.
+    /// Whether the allocator must reconsider all agents, because demand may have changed.
     is_wanted: bool,
     grants: u64,
     tick_ms: u64,
@@ -172,14 +176,15 @@ impl<R: Rules> Master<R> {
             tick_ms: now_ms,
             update_again_ms: now_ms + UPDATE_AGAIN_MS,
         };
-        // Also when it is no news: once this is applied, no proposal of an earlier life can be.
+        // Recorded even if unchanged: once it is applied, no proposal of an earlier incarnation can
+        // be.
         let id = master.cluster.registry.cluster.unwrap_or_else(|| master.random.bits());
         master.record(Change::Found(id));
         master.recall_agents();
         master
     }
 
-    /// `None` if this master must give way to a new one.
+    /// Processes one turn. Returns `None` if this master must be replaced by a new one.
     pub(crate) fn turn(
         &mut self,
         mark: Mark,
@@ -188,13 +193,13 @@ impl<R: Rules> Master<R> {
     ) -> Option<Told> {
         let mut outputs = Vec::new();
         while self.applied != mark {
-            // If it is none of these, the registry has followed another master.
+            // If no pending proposal matches, the registry has followed another master.
             let proposal = self.proposals.pop_front()?;
             self.applied = proposal.mark;
             outputs.extend(proposal.held);
         }
-        // One that stood still would take its own silence for that of the agents; one whose log stands still would
-        // hold ever more.
+        // A master that was paused would mistake the pause for silence of the agents. A master
+        // whose log is stalled would hold outputs without bound.
         let waited_since = self.proposals.front().map_or(self.cluster.now_ms, |it| it.since_ms);
         if turn.now_ms > waited_since + self.cluster.policy.unreachable_ms / 2 {
             return None;
@@ -273,7 +278,7 @@ impl<R: Rules> Master<R> {
                 held,
             });
         }
-        // Those behind a lost one were void, so all are made again together.
+        // Proposals after a lost one had no effect, so all are repeated together.
         let is_lost = self.proposals.front().is_some_and(|it| it.again_ms <= now_ms);
         for proposal in self.proposals.iter_mut().filter(|it| is_lost || it.again_ms == 0) {
             proposal.again_ms = now_ms + PROPOSE_AGAIN_MS;

@@ -1,7 +1,9 @@
-//! What schedulers, operators, masters, agents and executors say to each other. The names are those of Mesos.
+//! The messages between schedulers, operators, masters, agents and executors. The names are those
+//! of Mesos.
 //!
-//! Between a master and an agent messages travel in order over one link. When it breaks, the agent's next
-//! [`Registration`] says all that the master must know, so nothing is repeated on a timer.
+//! Messages between a master and an agent travel in order over one link. When it breaks, the
+//! agent's next [`Registration`] carries all state that the master needs, so nothing is repeated on
+//! a timer.
 
 #![expect(missing_docs, reason = "fields are named after what they hold")]
 
@@ -24,15 +26,16 @@ pub struct Subscription {
     /// `None` makes a new framework.
     pub id: Option<FrameworkId>,
     pub info: Arc<FrameworkInfo>,
-    /// It waits until the framework has no scheduler, where it would else replace that.
+    /// Whether to wait until the framework has no scheduler, instead of replacing the current one.
     pub is_standby: bool,
     pub suppressed: Vec<Role>,
 }
 
-/// What a subscribed scheduler asks. An empty list of roles or of tasks means all.
+/// A request from a subscribed scheduler. An empty list of roles or of tasks means all.
 #[derive(Clone, Debug)]
 pub enum Call {
-    /// Without operations it declines. What is left is not offered again for `refuse_ms`.
+    /// Accepts offers, or declines them if there are no operations. The remainder is not offered
+    /// again for `refuse_ms`.
     Accept {
         offers: Vec<OfferId>,
         operations: Vec<Operation>,
@@ -69,17 +72,17 @@ pub enum Call {
     Teardown,
 }
 
-/// What is done with an offer.
+/// An operation on an offer.
 #[derive(Clone, Debug)]
 pub enum Operation {
     Launch(TaskSpec),
-    /// All of them start or none, and one that fails takes the others along.
+    /// Launches all tasks or none. If one fails, the others are killed.
     LaunchGroup(ExecutorSpec, Vec<TaskSpec>),
     Reserve(Resources),
     Unreserve(Resources),
 }
 
-/// What a scheduler hears.
+/// An event for a scheduler.
 #[derive(Clone, Debug)]
 pub enum Event {
     Subscribed(FrameworkId),
@@ -105,12 +108,12 @@ pub enum Event {
     Error(Text),
 }
 
-/// What an operator asks.
+/// A request from an operator.
 #[derive(Clone, Debug)]
 pub enum Order {
-    /// In thousandths.
+    /// Sets the weights of roles, in thousandths.
     Weights(Vec<(Role, u64)>),
-    /// Limits in thousandths; none takes the quota away.
+    /// Sets the limits of roles, in thousandths. An empty list removes the quota.
     Quotas(Vec<(Role, Vec<(Text, u64)>)>),
     Reserve(AgentId, Resources),
     Unreserve(AgentId, Resources),
@@ -120,7 +123,7 @@ pub enum Order {
     Scale(AppName, u32),
 }
 
-/// What operators who watch hear.
+/// An event for subscribed operators.
 #[derive(Clone, Debug)]
 pub enum News {
     TaskAdded(AgentId, Report),
@@ -132,16 +135,16 @@ pub enum News {
     FrameworkRemoved(FrameworkId, Arc<FrameworkInfo>),
 }
 
-/// Why a request changed nothing.
+/// The reason why a request was refused. No state was changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Refusal {
-    /// It makes no sense, or comes from a scheduler that was replaced.
+    /// The request is invalid, or comes from a scheduler that was replaced.
     Invalid(String),
-    /// What it names is not there.
+    /// The request names something that does not exist.
     Unknown(String),
     /// The framework has no scheduler.
     NotSubscribed,
-    /// It cannot be done as things are.
+    /// The request conflicts with the current state.
     Conflict(String),
 }
 
@@ -154,20 +157,20 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// The first word of an agent on a link.
+/// The first message of an agent on a link.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Registration {
     pub id: AgentId,
     /// The cluster that has admitted it, if one has.
     pub cluster: Option<u64>,
-    /// How often it has started, and how often it has connected since.
+    /// The agent's start count, and its connection count since the last start.
     pub session: (u64, u64),
     pub info: Arc<AgentInfo>,
-    /// Why it takes no tasks.
+    /// The reason why the agent accepts no tasks.
     pub trouble: Option<Text>,
-    /// Without their pending updates, which may be large and follow one by one.
+    /// The tasks, without their pending updates, which may be large and follow one by one.
     pub tasks: Vec<Report>,
-    /// Without those of commands.
+    /// The containers, except those of commands.
     pub containers: Vec<Arc<Container>>,
 }
 
@@ -201,7 +204,7 @@ pub struct Launch {
     pub is_new: bool,
     /// The `FrameworkInfo`.
     pub framework: Json,
-    /// Each with its `TaskInfo`.
+    /// The tasks, each with its `TaskInfo`.
     pub tasks: Vec<(Arc<Task>, Json)>,
     pub is_group: bool,
 }
@@ -213,7 +216,7 @@ pub enum ToAgent {
         cluster: u64,
     },
     Refused(Text),
-    /// Its tasks were given up: it ends them, and comes back under another id.
+    /// The agent was declared gone. It ends its tasks and registers under a new id.
     Gone,
     Pong,
     Launch(Arc<Launch>),

@@ -1,6 +1,6 @@
-//! What lies in the replicated log: all that neither agents nor schedulers could tell a new master.
+//! The replicated state: everything that a new master could not learn from agents or schedulers.
 //!
-//! The master decides and checks; a `Change` is a fact that is only written down.
+//! The master decides and validates. A `Change` is only applied, without checks.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -10,92 +10,93 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AgentId, App, AppName, AppSpec, FrameworkId, Json, Resources, Role, Slot, Task, Text};
 
-/// So many removed frameworks are remembered, and refused when they come back.
+/// Number of removed frameworks that are remembered, and refused if they subscribe again.
 const MAX_REMOVED: usize = 1_000;
 
-/// What a framework says of itself.
+/// A framework's description of itself.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FrameworkInfo {
-    /// For people.
+    /// The display name.
     pub name: Text,
-    /// For which it gets offers.
+    /// The roles for which the framework gets offers.
     pub roles: Vec<Role>,
-    /// How long its tasks outlive its last scheduler.
+    /// Time for which the tasks outlive the last scheduler.
     pub failover_ms: u64,
-    /// Whether it knows the states that tell more than `TASK_LOST`.
+    /// Whether the framework supports the states that are more specific than `TASK_LOST`.
     pub is_partition_aware: bool,
     /// Whether it wants reservations in the form of Mesos 1.4 and later.
     pub refines_reservations: bool,
-    /// Its `FrameworkInfo`.
+    /// The original `FrameworkInfo`.
     pub json: Json,
 }
 
-/// What an agent says of itself.
+/// An agent's description of itself.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AgentInfo {
-    /// Where its tasks are reached.
+    /// The host at which the agent's tasks are reached.
     pub hostname: Text,
-    /// What it has, none of it reserved.
+    /// The agent's resources, without reservations.
     pub resources: Resources,
-    /// Such as its rack.
+    /// Labels of the agent, such as its rack.
     pub attributes: BTreeMap<Text, Text>,
-    /// Which limits it enforces, for people.
+    /// A readable list of the limits that the agent enforces.
     pub isolation: Text,
 }
 
-/// What the cluster thinks of an agent.
+/// The status of an agent in the registry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Standing {
-    /// It is there, or has not been silent for long.
+    /// The agent is connected, or has not timed out yet.
     Admitted,
-    /// It has been silent; its tasks may still run.
+    /// The agent has timed out. Its tasks may still run.
     Unreachable,
-    /// It was given up, for good.
+    /// The agent was removed permanently.
     Gone,
 }
 
 /// An agent in the registry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Admission {
-    /// What it said last.
+    /// The agent's latest description.
     pub info: Arc<AgentInfo>,
-    /// What the cluster thinks of it.
+    /// The agent's status.
     pub standing: Standing,
-    /// Since when.
+    /// The time since which the agent has had this status.
     pub since_ms: u64,
-    /// What of its resources is reserved.
+    /// The reserved part of the agent's resources.
     pub reserved: Resources,
-    /// What it ran when it fell silent, unless it is admitted: it cannot tell a new master.
+    /// The tasks that the agent ran when it timed out, because it cannot report them to a new
+    /// master. Empty while it is admitted.
     pub tasks: Vec<Arc<Task>>,
 }
 
 /// The replicated state.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Registry {
-    /// Drawn by the first master, so that agents notice another cluster.
+    /// A random cluster id from the first master, by which agents detect a different cluster.
     pub cluster: Option<u64>,
     /// All frameworks.
     pub frameworks: BTreeMap<FrameworkId, Arc<FrameworkInfo>>,
-    /// When those without a scheduler are removed.
+    /// The removal time of each framework that has no scheduler.
     pub deadlines_ms: BTreeMap<FrameworkId, u64>,
-    /// The latest that were removed.
+    /// The most recently removed frameworks.
     pub removed: VecDeque<FrameworkId>,
     /// All agents, with the latest that are gone.
     pub agents: BTreeMap<AgentId, Arc<Admission>>,
-    /// Thousandths; a role that is not here weighs 1.
+    /// Role weights in thousandths. An unlisted role has weight 1.
     pub weights: BTreeMap<Role, u64>,
     /// The most that a role may hold of each scalar, in thousandths.
     pub quotas: BTreeMap<Role, Vec<(Text, u64)>>,
     /// All apps.
     pub apps: BTreeMap<AppName, Arc<App>>,
-    /// How many tasks were launched for apps; it numbers the next.
+    /// Number of tasks launched for apps, used to number the next one.
     pub launches: u64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Change {
     Found(u64),
-    /// It has a scheduler.
+    /// The framework has a scheduler.
     Framework(FrameworkId, Arc<FrameworkInfo>),
     Deadline(FrameworkId, u64),
     RemoveFramework(FrameworkId),
@@ -136,7 +137,7 @@ impl Registry {
             }
             Change::Scale(name, instances) => {
                 let Some(app) = self.apps.get_mut(&name).map(Arc::make_mut) else { return };
-                // Instances that come back begin without a past.
+                // Instances that are added again start without history.
                 let added = app.instances..instances;
                 app.slots.retain(|number, slot| slot.end.is_none() || !added.contains(number));
                 app.instances = instances;

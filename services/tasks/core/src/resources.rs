@@ -12,7 +12,7 @@ use crate::{Role, Text};
 /// A share of 1.
 const WHOLE: u128 = 1_000_000_000;
 
-/// How much there is of one resource.
+/// The amount of one resource.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Amount {
     /// Thousandths of its unit, which is a core for `cpus` and a MiB for `mem` and `disk`.
@@ -24,22 +24,22 @@ pub enum Amount {
 /// An amount of one resource.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Resource {
-    /// Such as `cpus`.
+    /// The resource's name, such as `cpus`.
     pub name: Text,
-    /// Whom it is reserved for.
+    /// The role for which the resource is reserved.
     pub role: Option<Role>,
-    /// How much.
+    /// The amount.
     pub amount: Amount,
 }
 
 impl Resource {
-    /// So many thousandths, not reserved.
+    /// An unreserved scalar, in thousandths.
     #[must_use]
     pub fn scalar(name: &str, thousandths: u64) -> Self {
         Self { name: name.into(), role: None, amount: Amount::Scalar(thousandths) }
     }
 
-    /// These ports, not reserved.
+    /// An unreserved, inclusive range of ports.
     #[must_use]
     pub fn ports(first: u32, last: u32) -> Self {
         Self { name: "ports".into(), role: None, amount: Amount::Ranges([(first, last)].into()) }
@@ -62,7 +62,7 @@ impl Resource {
 pub struct Resources(Vec<Resource>);
 
 impl Resources {
-    /// Each kind.
+    /// Iterates over the resources.
     pub fn iter(&self) -> impl Iterator<Item = &Resource> {
         self.0.iter()
     }
@@ -140,7 +140,7 @@ impl Resources {
         self.0.retain(|it| !it.is_empty());
     }
 
-    /// What is left without `less`.
+    /// The remainder after subtracting `less`.
     #[must_use]
     pub fn without(&self, less: &Self) -> Self {
         let mut rest = self.clone();
@@ -163,13 +163,13 @@ impl Resources {
         is_here
     }
 
-    /// The same amounts, reserved for `role` or for nobody.
+    /// Returns these amounts reserved for `role`, or unreserved for `None`.
     #[must_use]
     pub fn reserved_for(&self, role: Option<&Role>) -> Self {
         self.iter().map(|it| Resource { role: role.cloned(), ..it.clone() }).collect()
     }
 
-    /// What `role` may use.
+    /// The resources that `role` may use.
     #[must_use]
     pub fn usable_by(&self, role: &Role) -> Self {
         Self(
@@ -187,7 +187,7 @@ impl Resources {
         scalars.map(|it| Resource { role: None, ..it.clone() }).collect()
     }
 
-    /// Keeps at most so much of one scalar; what is reserved is kept first.
+    /// Caps one scalar at `most`. Reserved amounts are kept first.
     pub(crate) fn cap(&mut self, name: &str, mut most: u64) {
         for resource in self.0.iter_mut().rev().filter(|it| &*it.name == name) {
             if let Amount::Scalar(value) = &mut resource.amount {
@@ -198,7 +198,7 @@ impl Resources {
         self.0.retain(|it| !it.is_empty());
     }
 
-    /// A part with these quantities and so many ports, if there is one.
+    /// Selects these quantities and this number of ports, if available.
     pub(crate) fn pick(&self, quantities: &Self, mut ports: u32) -> Option<Self> {
         if quantities.scalars().any(|(name, value)| self.scalar(name) < value) {
             return None;

@@ -15,7 +15,8 @@ use crate::{
     AgentId, ContainerId, ExecutorId, FrameworkId, Json, Resources, Role, TaskId, TaskKey, Text,
 };
 
-/// How a task is. Frameworks that are not partition-aware hear [`Lost`](Self::Lost) for all that follow it.
+/// The state of a task. Frameworks that are not partition-aware receive [`Lost`](Self::Lost) for
+/// all variants after it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "they are those of Mesos, and drawn above")]
 pub enum State {
@@ -43,7 +44,7 @@ impl State {
     }
 }
 
-/// Who made a status.
+/// The origin of a status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the three parties")]
 pub enum Source {
@@ -52,42 +53,42 @@ pub enum Source {
     Executor,
 }
 
-/// What is said of a task at one time.
+/// The status of a task at one time.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Status {
-    /// How it is.
+    /// The task's state.
     pub state: State,
-    /// Who says so.
+    /// The origin of the status.
     pub source: Source,
-    /// Why, as Mesos names it: `REASON_…`.
+    /// The Mesos reason code: `REASON_…`.
     pub reason: Option<Text>,
-    /// Why, for people.
+    /// A readable explanation.
     pub message: Option<Text>,
-    /// What its health check says, if it has one.
+    /// The result of the health check, if the task has one.
     pub healthy: Option<bool>,
-    /// When, in milliseconds since 1970.
+    /// The time, in milliseconds since 1970.
     pub at_ms: u64,
-    /// With one, it is repeated until the scheduler acknowledges it.
+    /// The update's id. A status with an id is repeated until the scheduler acknowledges it.
     pub uuid: Option<u128>,
-    /// What else the executor said, such as `data`.
+    /// Other fields from the executor, such as `data`.
     pub more: Option<Json>,
 }
 
 impl Status {
-    /// Nothing but a state.
+    /// Creates a status without optional fields.
     #[must_use]
     pub fn new(state: State, source: Source, at_ms: u64) -> Self {
         let (reason, message) = (None, None);
         Self { state, source, reason, message, healthy: None, at_ms, uuid: None, more: None }
     }
 
-    /// The same, with a cause.
+    /// Adds a reason code and a message.
     #[must_use]
     pub fn because(self, reason: &str, message: &str) -> Self {
         Self { reason: Some(reason.into()), message: Some(message.into()), ..self }
     }
 
-    /// The same without what only the update itself carries.
+    /// A copy without `uuid` and `more`, which only the update itself carries.
     pub(crate) fn brief(&self) -> Self {
         Self { uuid: None, more: None, ..self.clone() }
     }
@@ -96,23 +97,23 @@ impl Status {
 /// A task as a scheduler asks for it.
 #[derive(Clone, Debug)]
 pub struct TaskSpec {
-    /// Its id.
+    /// The task's id.
     pub id: TaskId,
-    /// For people.
+    /// The display name.
     pub name: Text,
-    /// Where it is to run.
+    /// The agent on which to run the task.
     pub agent: AgentId,
-    /// What it uses.
+    /// The resources that the task uses.
     pub resources: Resources,
-    /// Who runs it; without one, it is a command.
+    /// The task's executor; `None` for a command.
     pub executor: Option<ExecutorSpec>,
-    /// Why it cannot run, if the front has found that.
+    /// The reason why the task cannot run, if parsing found one.
     pub flaw: Option<Text>,
-    /// Its `TaskInfo`.
+    /// The original `TaskInfo`.
     pub json: Json,
 }
 
-/// What runs tasks.
+/// The kind of an executor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ExecutorKind {
     /// The built-in executor, for one command. Schedulers know nothing of it.
@@ -126,52 +127,52 @@ pub enum ExecutorKind {
 /// An executor as a scheduler asks for it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ExecutorSpec {
-    /// Its id.
+    /// The executor's id.
     pub id: ExecutorId,
-    /// What it is.
+    /// The executor's kind.
     pub kind: ExecutorKind,
-    /// What it uses besides its tasks.
+    /// The resources that the executor uses in addition to its tasks.
     pub resources: Resources,
-    /// Its `ExecutorInfo`.
+    /// The original `ExecutorInfo`.
     pub json: Json,
 }
 
 /// One run of an executor.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Container {
-    /// The master draws it.
+    /// A random id, chosen by the master.
     pub id: ContainerId,
-    /// Whose it is.
+    /// The owning framework.
     pub framework: FrameworkId,
-    /// Whose share it counts for.
+    /// The role whose share the container counts against.
     pub role: Role,
-    /// What runs in it.
+    /// The executor that runs in the container.
     pub executor: ExecutorSpec,
 }
 
 /// A task that was launched.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Task {
-    /// Its framework and id.
+    /// The framework id and task id.
     pub key: TaskKey,
-    /// For people.
+    /// The display name.
     pub name: Text,
-    /// Whose share it counts for.
+    /// The role whose share the task counts against.
     pub role: Role,
-    /// What it uses.
+    /// The resources that the task uses.
     pub resources: Resources,
-    /// Where it runs.
+    /// The container in which the task runs.
     pub container: ContainerId,
-    /// Its executor, unless it is a command.
+    /// The task's executor; `None` for a command.
     pub executor: Option<ExecutorId>,
 }
 
-/// What an agent says of a task.
+/// An agent's report on a task.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Report {
-    /// Which.
+    /// The task.
     pub task: Arc<Task>,
-    /// How it is now.
+    /// The current status.
     pub status: Arc<Status>,
     /// The oldest update that its scheduler has not acknowledged.
     pub pending: Option<Arc<Status>>,

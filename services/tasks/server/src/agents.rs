@@ -23,15 +23,16 @@ use crate::pump::{Front, Session, locked};
 use crate::request::AtMaster;
 
 pub(crate) const MAX_LINKS: usize = 20_000;
-/// An agent speaks each second. The master closes the links of those that it knows sooner.
+/// Idle timeout of a link. Agents ping every second, and the master closes the links of known
+/// agents sooner.
 const SILENCE: Duration = Duration::from_secs(60);
-/// Reads that one agent may owe; a further one waits.
+/// Maximum log reads in flight per agent. Further ones wait.
 const MAX_READS: usize = 8;
 const READ_PATIENCE: Duration = Duration::from_secs(4);
 
 type Reply = oneshot::Sender<Result<Piece, String>>;
 
-/// For each link, where reads go.
+/// The queue of log reads for each link.
 #[derive(Default)]
 pub(crate) struct Readers(Mutex<HashMap<u64, mpsc::Sender<(Read, Reply)>>>);
 
@@ -67,7 +68,7 @@ impl Owed {
 
     fn answer(&self, number: u64, piece: Result<Piece, String>) {
         if let Some(reply) = locked(&self.replies).remove(&number) {
-            // Whoever asked may have given up.
+            // The requester may have timed out.
             reply.send(piece).ok();
             self.answered.notify_one();
         }

@@ -1,4 +1,5 @@
-//! The master of the cluster manager in a node. It translates, and [`synod_tasks`] decides.
+//! The master of the cluster manager in a node. This crate translates requests, and [`synod_tasks`]
+//! makes the decisions.
 //!
 //! ```text
 //!  /api/v1/scheduler   scheduler ─┐
@@ -7,8 +8,9 @@
 //!  /tasks/link         agents    ─┘
 //! ```
 //!
-//! Every route is on the node's HTTP port. A node that does not lead redirects to the one that does (`request`).
-//! What is shown is made from a copy of the master's view, on other threads (`state`, `overview`).
+//! Every route is on the node's HTTP port. A node that does not lead redirects to the leader
+//! (`request`). Responses are rendered from a copy of the master's view, on other threads (`state`,
+//! `overview`).
 
 mod agents;
 mod lifecycle;
@@ -37,11 +39,11 @@ use synod_tasks_client::link;
 pub use lifecycle::TasksLifecycle;
 use pump::Front;
 
-/// The version of Mesos whose API is spoken. Clients take it apart, so it is nothing but numbers.
+/// The Mesos API version. Clients parse it, so it contains only numbers.
 const VERSION: &str = "1.11.0";
 
-/// Starts the front on the current tokio runtime, and returns what the node's HTTP server must show.
-/// `addresses` says where nodes serve HTTP, as far as the configuration knows.
+/// Starts the server on the current tokio runtime, and returns the routes for the node's HTTP
+/// server. `addresses` has the configured HTTP addresses of the nodes.
 #[must_use]
 pub fn open(
     me: NodeId,
@@ -68,7 +70,7 @@ fn routes(front: Arc<Front>) -> Small<Replicated> {
     let routes = Router::new()
         .route("/api/v1/scheduler", post(scheduler::call))
         .route("/api/v1", post(operator::call))
-        // Mesos takes any longer path for it, and pymesos relies on that.
+        // Mesos accepts any longer path for the operator API, and pymesos relies on that.
         .route("/api/v1/operator", post(operator::call))
         .route("/version", get(async || request::json(&json!({ "version": VERSION }))))
         .route("/redirect", get(request::redirect))
@@ -91,7 +93,7 @@ fn routes(front: Arc<Front>) -> Small<Replicated> {
     Small::new("tasks", front.group.clone(), None).shows(shows).streaming(routes.with_state(front))
 }
 
-/// Each agent is an open file.
+/// Raises the limit of open files, because each agent's link needs one.
 fn allow_agents() {
     let Rlimit { current: Some(current), maximum } = getrlimit(Resource::Nofile) else { return };
     let wanted = (current + agents::MAX_LINKS as u64).min(maximum.unwrap_or(u64::MAX));

@@ -14,7 +14,7 @@ use synod_tasks_client::write::{self, id, typed, units};
 use crate::request::{Answer, AtMaster, HEARTBEAT, bad, closing, json, posted};
 use crate::{VERSION, state};
 
-/// Roles in one call, and limits of one role.
+/// Maximum roles in one call, and maximum limits of one role.
 const MAX_ENTRIES: usize = 64;
 
 pub(crate) async fn call(master: AtMaster, request: Request) -> Response {

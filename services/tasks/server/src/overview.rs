@@ -15,7 +15,7 @@ const MAX_TASKS: usize = 10_000;
 /// The tasks of the app, framework or task called `name`, or all; those that have not ended first.
 fn tasks<'a>(cluster: &'a Cluster, name: Option<&str>) -> Vec<(&'a AgentId, Report)> {
     let slots = cluster.registry.apps.values().flat_map(|app| app.slots.values());
-    // The registry remembers how the last task of each instance ended, whoever was the master then.
+    // The registry keeps the end of each instance's last task across changes of master.
     let ends = slots.filter_map(|it| {
         Some((&it.agent, Report { task: it.task.clone(), status: it.end.clone()?, pending: None }))
     });
@@ -122,7 +122,7 @@ fn roles(cluster: &Cluster) -> Value {
     roles.collect()
 }
 
-/// All; or with a name, only its app and its tasks.
+/// The overview of the whole cluster or, with a name, of only that app and its tasks.
 pub(crate) fn overview(cluster: &Cluster, name: Option<&str>) -> Value {
     let tasks = tasks(cluster, name);
     let apps =

@@ -1,4 +1,4 @@
-//! `/tasks/…`: what `synod tasks` and the page ask.
+//! `/tasks/…`: the routes for `synod tasks` and the web page.
 
 use std::sync::Arc;
 

@@ -18,18 +18,20 @@ use tokio::time::{sleep, timeout};
 use crate::agents::{MAX_LINKS, Readers};
 use crate::scheduler::Paces;
 
-/// Inputs that wait for a turn; whoever brings more waits too.
+/// Maximum inputs queued for a turn. Further senders wait.
 const MAX_INPUTS: usize = 256;
 /// A link whose reader is further behind is closed.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
-/// Beyond this, messages between schedulers and executors are dropped: nobody has promised to deliver them.
+/// Queue size above which messages between schedulers and executors are dropped. Their delivery is
+/// not guaranteed.
 const MAX_MESSAGE_QUEUED_BYTES: usize = 8 << 20;
-/// Of schedulers and operators. Each is a request under way, and the node must keep places for others.
+/// Maximum streams of schedulers and operators. Each is a request in flight, and the node must keep
+/// slots for other requests.
 const MAX_STREAMS: usize = 512;
-/// How soon the master is asked again while it holds something for the log.
+/// Delay before the next turn while the master holds outputs that wait for the log.
 const SOON: Duration = Duration::from_millis(1);
 
-/// What all routes share.
+/// State shared by all routes.
 pub(crate) struct Front {
     pub(crate) me: NodeId,
     addresses: BTreeMap<NodeId, String>,
@@ -45,7 +47,7 @@ pub(crate) struct Front {
     pub(crate) paces: Paces,
     pub(crate) links: Arc<Semaphore>,
     pub(crate) streams: Arc<Semaphore>,
-    /// Views are turned into text one or two at a time, however many poll.
+    /// Limits how many views are rendered at once, however many clients poll.
     pub(crate) renderers: Arc<Semaphore>,
 }
 
@@ -54,15 +56,15 @@ struct Outlet {
     queued_bytes: Arc<AtomicUsize>,
 }
 
-/// One link, from the side that serves it. The master hears when it is dropped.
+/// The server's end of one link. The master is notified when it is dropped.
 pub(crate) struct Session {
     pub(crate) link: Link,
     front: Arc<Front>,
     outputs: mpsc::UnboundedReceiver<Output>,
-    /// Taken out of those already.
+    /// An output that was already taken from `outputs`.
     first: Option<Output>,
     queued_bytes: Arc<AtomicUsize>,
-    /// Whether the master keeps anything for it.
+    /// Whether the master keeps state for this link.
     is_lasting: bool,
 }
 
@@ -96,7 +98,7 @@ impl Front {
         front
     }
 
-    /// Where a node serves HTTP.
+    /// The HTTP address of a node.
     pub(crate) fn address(&self, node: NodeId) -> Option<String> {
         self.group.http_address(node).or_else(|| self.addresses.get(&node).cloned())
     }
@@ -166,13 +168,13 @@ impl Front {
             }
             tokio::select! {
                 changed = leadership.changed() => if changed.is_err() { return },
-                // It was sent just before the end.
+                // This input was sent just before the master stopped.
                 _ = inputs.recv() => locked(&self.outlets).clear(),
             }
         }
     }
 
-    /// One life of a master: until a turn is not taken.
+    /// Runs one incarnation of the master, until a turn is not taken.
     async fn lead(&self, inbox: &mut mpsc::Receiver<Input>) {
         let (life, mut is_first, mut inputs) = (random(), true, Vec::new());
         let mut sent_nodes = Arc::default();
@@ -197,7 +199,7 @@ impl Front {
         }
     }
 
-    /// Returns the ends of the links that are too far behind.
+    /// Queues outputs on their links. Returns `Closed` inputs for links that are too far behind.
     fn deliver(&self, outputs: Vec<(Link, Output)>) -> Vec<Input> {
         let (mut outlets, mut closed) = (locked(&self.outlets), Vec::new());
         for (link, output) in outputs {
@@ -207,7 +209,8 @@ impl Front {
                 Output::Close => drop(outlets.remove(&link.0)),
                 Output::Agent(ToAgent::Message { .. }) | Output::Event(Event::Message { .. })
                     if queued_bytes > MAX_MESSAGE_QUEUED_BYTES => {}
-                // It comes again until it is acknowledged. Else a scheduler that has missed much would be cut off each time.
+                // Dropped, since the update is repeated until acknowledged. Otherwise a scheduler
+                // that has missed much would be disconnected each time.
                 Output::Event(Event::Update { status, .. })
                     if status.uuid.is_some() && queued_bytes > MAX_QUEUED_BYTES / 2 => {}
                 _ if queued_bytes > MAX_QUEUED_BYTES => {
@@ -216,7 +219,7 @@ impl Front {
                 }
                 output => {
                     outlet.queued_bytes.fetch_add(weight(&output), Relaxed);
-                    // Its session may just be ending.
+                    // The session may just be ending.
                     outlet.sender.send(output).ok();
                 }
             }
@@ -240,7 +243,7 @@ fn weight(output: &Output) -> usize {
 }
 
 impl Session {
-    /// The next output; `None` once the link is closed. Nothing is lost if this is given up.
+    /// The next output; `None` once the link is closed. Safe to cancel.
     pub(crate) async fn next(&mut self) -> Option<Output> {
         if self.first.is_some() {
             return self.first.take();

@@ -1,4 +1,4 @@
-//! What all routes do with a request: find the master, read the body, and answer.
+//! Request handling shared by all routes: finding the master, reading the body, and responding.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,14 +22,15 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::pump::{Front, Session};
 
-/// How long a request is held while there is no master. Clients repeat a 503 without a pause.
+/// Maximum time that a request is held while there is no master. Clients repeat a 503 without a
+/// pause.
 const HOLD: Duration = Duration::from_secs(3);
 const BODY_PATIENCE: Duration = Duration::from_secs(30);
 const MAX_BODY_BYTES: usize = 4 << 20;
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
 const JSON: &str = "application/json";
 
-/// An answer either way.
+/// A result whose error is an HTTP response.
 pub(crate) type Answer<T = Response> = Result<T, Response>;
 
 /// A request that has reached the master. Any other is redirected.
@@ -53,14 +54,15 @@ impl FromRequestParts<Arc<Front>> for AtMaster {
     }
 }
 
-/// Where the master is, unless it is here.
+/// The master's address, or `None` if this node is the master.
 async fn other_master(front: &Front) -> Answer<Option<String>> {
     let (deadline, mut leading) = (Instant::now() + HOLD, front.leading.subscribe());
     while Instant::now() < deadline {
         if *leading.borrow_and_update() {
             return Ok(None);
         }
-        // Not to one that has just died: some clients stay with the address that they were given last.
+        // Never redirect to a leader that has just died: some clients keep the last address that
+        // they were given.
         let status = front.group.status();
         let is_linked =
             |node: &_| status.peers.iter().any(|it| it.node == *node && it.version.is_some());
@@ -76,7 +78,7 @@ async fn other_master(front: &Front) -> Answer<Option<String>> {
     ))
 }
 
-/// Without a scheme, as Mesos does it.
+/// Redirects to a location without a scheme, as Mesos does.
 fn moved(address: &str, path: &str) -> Response {
     let location = format!("//{address}{}", synod_node::escape_target(path));
     (StatusCode::TEMPORARY_REDIRECT, [(LOCATION, location)]).into_response()
@@ -104,8 +106,8 @@ fn lost() -> Response {
 /// The headers and the JSON of a `POST`.
 pub(crate) async fn posted(request: Request) -> Answer<(HeaderMap, Value)> {
     let (Parts { headers, .. }, body) = request.into_parts();
-    // The node lets a page through whose origin is the name that it asked for, and whoever owns a name can point it
-    // here. No page of ours changes anything, so none may.
+    // The node accepts a page whose origin matches the requested host name, but the owner of any
+    // name can point it here. Our pages change nothing, so all browser posts are refused.
     if headers.contains_key(ORIGIN) {
         return Err(refuse(
             StatusCode::FORBIDDEN,
@@ -134,14 +136,14 @@ pub(crate) async fn posted(request: Request) -> Answer<(HeaderMap, Value)> {
     ))
 }
 
-/// The node closes connections that idle, and pymesos gives up for good when it finds one closed. So each call has
-/// its own.
+/// Closes the connection after the response. The node closes idle connections, and pymesos fails
+/// permanently when it finds one closed.
 pub(crate) fn closing(answer: Answer) -> Response {
     ([(CONNECTION, "close")], answer).into_response()
 }
 
 impl AtMaster {
-    /// Has the master do something.
+    /// Sends a change to the master and waits for the reply.
     pub(crate) async fn change(&self, input: impl FnOnce(Link) -> Input) -> Answer<()> {
         let Some(Output::Reply(result)) = self.0.ask(input).await else { return Err(lost()) };
         result.map_err(|refusal| {
@@ -155,7 +157,7 @@ impl AtMaster {
         })
     }
 
-    /// Makes something of the master's view, on a thread that may take its time.
+    /// Evaluates `look` on the master's view, on a thread that may block.
     pub(crate) async fn look<T: Send + 'static>(
         &self,
         look: impl FnOnce(&Cluster) -> T + Send + 'static,
@@ -175,7 +177,7 @@ impl AtMaster {
         spawn_blocking(move || (look(&cluster), permit).0).await.map_err(|_| lost())
     }
 
-    /// A place for one more stream.
+    /// Acquires a slot for one more stream.
     pub(crate) async fn stream_place(&self) -> Answer<OwnedSemaphorePermit> {
         let place =
             timeout(HOLD, self.0.streams.clone().acquire_owned()).await.ok().and_then(Result::ok);

@@ -22,14 +22,15 @@ use crate::state;
 
 const STREAM_ID: HeaderName = HeaderName::from_static("mesos-stream-id");
 const REFUSE_MS: u64 = 5_000;
-/// What a call costs of its scheduler's time, and each task in it a tenth of that: 2,000 calls in a second.
+/// Rate-limit cost of a call, which allows 2,000 calls per second. Each task in a call costs a
+/// tenth of this.
 const COST: Duration = Duration::from_micros(500);
-/// Calls of one scheduler that may be under way.
+/// Maximum calls in flight per scheduler.
 const MAX_CALLS: usize = 16;
-/// In one call.
+/// Maximum tasks in one call.
 const MAX_TASKS: usize = 10_000;
 
-/// How fast each scheduler may call, so that one that floods slows only itself.
+/// Rate limits per scheduler, so that a flooding scheduler slows only itself.
 #[derive(Default)]
 pub(crate) struct Paces(Mutex<HashMap<u64, (Instant, Arc<Semaphore>)>>);
 
@@ -42,14 +43,15 @@ impl Paces {
         locked(&self.0).remove(&link.0);
     }
 
-    /// Books `cost` for this stream: when its call may be made, and where it waits. `None` if there is no such stream.
+    /// Charges `cost` to this stream. Returns the earliest time for the call and the semaphore to
+    /// wait on, or `None` if there is no such stream.
     fn book(&self, link: Link, cost: Duration) -> Option<(Instant, Arc<Semaphore>)> {
         let (mut paces, now, second) = (locked(&self.0), Instant::now(), Duration::from_secs(1));
         let (busy_until, calls) = paces.get_mut(&link.0)?;
         if calls.available_permits() > 0 {
             *busy_until = now.max(*busy_until) + cost;
         }
-        // A second's worth may come at once.
+        // Allows a burst of one second's worth of calls.
         Some((busy_until.checked_sub(second).unwrap_or(now), calls.clone()))
     }
 }
@@ -146,7 +148,7 @@ fn read_call(kind: &str, body: Field<'_>) -> Result<Call> {
         "ACCEPT" | "DECLINE" => Call::Accept {
             offers: body.object()?.at("offer_ids").each(Field::id)?,
             operations: body.at("operations").each(read_operation)?.into_iter().flatten().collect(),
-            // Mesos takes the default for what makes no sense here.
+            // Mesos uses the default for an invalid value here.
             refuse_ms: body.at("filters").at("refuse_seconds").thousandths().unwrap_or(REFUSE_MS),
         },
         "REVIVE" => Call::Revive(roles()?),

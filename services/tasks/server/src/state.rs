@@ -215,7 +215,7 @@ fn write_legacy(cluster: &Cluster, leader: &Value) -> Value {
     state
 }
 
-/// All are gauges.
+/// The master's metrics, all of them gauges.
 pub(crate) fn metrics(cluster: &Cluster) -> BTreeMap<String, f64> {
     let connected = || cluster.agents.values().filter(|it| it.link.is_some());
     let subscribed = cluster.frameworks.values().filter(|it| it.link.is_some()).count();
@@ -254,7 +254,7 @@ pub(crate) fn metrics(cluster: &Cluster) -> BTreeMap<String, f64> {
     metrics
 }
 
-/// Each node has its own, as in Mesos: that of a standby says only that it is one.
+/// Serves this node's own metrics, as in Mesos. A standby reports only that it is not elected.
 pub(crate) async fn snapshot(
     extract::State(front): extract::State<Arc<Front>>,
     Extension(visit): Extension<Visit>,

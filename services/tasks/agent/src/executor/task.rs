@@ -19,23 +19,24 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{RLIMIT, health};
 
-/// In a command's environment: where it runs, if the agent's machine has that directory. Else in its sandbox.
+/// Environment variable with the command's working directory. If the agent's machine lacks that
+/// directory, the command runs in its sandbox.
 const WORKDIR: &str = "SYNOD_WORKDIR";
 const YEAR_MS: u64 = 365 * 86_400_000;
 
-/// To the executor, which outlives its tasks.
+/// Channel to the executor, which outlives its tasks.
 type Changes = mpsc::Sender<(TaskId, Status)>;
 
-/// A task is to end.
+/// A request to kill a task.
 #[derive(Clone, Copy)]
 pub(super) enum Kill {
-    /// With this grace, or else its own.
+    /// Uses this grace period in milliseconds, or else the task's own.
     Asked(Option<u64>),
-    /// With its own grace, but no more than this.
+    /// Uses the task's own grace period, capped at this many milliseconds.
     Within(u64),
 }
 
-/// A process with all that it starts; they are killed when this is dropped.
+/// A process group, which is killed on drop.
 pub(super) struct Group {
     pub(super) leader: Child,
     id: Pid,
@@ -53,7 +54,7 @@ impl Group {
     }
 
     fn signal(&self, signal: Signal) {
-        // All may have ended.
+        // All processes may have exited already.
         kill_process_group(self.id, signal).ok();
     }
 }
@@ -64,7 +65,7 @@ impl Drop for Group {
     }
 }
 
-/// A task as it is started, and its health checks too.
+/// The launch parameters of a task, also used for its health checks.
 pub(super) struct Setting {
     id: TaskId,
     changes: Changes,
@@ -134,7 +135,7 @@ fn start(id: &TaskId, info: Field<'_>, changes: Changes) -> Result<(Setting, Gro
     Ok((setting, group))
 }
 
-/// Each process of the task may map so much private, writable memory.
+/// Limits the private, writable memory that each process of the task may map.
 #[expect(
     unsafe_code,
     reason = "a limit that is set after the start could come too late for the task's children"
@@ -150,7 +151,7 @@ async fn watch(
     mut group: Group,
     mut killed: watch::Receiver<Option<Kill>>,
 ) -> Status {
-    // With a health check, it is not healthy until that has passed.
+    // A task with a health check is unhealthy until the check has passed.
     setting
         .tell(Status {
             healthy: setting.spec.health.as_ref().map(|_| false),

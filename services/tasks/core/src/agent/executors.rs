@@ -1,4 +1,5 @@
-//! Executors start, subscribe, report, are asked to end, and are made to.
+//! The agent's handling of executors: start, subscription, updates, shutdown and forced
+//! termination.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -11,25 +12,27 @@ use crate::{
     Status, TaskId, TaskKey, ToExecutor, ToMaster,
 };
 
-/// An executor that has no stream for so long is ended. pymesos pauses up to 15 s between its attempts.
+/// Time without a stream after which an executor is ended. pymesos pauses up to 15 s between
+/// attempts.
 pub const SUBSCRIBE_MS: u64 = 60_000;
-/// From TERM to KILL, unless a task or its scheduler says otherwise; and from a shutdown to the end of an executor.
+/// Default time from TERM to KILL, which a task or its scheduler may override. Also the time that
+/// an executor gets to shut down.
 pub const GRACE_MS: u64 = 5_000;
-/// What an executor of a framework gets beyond the grace to end a task.
+/// Time beyond the grace period that a framework's executor gets to end a task.
 const SLACK_MS: u64 = 10_000;
-/// Updates of one task that wait for its scheduler. Only its end is taken beyond that.
+/// Maximum unacknowledged updates per task. Beyond it, only a terminal update is accepted.
 const MAX_PENDING: usize = 64;
 
-/// What is known of a container besides what is on disk.
+/// The volatile state of a container.
 pub(super) struct Run {
     link: Option<Link>,
-    /// Since when it has had no stream.
+    /// The time since which the executor has had no stream.
     alone_ms: u64,
-    /// It is asked to end: why, and when it is made to.
+    /// The cause of a requested end, and the deadline after which it is forced.
     end: Option<(Cause, u64)>,
-    /// Somebody wanted that: its tasks were killed, and have not failed.
+    /// Whether the end was deliberate, so that the tasks count as killed and not as failed.
     is_shut_down: bool,
-    /// When the tasks that it was asked to kill must have ended.
+    /// The deadline for each task that the executor was asked to kill.
     kills: BTreeMap<TaskKey, u64>,
 }
 
@@ -55,14 +58,14 @@ impl<R: Rules> Agent<R> {
         self.effects.push(Effect::Run(container, resources));
     }
 
-    /// Sends to an executor, if it has a stream; else it hears what matters when it subscribes.
+    /// Sends to an executor if it has a stream. Otherwise it catches up when it subscribes.
     pub(super) fn tell_executor(&mut self, id: ContainerId, event: ToExecutor) {
         if let Some(link) = self.runs.get(&id).and_then(|run| run.link) {
             self.effects.push(Effect::Executor(link, event));
         }
     }
 
-    /// Where an executor runs.
+    /// The container in which an executor runs.
     pub fn container_of(
         &self,
         (framework, executor): &(FrameworkId, ExecutorId),
@@ -106,14 +109,15 @@ impl<R: Rules> Agent<R> {
         let (container, framework) = self.ledger.containers[&id].clone();
         self.tell_executor(id, ToExecutor::Subscribed { container, framework });
         for (task, status) in updates {
-            // One that is refused is not acknowledged, and comes again.
+            // A refused update is not acknowledged, so the executor sends it again.
             self.take_update(id, task, status).ok();
         }
         if !is_open {
             return self.tell_executor(id, ToExecutor::Shutdown);
         }
-        // An executor names a task until an update of it is acknowledged, and then that is on disk here. So one that
-        // is staging and not named never reached it.
+        // An executor lists a task until one of its updates is acknowledged, and by then that
+        // update is on disk here. A staging task that is not listed therefore never reached the
+        // executor.
         let is_known =
             |it: &Held| known.contains(&it.task.key.1) && self.rules.known_tasks_are_not_launched();
         let mut launches = BTreeMap::<_, Vec<_>>::new();
@@ -149,7 +153,7 @@ impl<R: Rules> Agent<R> {
             return Err(Refusal::Invalid("this state is not for an executor to report".into()));
         }
         let key = (self.ledger.containers[&id].0.framework.clone(), task);
-        // Else it is a repeated one, or comes after the end: acknowledged, and dropped.
+        // Duplicates and updates after the task's end are acknowledged and dropped.
         let is_new =
             |it: &&Held| it.task.container == id && it.is_live() && !it.seen.contains(&uuid);
         if let Some(held) = self.ledger.tasks.get(&key).filter(is_new) {
@@ -190,7 +194,7 @@ impl<R: Rules> Agent<R> {
         for id in meant.map(|(id, _)| *id).collect::<Vec<_>>() {
             if let Some(run) = self.runs.get_mut(&id).filter(|run| run.takes_tasks()) {
                 run.is_shut_down = true;
-                // A second more than the executor gives its tasks, for it to say how they ended.
+                // The executor gets one second more than its tasks, to report how they ended.
                 run.end = Some((cause.clone(), self.now_ms + GRACE_MS + 1_000));
                 self.tell_executor(id, ToExecutor::Shutdown);
             }

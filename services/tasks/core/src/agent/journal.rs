@@ -1,4 +1,4 @@
-//! What an agent keeps on its disk: records, and what they add up to.
+//! The agent's durable records and the state that they build.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -10,7 +10,7 @@ use crate::{
     TaskKey,
 };
 
-/// The uuids of so many updates of a task are kept, to know those that an executor repeats.
+/// Number of update uuids kept per task, to detect duplicates.
 const MAX_SEEN: usize = 128;
 
 /// A fact in the journal.
@@ -19,9 +19,9 @@ pub struct Record(pub(super) Fact);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Fact {
-    /// All that came before.
+    /// The full state, which replaces all earlier records.
     Checkpoint(Arc<Ledger>),
-    /// It begins anew under this id.
+    /// The agent starts over under this id.
     Named(AgentId),
     Started,
     Admitted(u64),
@@ -46,7 +46,7 @@ pub(super) struct Held {
     pub(super) status: Arc<Status>,
     pub(super) pending: VecDeque<Arc<Status>>,
     pub(super) seen: VecDeque<u128>,
-    /// It was killed, with this grace.
+    /// Set if a kill was requested, with its optional grace period.
     pub(super) kill: Option<Option<u64>>,
 }
 
@@ -66,7 +66,7 @@ pub(super) struct Ledger {
     pub(super) id: Option<AgentId>,
     pub(super) cluster: Option<u64>,
     pub(super) starts: u64,
-    /// Each with its `FrameworkInfo`.
+    /// The containers, each with its `FrameworkInfo`.
     pub(super) containers: BTreeMap<ContainerId, (Arc<Container>, Json)>,
     pub(super) tasks: BTreeMap<TaskKey, Held>,
 }

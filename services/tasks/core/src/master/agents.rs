@@ -1,4 +1,4 @@
-//! Agents come, report, fall silent, and come back or are given up.
+//! The master's handling of agents: registration, reports, timeouts, and return or removal.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -17,13 +17,13 @@ use crate::{
 
 const MAX_AGENTS: usize = 20_000;
 const MAX_INFO_BYTES: usize = 16 << 10;
-/// So many agents that are gone stay in the registry with their tasks.
+/// Number of gone agents that stay in the registry with their tasks.
 const MAX_GONE: usize = 100;
-/// So many tasks that have ended are shown.
+/// Number of ended tasks that are kept for display.
 const MAX_ENDED: usize = 1_000;
 
 impl<R: Rules> Master<R> {
-    /// A new master knows its agents from the registry, and of their tasks those that are written there.
+    /// Loads the agents, and the tasks recorded for them, from the registry into a new master.
     pub(super) fn recall_agents(&mut self) {
         let registry = self.cluster.registry.clone();
         let unreachable = self.unreachable();
@@ -89,7 +89,7 @@ impl<R: Rules> Master<R> {
         }
     }
 
-    /// Why this agent is not admitted.
+    /// The rejection to send if this agent cannot be admitted.
     fn objection(&self, Registration { id, cluster, info, .. }: &Registration) -> Option<ToAgent> {
         let refused = |why: String| Some(ToAgent::Refused(why.into()));
         let mut bytes = Vec::new();
@@ -102,7 +102,8 @@ impl<R: Rules> Master<R> {
         }
         match self.cluster.registry.agents.get(id) {
             Some(it) if it.standing == Standing::Gone => Some(ToAgent::Gone),
-            // It was admitted once, so it has been gone for long.
+            // The agent was admitted once but is no longer recorded, so it was declared gone long
+            // ago.
             None if cluster.is_some() => Some(ToAgent::Gone),
             _ if self.cluster.nodes.has_left(info) => {
                 refused("its node is not a member of the cluster".into())
@@ -159,7 +160,7 @@ impl<R: Rules> Master<R> {
         self.take_over(registration, standing == Some(Standing::Unreachable));
     }
 
-    /// Believes what an agent says of its tasks and executors, and tells it what it has missed.
+    /// Adopts the tasks and executors that an agent reports, and sends it what it has missed.
     fn take_over(
         &mut self,
         Registration { id, tasks, containers, .. }: &Registration,
@@ -211,7 +212,7 @@ impl<R: Rules> Master<R> {
         }
         let Some(pending) = &report.pending else { return };
         if !self.cluster.frameworks.contains_key(&key.0) {
-            // No scheduler will ever do it.
+            // No scheduler will ever acknowledge this update.
             self.acknowledge(id, key, pending.uuid.unwrap_or_default());
         } else if before.is_none_or(|it| it.pending != report.pending) {
             self.update(Some(id), key, pending.clone());
@@ -226,7 +227,7 @@ impl<R: Rules> Master<R> {
         }
     }
 
-    /// Takes note of how a task is; returns how it was.
+    /// Stores the report of a task and returns the previous one.
     pub(super) fn note(&mut self, id: &AgentId, report: Report) -> Option<Report> {
         let key = report.task.key.clone();
         match self.cluster.agents[id].tasks.get(&key) {
@@ -251,7 +252,7 @@ impl<R: Rules> Master<R> {
         ended.push_front((id.clone(), Report { pending: None, ..report }));
     }
 
-    /// Says of a task what its agent cannot, unless it has ended.
+    /// Sets the status of a live task on behalf of its agent.
     fn declare(&mut self, id: &AgentId, key: &TaskKey, status: &Arc<Status>) {
         let report = &self.cluster.agents[id].tasks[key];
         if report.is_live() {
@@ -271,7 +272,8 @@ impl<R: Rules> Master<R> {
         self.forget(id, key);
     }
 
-    /// Its tasks stay as they are: most agents are back within a second.
+    /// Closes an agent's link. Its tasks are unchanged, because most agents reconnect within a
+    /// second.
     pub(super) fn disconnect_agent(&mut self, id: &AgentId) {
         if let Some(link) = self.agent(id).link.take() {
             self.close(link);
@@ -313,14 +315,14 @@ impl<R: Rules> Master<R> {
         )
     }
 
-    /// An agent is unreachable, or gone.
+    /// Marks an agent as unreachable or gone.
     pub(super) fn mark(&mut self, id: &AgentId, standing: Standing) {
         self.cluster.awaited -= usize::from(self.cluster.awaits(id));
         self.is_wanted = true;
         self.disconnect_agent(id);
         let (before, agent) = (self.cluster.admission(id).clone(), self.cluster.agents[id].clone());
         let mut bytes = Vec::new();
-        // A scheduler that is away must learn of a task whose end it has not heard, too.
+        // A disconnected scheduler must also learn of tasks whose end it has not received.
         let is_away = |it: &Report| {
             self.cluster.frameworks.get(&it.task.key.0).is_some_and(|it| it.link.is_none())
         };

@@ -1,5 +1,6 @@
-//! Who gets what is free: the role with the lowest weighted dominant share, and within it the framework with the
-//! lowest (Ghodsi et al., algorithm 1). It runs at the end of each turn, over the agents at which something changed.
+//! Allocates free resources to the role with the lowest weighted dominant share, and within it to
+//! the framework with the lowest (Ghodsi et al., algorithm 1). Runs at the end of each turn, over
+//! the agents that changed.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -15,10 +16,10 @@ use crate::{
     Rules,
 };
 
-/// An offer that keeps an app from starting lapses after so long already.
+/// Shorter timeout for an offer that keeps an app from starting.
 const CONTESTED_MS: u64 = 1_000;
 
-/// Who may be given resources.
+/// A recipient of resources.
 enum Taker {
     Framework(FrameworkId, Role),
     App(AppName),
@@ -55,7 +56,7 @@ impl<R: Rules> Master<R> {
     pub(super) fn allocate(&mut self) {
         let changed = take(&mut self.changed);
         changed.iter().for_each(|id| self.count(id));
-        // What a role gives back at one agent, its quota lets it have at any.
+        // Resources released at one agent free quota that the role may use at any agent.
         self.is_wanted |= !changed.is_empty() && !self.cluster.registry.quotas.is_empty();
         let mut agents: Vec<_> = match take(&mut self.is_wanted) {
             true => self.cluster.agents.keys().cloned().collect(),
@@ -65,7 +66,7 @@ impl<R: Rules> Master<R> {
             return;
         }
         let (mut waiting, mut offers) = (self.waiting(), BTreeMap::<_, Vec<_>>::new());
-        // One grant per agent and round, the emptiest first, spreads the instances of an app.
+        // Granting once per agent and round, emptiest agent first, spreads the instances of an app.
         while !agents.is_empty() {
             agents.sort_by_cached_key(|id| self.cluster.agents[id].tasks.len());
             agents.retain(|agent| {
@@ -132,7 +133,7 @@ impl<R: Rules> Master<R> {
         offer
     }
 
-    /// Takes an offer out of the books, if this framework has it.
+    /// Removes an offer, if this framework holds it.
     pub(super) fn withdraw(&mut self, id: &FrameworkId, offer: &OfferId) -> Option<Arc<Offer>> {
         let roles = &self.cluster.info(id).roles;
         self.is_wanted |= roles.iter().any(|role| {
@@ -163,7 +164,7 @@ impl<R: Rules> Master<R> {
         offers.map(|(offer, agent)| self.cluster.agents[agent].offers[offer].clone()).collect()
     }
 
-    /// `resources` of the agent of `offer`, or less, are not offered again for a while.
+    /// Stops offering `resources`, or less, of the offer's agent to its framework for `for_ms`.
     pub(super) fn filter(&mut self, offer: &Offer, resources: Resources, for_ms: u64) {
         let until_ms = self.cluster.now_ms.saturating_add(for_ms);
         let key = (offer.agent.clone(), offer.role.clone());

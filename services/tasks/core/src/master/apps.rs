@@ -12,7 +12,7 @@ use crate::{
 };
 
 const MAX_APPS: usize = 1_000;
-/// Of all apps together.
+/// Maximum instances of all apps together.
 const MAX_INSTANCES: u64 = 10_000;
 
 /// The instances of each app that need a task now.
@@ -104,7 +104,7 @@ impl<R: Rules> Master<R> {
         self.record(Change::Slot(name.clone(), instance, slot));
     }
 
-    /// Hears how a task of an app is: writes down its end, or kills it if it is not wanted.
+    /// Handles the status of an app's task: records its end, or kills it if it is not wanted.
     pub(super) fn tend(&mut self, agent: &AgentId, key: &TaskKey, status: &Status) {
         if !status.state.is_terminal() {
             if !self.cluster.is_wanted(agent, key) {

@@ -1,4 +1,4 @@
-//! Schedulers subscribe, call, replace each other, and leave their frameworks behind.
+//! The master's handling of frameworks: subscriptions, calls, scheduler failover and removal.
 
 use alloc::format;
 use alloc::sync::Arc;
@@ -58,7 +58,7 @@ impl<R: Rules> Master<R> {
         self.catch_up(id);
     }
 
-    /// Takes over what a framework says of itself. Its offers and filters begin anew.
+    /// Stores a framework's description, and resets its offers and filters.
     fn describe(&mut self, id: &FrameworkId, info: &Arc<FrameworkInfo>, suppressed: &[Role]) {
         let registry = &self.cluster.registry;
         let before = registry.frameworks.get(id).cloned();
@@ -119,7 +119,7 @@ impl<R: Rules> Master<R> {
         }
     }
 
-    /// Agents that are not connected hear of it when they register.
+    /// Removes a framework. Disconnected agents are notified when they register.
     pub(super) fn remove_framework(&mut self, id: &FrameworkId) {
         if let Some(link) = self.framework(id).link.take() {
             self.dismiss(link, "Framework has been removed");
@@ -198,7 +198,7 @@ impl<R: Rules> Master<R> {
             Call::Update { info, suppressed } => self.describe(id, info, suppressed),
             Call::Request => {}
             Call::Teardown => {
-                // It asked for it, so its stream ends without an error.
+                // The scheduler requested the teardown, so its stream ends without an error.
                 self.framework(id).link.take().into_iter().for_each(|link| self.close(link));
                 self.remove_framework(id);
             }
@@ -206,7 +206,7 @@ impl<R: Rules> Master<R> {
         Ok(())
     }
 
-    /// Where an executor runs.
+    /// The container in which an executor runs.
     pub(super) fn container(
         &self,
         agent: &AgentId,

@@ -25,7 +25,8 @@ impl<R: Rules> Master<R> {
     ) {
         let offers: Vec<_> = named.iter().filter_map(|offer| self.withdraw(id, offer)).collect();
         self.framework(id).is_sluggish &= offers.is_empty();
-        // Who uses nothing of an offer lets others have a turn: else one with a low share could keep it from all.
+        // An unused offer is always filtered briefly. Otherwise a framework with a low share could
+        // keep it from all others.
         let unused_ms = refuse_ms.max(TICK_MS);
         if operations.is_empty() {
             return offers.iter().for_each(|it| self.filter(it, it.resources.clone(), unused_ms));

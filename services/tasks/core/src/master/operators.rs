@@ -1,4 +1,4 @@
-//! What operators ask: weights, quotas, reservations, and the end of agents and frameworks.
+//! Operator requests: weights, quotas, reservations, and the removal of agents and frameworks.
 
 use alloc::format;
 use alloc::sync::Arc;
@@ -8,9 +8,9 @@ use super::Master;
 use crate::registry::Change;
 use crate::{Admission, AgentId, Order, Refusal, Resources, Rules, Standing};
 
-/// With a weight, and with a quota.
+/// Maximum roles with a weight, and maximum roles with a quota.
 const MAX_ROLES: usize = 1_000;
-/// On one agent, counting each role's part of each resource.
+/// Maximum reservations per agent, counting each role's part of each resource.
 const MAX_RESERVATIONS: usize = 64;
 
 impl<R: Rules> Master<R> {
@@ -40,7 +40,7 @@ impl<R: Rules> Master<R> {
                 quotas
                     .iter()
                     .for_each(|(role, it)| self.record(Change::Quota(role.clone(), it.clone())));
-                // What is offered may be more than the new limits.
+                // Outstanding offers may exceed the new limits.
                 let is_hit = |id: &&_| {
                     self.cluster
                         .info(id)
@@ -91,7 +91,8 @@ impl<R: Rules> Master<R> {
         Ok(())
     }
 
-    /// Makes `reserved` of what is not reserved in `pool`, if that has it.
+    /// Creates the reservations `reserved` from the unreserved resources in `pool`, if they
+    /// suffice.
     pub(super) fn reserve(
         &mut self,
         id: &AgentId,
@@ -115,7 +116,7 @@ impl<R: Rules> Master<R> {
         true
     }
 
-    /// The way back.
+    /// Releases the reservations `reserved`, if `pool` has them.
     pub(super) fn unreserve(
         &mut self,
         id: &AgentId,

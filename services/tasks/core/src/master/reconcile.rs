@@ -1,7 +1,7 @@
-//! What schedulers are told of their tasks: updates, answers to reconciliation, and what they missed.
+//! Task status for schedulers: updates, reconciliation, and catching up after a subscription.
 //!
-//! A new master cannot say that a task is unknown while an agent that might have it is awaited. It keeps such
-//! questions, and kills, until it can answer.
+//! A new master cannot report a task as unknown while it awaits an agent that might have it. It
+//! keeps such queries, and kills, until it can answer.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -14,7 +14,8 @@ use crate::{
     ToAgent,
 };
 
-/// Kept for one framework. Further ones get no answer, as in Mesos, and are asked again.
+/// Maximum open queries per framework. Further ones get no answer, as in Mesos, and the scheduler
+/// repeats them.
 const MAX_QUESTIONS: usize = 10_000;
 
 #[derive(Default)]
@@ -27,12 +28,12 @@ pub(super) struct Questions {
 #[derive(Default)]
 struct Question {
     agent: Option<AgentId>,
-    /// It is to be killed, with this grace.
+    /// Set if the task must be killed, with the optional grace period.
     kill: Option<Option<u64>>,
 }
 
 impl<R: Rules> Master<R> {
-    /// Sends a status in the words that its framework knows.
+    /// Sends a status, translated into the states that the framework supports.
     pub(super) fn update(
         &mut self,
         agent: Option<&AgentId>,
@@ -65,7 +66,7 @@ impl<R: Rules> Master<R> {
             .collect()
     }
 
-    /// Tells a scheduler that has just subscribed what its predecessor may have missed.
+    /// Sends a newly subscribed scheduler the updates that its predecessor may have missed.
     pub(super) fn catch_up(&mut self, id: &FrameworkId) {
         for (agent, Report { task, status, pending }) in self.tasks_of(id) {
             if let Some(status) = pending.or((status.state == State::Unreachable).then_some(status))
@@ -137,7 +138,7 @@ impl<R: Rules> Master<R> {
             return;
         }
         if let Some(grace_ms) = kill {
-            // An agent that this master has not heard may yet bring it.
+            // An agent that has not registered with this master may still report the task.
             let unheard = self.cluster.agents.iter().filter(|(id, it)| {
                 let is_meant = agent.as_ref().is_none_or(|named| named == *id);
                 is_meant && it.session.is_none() && it.kills.len() < MAX_QUESTIONS
@@ -156,7 +157,8 @@ impl<R: Rules> Master<R> {
         self.update(agent.as_ref(), key, self.status(state, "REASON_RECONCILIATION", why));
     }
 
-    /// With the state of the pending update, so that a scheduler does not hear of an end before the beginning.
+    /// Answers with the state of the pending update, so that a scheduler does not see a task's end
+    /// before its start.
     fn answer(&mut self, agent: &AgentId, report: &Report) {
         let status = report.pending.as_ref().unwrap_or(&report.status).brief();
         let reason = Some("REASON_RECONCILIATION".into());

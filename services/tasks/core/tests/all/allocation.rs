@@ -1,12 +1,12 @@
-//! Who gets what, and what `explain` says of those who get nothing.
+//! Resource allocation, and the output of `explain` when nothing is allocated.
 
 use synod_engine::Without;
 use synod_tasks::{AppSpec, Call, Operation, Order, Refusal, Resource, Resources};
 
 use crate::world::{POLICY, World, app, resources};
 
-/// Frameworks of these roles, each with tasks of one size, all waiting when the machine comes. How many tasks each has
-/// in the end.
+/// Starts frameworks with these roles and task sizes, then adds the machine. Returns the final
+/// number of tasks of each framework.
 fn share(
     machine: Resources,
     frameworks: &[(&str, Resources)],

@@ -1,4 +1,4 @@
-//! The invariants of `lib.rs`, judged by what really ran and what was really said.
+//! Checks the invariants of `lib.rs` against the tasks that ran and the messages that were sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ pub(crate) struct Judge {
     /// Each task that an executor was handed, and where.
     pub(crate) ran: BTreeMap<TaskKey, AgentId>,
     never_ran: BTreeSet<TaskKey>,
-    /// Updates that executors were told they may forget.
+    /// Updates that agents acknowledged to executors.
     accepted: BTreeMap<TaskKey, Vec<u128>>,
     /// Updates as masters sent them, without repeats.
     sent: BTreeMap<TaskId, Vec<u128>>,
@@ -26,7 +26,7 @@ pub(crate) struct Judge {
     gone: BTreeSet<AgentId>,
     /// Machines that have been draining. A task there may overlap with its replacement.
     pub(crate) drained: BTreeSet<usize>,
-    /// How often each thing happened that a run should reach.
+    /// Coverage counters: occurrences of each situation that a run should reach.
     pub(crate) reached: BTreeMap<String, u64>,
 }
 
@@ -106,7 +106,7 @@ impl Judge {
         }
     }
 
-    /// At the end, when all has been calm for long.
+    /// Runs the final checks, after a long period without faults.
     pub(crate) fn close(&self) {
         let owed = self
             .accepted

@@ -19,11 +19,11 @@ pub(crate) struct Machine {
     disk: Vec<Record>,
     pub(crate) link: Option<Link>,
     pub(crate) is_cut_off: bool,
-    /// What the next link suffers: its first words take so long.
+    /// Delay of the first messages on the next link.
     pub(crate) clog_ms: u64,
-    /// Its executors do not subscribe.
+    /// Whether executors fail to subscribe.
     pub(crate) are_mute: bool,
-    /// Its executors do not kill.
+    /// Whether executors ignore kills.
     pub(crate) are_stubborn: bool,
     /// The pid files.
     started: BTreeSet<ContainerId>,
@@ -228,7 +228,7 @@ impl World {
         self.send(*link, Packet::ToAgent(at, Input::Executor(*link, who, call)));
     }
 
-    /// What an executor said arrives only while it has that connection.
+    /// Delivers an executor's call only if the executor still has that connection.
     pub(crate) fn executor_calls(&mut self, at: usize, link: Link, input: Input) {
         if matches!(input, Input::Exited(..))
             || self.machines[at].executors.values().any(|it| it.link == Some(link))
@@ -278,7 +278,7 @@ impl World {
                 assert!(!self.machines[at].is_overbooked(), "a resource is given twice on m{at}");
                 for (task, _) in tasks {
                     self.judge.ran(&task, &self.machines[at].id(), &self.machines);
-                    // Some take their time to say so.
+                    // Some tasks do not report at once that they run.
                     if !self.chance(30) {
                         self.change(at, id, &task.key.1, State::Running);
                     }

@@ -1,7 +1,8 @@
 //! Masters, agents, executors and schedulers in virtual time.
 //!
-//! `world` has the network and the master, `machine` the agents with their disks and executors, `scheduler` the
-//! frameworks, `judge` the invariants. `simulation` breaks them at random; the others tell stories.
+//! `world` has the network and the master, `machine` the agents with their disks and executors,
+//! `scheduler` the frameworks, `judge` the invariants. `simulation` injects random faults; the
+//! other modules are scripted scenarios.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -28,7 +28,7 @@ fn heal(world: &mut World) {
     world.pass(6_000);
 }
 
-/// What reconciliation says of these tasks, or of all.
+/// The states that reconciliation returns for these tasks, or for all.
 fn ask(world: &mut World, tasks: &[(&str, Option<AgentId>)]) -> Vec<State> {
     world.frameworks[0].heard.clear();
     world.call(

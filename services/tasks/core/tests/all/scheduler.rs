@@ -11,15 +11,16 @@ use synod_tasks::{
 
 use crate::world::{Packet, World, resources};
 
-/// What the schedulers of one framework share.
+/// State shared by the schedulers of one framework.
 pub(crate) struct Framework {
     pub(crate) id: FrameworkId,
     pub(crate) info: FrameworkInfo,
-    /// Those that it believes to run.
+    /// The tasks that the framework considers running.
     pub(crate) live: BTreeMap<TaskId, AgentId>,
     pub(crate) heard: Vec<(TaskId, Arc<Status>)>,
     pub(crate) acknowledges: bool,
-    /// It launches a task of this size on each offer that has room, and declines the rest.
+    /// If set, the framework launches a task of this size on each offer that has room, and declines
+    /// the rest.
     pub(crate) appetite: Option<Resources>,
 }
 
@@ -29,7 +30,8 @@ pub(crate) struct Scheduler {
     pub(crate) link: Option<Link>,
     pub(crate) is_standby: bool,
     pub(crate) is_active: bool,
-    /// It subscribes no more. While it has a link, it believes that it is in charge.
+    /// Whether the scheduler has stopped subscribing. While it has a link, it still acts as the
+    /// active one.
     pub(crate) is_retired: bool,
     pub(crate) offers: Vec<Arc<Offer>>,
     pub(crate) errors: Vec<String>,
@@ -57,7 +59,7 @@ pub(crate) fn task(id: &str, agent: &AgentId, resources: Resources) -> TaskSpec 
 }
 
 impl World {
-    /// With one scheduler, whose number it returns.
+    /// Adds a framework with one scheduler, and returns the scheduler's index.
     pub(crate) fn add_framework(&mut self, role: &str, appetite: Option<Resources>) -> usize {
         let name = format!("f{}", self.frameworks.len());
         let info = FrameworkInfo {
@@ -152,7 +154,7 @@ impl World {
         self.call(at, Call::Kill { task: task.into(), agent: None, grace_ms: None })
     }
 
-    /// The states that the first framework has heard of a task, without repeated updates.
+    /// The states that the first framework has received for a task, without duplicates.
     pub(crate) fn states(&self, id: &str) -> Vec<State> {
         let (mut seen, heard) = (BTreeSet::new(), self.frameworks[0].heard.iter());
         let heard = heard
@@ -160,7 +162,7 @@ impl World {
         heard.map(|(_, it)| it.state).collect()
     }
 
-    /// Why the first framework was told last what it was told.
+    /// The reason and message of the last status that the first framework received.
     pub(crate) fn last_reason(&self) -> String {
         let (_, status) = self.frameworks[0].heard.last().unwrap();
         format!(

@@ -21,7 +21,7 @@ fn strike(world: &mut World) {
         (5, _) => world.reboot(at),
         (6 | 7, _) => world.cut_off(at, !world.machines[at].is_cut_off),
         (8, _) => {
-            // It gives up on a link whose first words are still on their way.
+            // The agent abandons a link whose first messages are still in flight.
             world.machines[at].clog_ms = 3_000;
             for _ in 0..2 {
                 world.hang_up(at);
@@ -50,7 +50,8 @@ fn strike(world: &mut World) {
             world.add_scheduler(world.schedulers[old].framework, world.schedulers[old].is_standby);
         }
         (_, Some(old)) => {
-            // Its stream goes deaf, and it calls on beside its successor.
+            // The old scheduler's stream is cut, but it keeps sending calls alongside its
+            // successor.
             world.cut.extend(world.schedulers[old].link);
             world.schedulers[old].is_retired = true;
             world.add_scheduler(world.schedulers[old].framework, false);
@@ -75,7 +76,7 @@ fn storm(world: &mut World) {
     world.is_stormy = false;
 }
 
-/// Mends everything; returns a new scheduler of each framework.
+/// Repairs all faults. Returns a new scheduler for each framework.
 fn calm_down(world: &mut World) -> Vec<usize> {
     for at in 0..world.machines.len() {
         world.cut_off(at, false);
@@ -92,7 +93,7 @@ fn calm_down(world: &mut World) -> Vec<usize> {
     schedulers
 }
 
-/// What was reached.
+/// Runs one seed and returns the coverage counters.
 fn run(seed: u64, rules: Without) -> BTreeMap<String, u64> {
     let mut world = World::new(seed, rules, &vec![resources(4, 1_000); 2 + seed as usize % 2]);
     for role in ["a", "b"] {

@@ -68,7 +68,7 @@ pub(crate) struct World {
     life: Option<u64>,
     /// The links that the master holds.
     links: BTreeSet<Link>,
-    /// Links that carry nothing any more, though neither end is told.
+    /// Links that silently drop all packets.
     pub(crate) cut: BTreeSet<Link>,
     queue: BTreeMap<(u64, u64), (Link, Packet)>,
     /// For each link and direction, when the last packet arrives.
@@ -90,7 +90,7 @@ impl World {
             judge: Judge::default(),
             replica: Replica::new(Replicated::new(POLICY, rules), Index::ZERO),
             nodes: Arc::new(Nodes {
-                // Some stories add a machine later.
+                // Some scenarios add a machine later.
                 members: (1..=machines.len() as u64 + 1)
                     .map(|node| (NodeId(node), Some(Incarnation(7))))
                     .collect(),
@@ -111,7 +111,7 @@ impl World {
         world
     }
 
-    /// So many machines with four cores each, and a framework with a scheduler that keeps its offers.
+    /// Creates machines with four cores each, and a framework whose scheduler keeps its offers.
     pub(crate) fn calm(machines: usize) -> Self {
         let mut world = Self::new(1, Without::default(), &vec![resources(4, 4_000); machines]);
         world.add_framework("*", None);
@@ -143,7 +143,7 @@ impl World {
         self.queue.insert((*latest_ms, self.count), (link, packet));
     }
 
-    /// All that the client of this link sends from now on takes so long.
+    /// Delays the next packets from this link's client by `ms`.
     pub(crate) fn clog(&mut self, link: Link, ms: u64) {
         self.latest_ms.insert((link, true), self.now_ms + ms);
     }
