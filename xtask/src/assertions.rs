@@ -1,8 +1,9 @@
-//! Tests are built without debug assertions, but for the crates that need them.
+//! Checks that debug assertions are enabled for the crates that need them. Tests are otherwise
+//! built without.
 
 use crate::house::{Complaint, House, Package};
 
-/// Written in two parts, or this crate would have them.
+/// Source text that calls for debug assertions. Split in two, so that this file does not match.
 const SIGNS: [&str; 4] = [
     concat!("debug_", "assert!"),
     concat!("debug_", "assert_"),

@@ -1,5 +1,4 @@
-//! What each crate costs whoever builds and tests the workspace: seconds of compiling, as cargo reports them,
-//! and seconds of running its tests.
+//! The time that each crate takes to compile, as cargo reports it, and to run its tests.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -10,17 +9,17 @@ use std::process::{Command, Stdio};
 use cargo_metadata::Message;
 use serde_json::Value;
 
-/// The row of everything that is not ours.
+/// The table row for all third-party crates.
 const OUTSIDE: &str = "(from outside)";
 
-/// What one crate costs.
+/// The cost of one crate, in seconds.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 struct Cost {
-    /// Compiling what others use of it.
+    /// Time to compile the library.
     library: f64,
-    /// Compiling its programs, tests and examples.
+    /// Time to compile the programs, tests and examples.
     programs: f64,
-    /// Running its tests.
+    /// Time to run the tests.
     running: f64,
     tests: u64,
 }
@@ -45,7 +44,7 @@ pub fn table(root: &Path, packages: &[String]) -> io::Result<String> {
     let (said, says) = io::pipe()?;
     let mut run = cargo(root, &home, packages);
     let mut running = run.stdout(says.try_clone()?).stderr(says).spawn()?;
-    // It holds the other ends of the pipe.
+    // The command holds the write ends of the pipe.
     drop(run);
     ran(BufReader::new(said), &owners, &mut costs)?;
     succeeded(running.wait()?)?;
@@ -59,7 +58,7 @@ fn cargo(root: &Path, home: &Path, packages: &[String]) -> Command {
         cargo.arg("--workspace");
     }
     cargo.args(packages.iter().flat_map(|package| ["--package", package]));
-    // As on a new machine.
+    // No incremental state, as on a new machine.
     cargo.current_dir(root).env("CARGO_INCREMENTAL", "0").env("CARGO_TERM_COLOR", "never");
     cargo
 }
@@ -68,7 +67,7 @@ fn succeeded(status: std::process::ExitStatus) -> io::Result<()> {
     if status.success() { Ok(()) } else { Err(io::Error::other(format!("cargo test: {status}"))) }
 }
 
-/// Whose each test program is.
+/// Maps each test program to its crate.
 fn owners(said: impl Read) -> io::Result<BTreeMap<String, String>> {
     let mut owners = BTreeMap::new();
     for message in Message::parse_stream(BufReader::new(said)) {
@@ -82,7 +81,7 @@ fn owners(said: impl Read) -> io::Result<BTreeMap<String, String>> {
     Ok(owners)
 }
 
-/// Adds what compiling took, as cargo's report of timings has it.
+/// Adds the compile times from cargo's timing report.
 fn compiled(report: &str, costs: &mut BTreeMap<String, Cost>) -> io::Result<()> {
     let units = report.split_once("const UNIT_DATA = ").and_then(|(_, rest)| rest.split_once("];"));
     let (units, _) = units.ok_or_else(|| io::Error::other("cargo's report has another form"))?;
@@ -101,7 +100,7 @@ fn compiled(report: &str, costs: &mut BTreeMap<String, Cost>) -> io::Result<()> 
     Ok(())
 }
 
-/// Adds what running the tests took, as each program says at its end.
+/// Adds the run times from the summary of each test program.
 fn ran(
     said: impl BufRead,
     owners: &BTreeMap<String, String>,
@@ -129,7 +128,7 @@ fn ran(
     Ok(())
 }
 
-/// The dearest first.
+/// Formats the table, most expensive crate first.
 fn rows(costs: &BTreeMap<String, Cost>) -> Result<String, fmt::Error> {
     let total = |cost: &Cost| cost.library + cost.programs + cost.running;
     let mut rows: Vec<_> = costs.iter().map(|(name, cost)| (name.as_str(), *cost)).collect();

@@ -1,10 +1,12 @@
-//! A library is compiled a second time for its unit tests, and read once more for the examples in its documentation. One
-//! that has none says so under `[lib]`, which spares that time whoever tests; one that has some must not say so, or nobody
-//! would run them.
+//! Checks `test = false` and `doctest = false` under `[lib]`.
+//!
+//! A library is compiled a second time for its unit tests, and read once more for its doctests. A
+//! library without them must set these keys, to save that time. A library with them must not, or
+//! they would never run.
 
 use crate::{Complaint, House};
 
-/// What a library may do without: the key that says so, how a file shows that there is some, and what it is called.
+/// A kind of test: the key that disables it, a function that detects it in a file, and its name.
 type Kind = (&'static str, fn(&str) -> bool, &'static str);
 
 const KINDS: [Kind; 2] = [
@@ -48,7 +50,7 @@ fn has_examples(text: &str) -> bool {
         line.strip_prefix("///").or_else(|| line.strip_prefix("//!"))
     });
     let fences = documentation.filter_map(|line| line.trim().strip_prefix("```"));
-    // Every second one ends a block.
+    // Every second fence closes a block.
     fences.step_by(2).any(|language| !["text", "sh", "toml", "json"].contains(&language))
 }
 

@@ -1,4 +1,4 @@
-//! What the checks look at: the texts of the repository and the packages of the workspace.
+//! The input of the checks: the files of the repository and the packages of the workspace.
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
@@ -17,21 +17,21 @@ pub struct House {
 
 /// A member of the workspace.
 pub struct Package {
-    /// As in its manifest.
+    /// The name in the manifest.
     pub name: String,
     /// Its folder.
     pub home: String,
-    /// What its manifest asks for.
+    /// The dependencies in the manifest.
     pub dependencies: Vec<Dependency>,
-    /// The files that its targets begin with.
+    /// The root source files of the package's targets.
     pub roots: Vec<String>,
 }
 
-/// A line of a manifest.
+/// A dependency in a manifest.
 pub struct Dependency {
     /// The name of the package asked for.
     pub name: String,
-    /// What the crate calls it.
+    /// The name under which the crate uses the dependency.
     pub called: String,
     /// Its folder, if it is a member of the workspace.
     pub home: Option<String>,
@@ -39,17 +39,17 @@ pub struct Dependency {
     pub dev: bool,
 }
 
-/// Something that is wrong, where, and what to do about it.
+/// A problem that a check found, with its location and remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Complaint(String);
 
 impl Complaint {
-    /// About a whole file, folder or package.
+    /// Reports a problem with a whole file, folder or package.
     pub fn about(place: &str, what: impl fmt::Display) -> Self {
         Self(format!("{place}: {what}"))
     }
 
-    /// About one line of a file, counted from 1.
+    /// Reports a problem at one line of a file, counted from 1.
     pub fn at(path: &str, line: usize, what: impl fmt::Display) -> Self {
         Self(format!("{path}:{line}: {what}"))
     }
@@ -100,7 +100,7 @@ impl House {
         Ok(Self { files, packages: packages(&metadata) })
     }
 
-    /// A house of these files only, for tests.
+    /// Creates a repository with only these files, for tests.
     #[must_use]
     pub fn of_files(files: &[(&str, &str)]) -> Self {
         let files = files.iter().map(|(path, text)| (path.to_string(), text.to_string()));

@@ -1,6 +1,6 @@
-//! Idle dependencies: crates that a manifest asks for and nothing names.
+//! Checks for unused dependencies.
 //!
-//! cargo-machete does this and more; this needs nothing installed.
+//! cargo-machete does this and more, but this check needs nothing installed.
 
 use std::collections::BTreeSet;
 

@@ -1,23 +1,24 @@
-//! Checks on the house itself: what the compiler and clippy cannot see.
+//! Checks on the repository that the compiler and clippy cannot make.
 //!
 //! [`tidy`] runs every check over the repository; `cargo xtask tidy` and this crate's own test both
-//! call it. Each check is a function from a [`House`] to the [`Complaint`]s it has, and is tested
-//! with planted faults.
+//! call it. Each check is a function from a [`House`] (the repository's contents) to a list of
+//! [`Complaint`]s, and is tested with injected faults.
 //!
 //! | module | what must hold |
 //! |---|---|
 //! | [`layers`] | crates depend on each other only as the table allows |
 //! | [`idle`] | every dependency is used |
-//! | [`shape`] | files open with what they are for; files and functions stay small |
+//! | [`shape`] | files start with a header comment; files and functions stay small |
 //! | [`harness`] | a library is compiled for unit tests if it has some |
 //! | [`reach`] | every source file is compiled, every script is run |
 //! | [`purity`] | pure crates name nothing impure |
 //! | [`assertions`] | crates with `unsafe` or debug assertions are tested with them |
-//! | [`words`] | no unfinished business, no path of somebody's machine |
-//! | [`published`] | published crates can be packaged, and say what they are |
-//! | [`links`] | links between documents lead somewhere |
+//! | [`words`] | no markers of unfinished work, no machine-specific paths |
+//! | [`published`] | published crates can be packaged, and describe themselves |
+//! | [`links`] | links between documents resolve |
 //!
-//! [`lines`] counts lines of code, [`cost`] seconds of building and testing; they have no complaints.
+//! [`lines`] counts lines of code, and [`cost`] seconds of building and testing. They are reports,
+//! not checks.
 
 pub mod assertions;
 pub mod cost;

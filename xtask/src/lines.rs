@@ -1,13 +1,15 @@
-//! How much code each replicated log is made of: `cargo xtask lines` prints it, `docs/comparison.md` tells it.
+//! Counts the lines of code of each replicated log, for `cargo xtask lines` and
+//! `docs/comparison.md`.
 //!
-//! A line counts if it is neither blank nor a comment. What is behind `#[cfg(test)]`, and everything under
-//! `tests` and `examples`, counts as tests; `invariants.rs`, which no server runs, by itself.
+//! A line counts if it is neither blank nor a comment. Code behind `#[cfg(test)]` and everything
+//! under `tests` and `examples` counts as tests. `invariants.rs`, which no server runs, is counted
+//! separately.
 
 use std::fmt::Write;
 
 use crate::House;
 
-/// What is counted together: a name, and how the paths of its files begin.
+/// The parts to count, each with a name and the path prefixes of its files.
 const PARTS: &[(&str, &[&str])] = &[
     ("Raft", &["protocols/raft/"]),
     (
@@ -64,7 +66,7 @@ fn count(house: &House, paths: &[&str]) -> Lines {
     lines
 }
 
-/// A file without its tests, which stand at its end, and they.
+/// Splits a file into its code and its trailing test module.
 fn split(text: &str) -> (&str, &str) {
     text.split_at(text.find("\n#[cfg(test)]\nmod ").unwrap_or(text.len()))
 }

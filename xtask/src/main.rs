@@ -1,6 +1,7 @@
-//! `cargo xtask tidy`: prints what is wrong with the house, one line each, and fails if anything is.
-//! `cargo xtask lines`: prints how much code each replicated log is made of.
-//! `cargo xtask cost [PACKAGE…]`: builds and tests these or all anew, and prints what each crate cost.
+//! - `cargo xtask tidy` prints the repository's problems, one per line, and fails if there are any.
+//! - `cargo xtask lines` prints the lines of code of each replicated log.
+//! - `cargo xtask cost [PACKAGE…]` builds and tests these or all packages from scratch, and prints
+//!   the time per crate.
 
 use std::path::Path;
 use std::process::ExitCode;

@@ -1,14 +1,14 @@
-//! What a registry needs of the crates that are published, and `cargo package` of their manifests.
+//! Checks that published crates meet the requirements of a registry and of `cargo package`.
 //!
-//! Which these are is told in `docs/crates/README.md`; `.ci/install` tries the packages.
+//! `docs/crates/README.md` lists these crates, and `.ci/install` tries the packages.
 
 use crate::{Complaint, House};
 
-/// Where the crates are listed, for those who look for one.
+/// The page that lists the published crates.
 const LIST: &str = "docs/crates/README.md";
 
-/// Complains about published crates that say too little of themselves, and about dependencies that nobody who has
-/// only the registry could get.
+/// Reports published crates with missing metadata, and dependencies that are not available from the
+/// registry.
 #[must_use]
 pub fn check(house: &House) -> Vec<Complaint> {
     let manifest = |home: &str| house.files.get(&format!("{home}/Cargo.toml"));

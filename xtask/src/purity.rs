@@ -22,7 +22,7 @@ const BANNED: &[(&str, &str)] = &[
     ("as_ptr", "no result may depend on an address"),
 ];
 
-/// What is allowed all the same: file, name, and why.
+/// Exceptions to the ban: file, name and reason.
 const ALLOWED: &[(&str, &str, &str)] = &[];
 
 /// Complains about banned names, float literals, crates that are not `no_std`, and layers without

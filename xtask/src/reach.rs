@@ -29,8 +29,8 @@ pub fn check(house: &House) -> Vec<Complaint> {
     dead.chain(unused).collect()
 }
 
-/// What the packages begin with that have a workspace of their own (what we measure against, and what only
-/// fuzzing needs, stays out of the house's).
+/// The root source files of packages with their own workspace. Benchmark baselines and fuzzing stay
+/// out of the main workspace.
 fn apart(house: &House) -> impl Iterator<Item = String> {
     let manifests = house.ending_in("/Cargo.toml");
     let apart = manifests.filter(|(_, text)| text.lines().any(|line| line == "[workspace]"));

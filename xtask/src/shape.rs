@@ -1,4 +1,4 @@
-//! The shape of source files: what they open with, and how long they and their functions are.
+//! Checks the header comments of source files, and the length of files and functions.
 
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
@@ -8,8 +8,7 @@ use crate::{Complaint, House};
 const MAX_FILE_LINES: usize = 500;
 const MAX_FUNCTION_LINES: usize = 80;
 
-/// Complains about files that do not say what they are for, and about files and functions that grew
-/// too long to be read in one go.
+/// Reports files without a header comment, and files and functions that are too long.
 #[must_use]
 pub fn check(house: &House) -> Vec<Complaint> {
     house.ending_in(".rs").flat_map(|(path, text)| check_file(path, text)).collect()

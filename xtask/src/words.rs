@@ -1,10 +1,10 @@
-//! Words that should not be in the repository: unfinished business, and paths of one machine.
+//! Checks for markers of unfinished work and for machine-specific paths.
 
 use crate::{Complaint, House};
 
 const ENDINGS: &[&str] = &[".rs", ".md", ".toml", ".txt", ".ci/run", ".ci/mutants"];
 
-/// Marks of unfinished business, in halves so that this file may name them.
+/// Markers of unfinished work, split in halves so that this file does not match.
 const UNFINISHED: &[(&str, &str)] = &[
     ("TO", "DO"),
     ("FIX", "ME"),
@@ -14,7 +14,7 @@ const UNFINISHED: &[(&str, &str)] = &[
     ("unimple", "mented!"),
 ];
 
-/// Where machines keep what belongs to them, in halves too.
+/// Prefixes of machine-specific paths, also split in halves.
 const MACHINE: &[(&str, &str)] =
     &[("/ho", "me/"), ("/ro", "ot/"), ("/Us", "ers/"), ("/wo", "rk/"), ("C:", "\\")];
 

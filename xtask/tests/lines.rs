@@ -1,10 +1,11 @@
-//! What `docs/comparison.md` says of lines of code is about right.
+//! Checks that the line counts in `docs/comparison.md` are about right.
 
 use xtask::{House, lines, root};
 
 const BEGIN: &str = "<!-- cargo xtask lines -->\n";
 
-/// Lines come and go with every change: the page may be a third off. `SYNOD_REWRITE=1` writes what is so now.
+/// The page may be off by a third, since counts change with every commit. `SYNOD_REWRITE=1` updates
+/// it.
 #[test]
 fn the_page_is_not_far_off() {
     let path = root().join("docs/comparison.md");

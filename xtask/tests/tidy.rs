@@ -1,4 +1,4 @@
-//! The house is tidy.
+//! Runs all checks on the repository.
 
 #[test]
 fn the_house_is_tidy() {
