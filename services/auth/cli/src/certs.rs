@@ -1,4 +1,4 @@
-//! `synod certs`: a small authority, in a directory.
+//! `synod certs`: a small certificate authority in a directory.
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -11,7 +11,7 @@ use synod_cli::output::{table, tell};
 use synod_cli::say;
 use synod_tls::authority::{Authority, CA, Issued, REVOKED, Subject, hexadecimal};
 
-/// What `synod certs` is told.
+/// The arguments of `synod certs`.
 #[derive(Args, Debug)]
 pub struct CertsArgs {
     /// Where the authority and its certificates are

@@ -15,7 +15,7 @@ use synod_cli::exit::{Exit, Result};
 
 pub use local::secure;
 
-/// What can be typed.
+/// The commands for certificates, users and roles.
 #[derive(Subcommand, Debug)]
 pub enum Command {
     /// Make an authority for a cluster, and issue and revoke certificates of nodes and clients
@@ -26,7 +26,7 @@ pub enum Command {
     Roles(roles::RolesArgs),
 }
 
-/// Does what was typed.
+/// Runs the command.
 pub fn run(command: Command) -> Result<Exit> {
     let (json, done) = match command {
         Command::Certs(args) => (args.json, certs::run(&args)),

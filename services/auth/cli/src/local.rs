@@ -16,9 +16,9 @@ use synod_tls::authority::{Authority, CA, REVOKED, Subject};
 const CERTS: &str = "certs";
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 
-/// Makes the cluster in `dir` secure if that `is_asked`, or if it has users, as one has that was restored from a secure
-/// one. Makes it first if there is none. `cluster.toml` is changed last, so that the next call finishes what was
-/// interrupted.
+/// Secures the cluster in `dir` if `is_asked`, or if it has users, as after a restore from a secure
+/// cluster. Creates the cluster first if there is none. `cluster.toml` is changed last, so that the
+/// next call finishes an interrupted one.
 pub fn secure(dir: &Path, wish: &Wish, is_asked: bool) -> Result<()> {
     let file = dir.join(CLUSTER_FILE);
     let there = Cluster::read(&file).ok();

@@ -27,7 +27,7 @@ const MAX_ANSWER_BYTES: usize = 256 << 20;
 const CONNECT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Which cluster, and as whom.
+/// Options that select the cluster and the identity to act as.
 #[derive(Args, Debug)]
 pub(crate) struct At {
     #[command(flatten)]
@@ -37,18 +37,18 @@ pub(crate) struct At {
     as_node: Option<PathBuf>,
 }
 
-/// Where the nodes speak HTTP.
+/// An HTTP client for the nodes of a cluster.
 pub(crate) struct Nodes {
     addresses: Vec<String>,
     patience: Duration,
     pub(crate) json: bool,
 }
 
-/// Why a node gave no answer.
+/// The reason why a node gave no answer.
 enum Unanswered {
-    /// Nothing was changed, and another node or a later time may do.
+    /// No state was changed. Another node or a later attempt may succeed.
     Unavailable(String),
-    /// Nothing was changed, and this node will not do.
+    /// No state was changed, and retrying this node will not help.
     Refused(String),
     Unknown(String),
 }
@@ -85,7 +85,7 @@ impl At {
 }
 
 impl Nodes {
-    /// Makes a change, and says so.
+    /// Makes a change and prints a confirmation.
     pub(crate) async fn tell_change(&self, command: &Command) -> Result<()> {
         self.change(command).await?;
         if self.json {

@@ -1,4 +1,5 @@
-//! Reads a new password: twice and unseen from a terminal, else the first line of standard input.
+//! Reads a new password: twice and without echo from a terminal, or else as the first line of
+//! standard input.
 
 use std::io::{self, BufRead, IsTerminal, Read};
 
@@ -12,7 +13,7 @@ use synod_tls::Credential;
 const MIN_LETTERS: usize = 8;
 const MAX_BYTES: usize = 1_024;
 
-/// What is to be kept of it. The password itself goes nowhere.
+/// Reads a password and returns its hash. The password itself is never sent.
 pub(crate) fn read() -> Result<Password> {
     let wrong = |why: &dyn std::fmt::Display| Failure::usage(format!("{why}; nothing was changed"));
     let password = if io::stdin().is_terminal() { unseen() } else { line() };

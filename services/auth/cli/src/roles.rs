@@ -9,7 +9,7 @@ use synod_cli::say;
 
 use crate::nodes::At;
 
-/// What `synod roles` is told.
+/// The arguments of `synod roles`.
 #[derive(Args, Debug)]
 pub struct RolesArgs {
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `synod users`: who there is, how each proves it, and which roles each has.
+//! `synod users`: users, their credentials and their roles.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -18,7 +18,7 @@ use crate::password;
 /// A century: every time that is shown has four digits in its year.
 const MAX_VALID_S: u64 = 100 * 365 * 86_400;
 
-/// What `synod users` is told.
+/// The arguments of `synod users`.
 #[derive(Args, Debug)]
 pub struct UsersArgs {
     #[command(flatten)]

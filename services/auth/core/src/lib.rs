@@ -1,19 +1,20 @@
-//! Who may do what: users, roles and tokens, as a replicated state machine.
+//! Access control: users, roles and tokens, as a replicated state machine.
 //!
-//! A user has roles, a role has [permissions](Permission), and a request has a [`Need`]. It is allowed if one
-//! permission covers it; nothing is allowed otherwise. Passwords and tokens enter as hashes: whoever asks makes them.
+//! A user has roles, a role has [permissions](Permission), and a request has a [`Need`]. A request
+//! is allowed only if one permission covers it. Passwords and tokens enter as hashes, which the
+//! caller computes.
 //!
-//! | part | what it is |
+//! | part | contents |
 //! |---|---|
-//! | `permission` | what can be granted, what is needed, and when the one covers the other |
-//! | [`Command`], [`Listing`] | what administrators say and hear |
-//! | [`Rights`] | the state machine. A copy takes no time, so that nodes check requests against one |
+//! | `permission` | permissions, the needs of requests, and how they are matched |
+//! | [`Command`], [`Listing`] | the requests and responses for administrators |
+//! | [`Rights`] | the state machine. Cloning is cheap, so nodes check requests against a clone |
 //!
-//! Promises:
+//! Guarantees:
 //!
-//! 1. [`ROOT`] exists and may do everything, whatever was commanded.
-//! 2. A [`Proof`] counts only while the password or token that it was made with does.
-//! 3. A user who is removed and added again has nothing of the old one: no role, password, token or session.
+//! 1. [`ROOT`] exists and may do everything, regardless of any command.
+//! 2. A [`Proof`] is valid only as long as the password or token that it was made with.
+//! 3. A user who is removed and added again inherits no role, password, token or session.
 
 #![no_std]
 
@@ -32,10 +33,10 @@ pub use state::{Proof, Rights, Standing};
 /// The user who may do everything.
 pub const ROOT: &str = "root";
 
-/// What nodes are called, who may do everything too. No user has this name.
+/// The name under which nodes act. They may do everything too, and no user can have this name.
 pub const NODE: &str = "node";
 
-/// This service. Who administers it can give anybody any right.
+/// The name of this service. Its administrators can grant any right to any user.
 pub const AUTH: &str = "auth";
 
 /// The cluster itself, as a service: its members, its metrics, its machines.

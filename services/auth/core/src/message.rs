@@ -1,4 +1,4 @@
-//! What administrators say and hear. None of it holds a password or a token, only their hashes.
+//! Requests and responses for administrators. They hold only hashes of passwords and tokens.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -12,28 +12,28 @@ use crate::Permission;
 /// A hash, or a key.
 pub type Digest = [u8; 32];
 
-/// What is kept of a password.
+/// The stored hash of a password.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Password {
     /// Argon2id with 19 MiB, two passes and one lane. Other parameters would be another variant.
     Argon2id {
-        /// Drawn at random.
+        /// A random salt.
         salt: [u8; 16],
-        /// What came of both.
+        /// The hash of the password and the salt.
         hash: Digest,
     },
 }
 
-/// What is kept of a token.
+/// The stored form of a token.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Token {
-    /// Whom it stands for.
+    /// The user that the token authenticates.
     pub user: String,
-    /// What people call it.
+    /// The token's name.
     pub name: String,
-    /// Its SHA-256.
+    /// The token's SHA-256 hash.
     pub digest: Digest,
-    /// When it ends, in seconds since 1970; `None`: when it is revoked.
+    /// The expiry time in seconds since 1970; `None` if the token is valid until revoked.
     pub expires_s: Option<u64>,
 }
 
@@ -43,13 +43,13 @@ pub struct Token {
 pub enum Command {
     /// Adds a user.
     AddUser {
-        /// Who.
+        /// The user's name.
         user: String,
-        /// With these roles.
+        /// The user's initial roles.
         roles: Vec<String>,
-        /// With a password, or only for certificates and tokens.
+        /// The password hash; `None` allows only certificates and tokens.
         password: Option<Password>,
-        /// Drawn at random: it keeps this user's sessions apart from those of others.
+        /// A random key that separates this user's sessions from those of others.
         key: Digest,
     },
     /// Removes a user, with all tokens.
@@ -72,39 +72,39 @@ pub enum Command {
     RemoveRole(String),
 }
 
-/// Done; or why nothing was changed.
+/// The result of a command. An error gives the reason, and means that nothing was changed.
 pub type Response = Result<(), String>;
 
 /// All users and roles.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Listing {
-    /// By name.
+    /// The users, by name.
     pub users: BTreeMap<String, ListedUser>,
-    /// By name.
+    /// The permissions of each role, by role name.
     pub roles: BTreeMap<String, Vec<Permission>>,
 }
 
 /// A user, without secrets.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ListedUser {
-    /// In order.
+    /// The user's roles, sorted.
     pub roles: Vec<String>,
     /// Whether there is a password.
     pub has_password: bool,
-    /// By name.
+    /// The user's tokens, sorted by name.
     pub tokens: Vec<ListedToken>,
 }
 
 /// A token, without its hash.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ListedToken {
-    /// What people call it.
+    /// The token's name.
     pub name: String,
-    /// When it ends, in seconds since 1970.
+    /// The expiry time in seconds since 1970.
     pub expires_s: Option<u64>,
 }
 
-/// As the audit log has it.
+/// Formats the command for the audit log.
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let list = |f: &mut fmt::Formatter<'_>, permissions: &[Permission]| {

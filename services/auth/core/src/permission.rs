@@ -1,4 +1,4 @@
-//! What can be granted, what a request needs, and when the one covers the other.
+//! Permissions, the needs of requests, and how they are matched.
 
 use alloc::string::String;
 use core::fmt;
@@ -6,25 +6,25 @@ use core::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// So many bytes of a name are shown.
+/// Maximum number of bytes of a name that are displayed.
 const SHOWN_BYTES: usize = 120;
 
 /// A kind of request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// To see what is there.
+    /// Reading data.
     Read,
-    /// To change it.
+    /// Changing data.
     Write,
-    /// To be told of changes, with their values.
+    /// Receiving changes, with their values.
     Watch,
-    /// To change the service itself. It includes the other three.
+    /// Changing the service itself. Includes the other three kinds.
     Admin,
 }
 
 impl Kind {
-    /// What people call it.
+    /// The name used in commands and messages.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -50,11 +50,11 @@ impl FromStr for Kind {
 /// The right to one kind of request.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Permission {
-    /// To this service; `*`: to all.
+    /// The service, or `*` for all services.
     pub service: String,
-    /// About names that begin so; empty: about all.
+    /// The prefix of the covered names. An empty prefix covers all.
     pub prefix: String,
-    /// Of this kind.
+    /// The kind of request that is allowed.
     pub kind: Kind,
 }
 
@@ -63,27 +63,27 @@ pub struct Permission {
 pub enum Names<'a> {
     /// The service as a whole.
     All,
-    /// One name; or all that begin so, which needs the same.
+    /// A single name or a prefix. Both need the same permission.
     One(&'a [u8]),
-    /// From this one on, and before that one if there is an end.
+    /// A range with an inclusive start and an optional exclusive end.
     Range(&'a [u8], Option<&'a [u8]>),
-    /// None: it is enough to have the right to some.
+    /// No particular name: a permission for any prefix suffices.
     Any,
 }
 
-/// What a request needs.
+/// The permission that a request requires.
 #[derive(Clone, Copy, Debug)]
 pub struct Need<'a> {
-    /// Of which kind it is.
+    /// The kind of request.
     pub kind: Kind,
-    /// Whom it asks.
+    /// The service that the request addresses.
     pub service: &'a str,
-    /// What it is about.
+    /// The names that the request accesses.
     pub names: Names<'a>,
 }
 
 impl Kind {
-    /// What a request of this kind needs.
+    /// The need of a request of this kind.
     #[must_use]
     pub fn on<'a>(self, service: &'a str, names: Names<'a>) -> Need<'a> {
         Need { kind: self, service, names }
@@ -117,7 +117,7 @@ impl Permission {
 /// Whether `end` is no later than the first name after all that begin with `prefix`.
 fn ends_within(end: &[u8], prefix: &[u8]) -> bool {
     let Some((last, before)) = prefix.split_last() else { return true };
-    // Text has no byte 0xff.
+    // UTF-8 has no byte 0xff, so `last + 1` cannot overflow.
     end < prefix || end.starts_with(prefix) || end.split_last() == Some((&(last + 1), before))
 }
 
@@ -150,7 +150,7 @@ impl fmt::Display for Need<'_> {
     }
 }
 
-/// Somebody's bytes, fit for one line of a log.
+/// Untrusted bytes, quoted and truncated for one log line.
 struct Quoted<'a>(&'a [u8]);
 
 impl fmt::Display for Quoted<'_> {

@@ -1,4 +1,4 @@
-//! The state machine, and what a node asks of a copy of it.
+//! The state machine, and the lookups that a node makes in its clone.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -28,7 +28,7 @@ const MAX_PREFIX_BYTES: usize = 512;
 pub struct Rights {
     users: OrdMap<String, User>,
     roles: OrdMap<String, BTreeSet<Permission>>,
-    /// Whose each token is.
+    /// The owner of each token, by hash.
     bearers: OrdMap<Digest, String>,
 }
 
@@ -37,29 +37,29 @@ struct User {
     roles: BTreeSet<String>,
     password: Option<Password>,
     tokens: BTreeMap<String, Token>,
-    /// Root has none.
+    /// The key that separates the user's sessions from those of others. Root has none.
     key: Option<Digest>,
 }
 
-/// How somebody has shown to be a user.
+/// The credential with which a user has authenticated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Proof {
-    /// By a certificate of that name.
+    /// A certificate with the user's name.
     Certificate,
-    /// By the password of which this was kept.
+    /// The password with this hash.
     Password(Password),
-    /// By the token of this hash.
+    /// The token with this hash.
     Token(Digest),
 }
 
-/// What a user may do.
+/// The effective permissions of a user.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Standing {
-    /// Those of all roles.
+    /// The permissions of all the user's roles.
     pub permissions: Vec<Permission>,
-    /// Until when, in seconds since 1970.
+    /// The expiry time in seconds since 1970.
     pub expires_s: Option<u64>,
-    /// What keeps the user's sessions apart from those of others; root's need not be.
+    /// The key that separates the user's sessions from those of others. Root needs none.
     pub key: Option<Digest>,
 }
 
@@ -74,19 +74,19 @@ impl Default for Rights {
 }
 
 impl Rights {
-    /// What is kept of a user's password.
+    /// The hash of a user's password.
     #[must_use]
     pub fn password(&self, user: &str) -> Option<Password> {
         self.users.get(user)?.password
     }
 
-    /// Whose token has this hash.
+    /// The owner of the token with this hash.
     #[must_use]
     pub fn bearer(&self, digest: &Digest) -> Option<&str> {
         self.bearers.get(digest).map(String::as_str)
     }
 
-    /// What `name` may do; `None` if there is no such user, or the proof counts no more.
+    /// The permissions of `name`; `None` if there is no such user, or the proof is no longer valid.
     #[must_use]
     pub fn standing(&self, name: &str, proof: &Proof) -> Option<Standing> {
         let user = self.users.get(name)?;
@@ -164,7 +164,8 @@ impl Rights {
             }
             Command::Revoke(role, permissions) => {
                 let granted = self.role(&role)?;
-                // Who mistypes a prefix must not believe that the right is gone.
+                // A mistyped prefix must fail, or the administrator would believe that the right is
+                // gone.
                 let revoke = |it: Permission| {
                     require(granted.remove(&it), || format!("role {role:?} was not granted {it}"))
                 };

@@ -1,4 +1,4 @@
-//! The promises of the crate, and prefixes against all names that there are in a small world.
+//! Tests of the crate's guarantees, and of prefixes against all names of a small universe.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;

@@ -1,8 +1,9 @@
-//! Finds out whose password or token a caller shows.
+//! Authenticates callers by password or token.
 //!
-//! A password is slow to check on purpose. One is checked at a time, on a thread that may block, so that wrong ones cost
-//! a node one core and 19 MiB at most; one that was right is recognised from then on by a quick keyed hash. So are the
-//! latest wrong ones: a client of a busy node gives up before the check ends, and must get the verdict when it asks again.
+//! Checking a password is slow on purpose. Checks run one at a time on a blocking thread, so wrong
+//! passwords cost a node at most one core and 19 MiB. A correct password is cached as a fast keyed
+//! hash. The latest wrong ones are cached too: a client of a busy node times out before the check
+//! ends, and must get the result when it retries.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,7 +17,7 @@ use tokio::task::spawn_blocking;
 
 use crate::secrets::{digest_of, is_password, random};
 
-/// So many passwords are recognised: one for each user that there can be.
+/// Maximum number of cached passwords: one for each possible user.
 const MAX_KNOWN: usize = 10_000;
 /// Number of wrong passwords that are recognised.
 const MAX_WRONG: usize = 256;
@@ -29,7 +30,7 @@ pub(crate) struct Guard {
 
 /// The verdicts of earlier checks.
 struct Known {
-    /// Of this process alone.
+    /// The hash key, private to this process.
     key: Key,
     tags: Mutex<BTreeMap<String, (Password, Tag)>>,
     /// Keyed hashes of the latest wrong attempts, the newest first.
@@ -60,7 +61,8 @@ impl Known {
 
     /// Makes the slow check, and remembers its verdict.
     fn check(&self, user: &str, kept: Option<Password>, password: &str) -> bool {
-        // The check for an unknown user takes as long, and so tells nobody which users there are.
+        // The check takes equally long for an unknown user, so its timing does not reveal which
+        // users exist.
         let against = kept.unwrap_or_else(|| Password::Argon2id { salt: random(), hash: random() });
         let is_right = is_password(against, password);
         if is_right {
@@ -100,7 +102,7 @@ impl Guard {
         } else {
             let (turn, known, user) =
                 (self.turn.clone().acquire_owned().await, self.known.clone(), user.clone());
-            // It goes on if the caller gives up, whose next attempt is then a quick one.
+            // The check continues if the caller times out, so that the next attempt is fast.
             let check = spawn_blocking(move || {
                 let _turn = turn;
                 let verdict = known.verdict(&user, kept, &password);

@@ -1,26 +1,28 @@
-//! The rights as a node runs them: after each change, a copy for all who check requests.
+//! The state machine of rights in a node. After each change it publishes a clone for checking
+//! requests.
 
 use bytes::Bytes;
 use synod_auth::{Listing, Response, Rights};
 use synod_consensus::{Index, RestoreError, StateMachine};
 use tokio::sync::watch;
 
-/// [`Rights`], which show themselves.
+/// [`Rights`] that are published after each change.
 #[derive(Default)]
 pub struct Published {
     rights: Rights,
-    /// Nothing until it is [opened](Self::open).
+    /// The published rights; `None` until [opened](Self::open).
     shown: watch::Sender<Option<Rights>>,
 }
 
 impl Published {
-    /// What shows the rights, once they are opened.
+    /// Subscribes to the rights. The value is `None` until the node has caught up.
     #[must_use]
     pub fn shown(&self) -> watch::Receiver<Option<Rights>> {
         self.shown.subscribe()
     }
 
-    /// Shows them from now on. While a node replays its log they are those of long ago.
+    /// Starts publishing. Must not be called while the node replays its log, when the rights are
+    /// outdated.
     pub(crate) fn open(&self) {
         if self.shown.borrow().is_none() {
             self.shown.send_replace(Some(self.rights.clone()));
@@ -41,7 +43,7 @@ impl StateMachine for Published {
     type Frozen = Rights;
 
     fn apply(&mut self, index: Index, command: &[u8]) -> Response {
-        // Before the answer: who hears that a right is gone must not find it still there.
+        // Published before the response, so that a confirmed revocation is already in effect.
         self.rights.apply(index, command).inspect(|()| self.publish())
     }
 

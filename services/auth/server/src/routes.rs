@@ -24,7 +24,7 @@ use crate::{Published, grants};
 
 /// More than the longest command that makes sense.
 const MAX_BYTES: usize = 256 << 10;
-/// How soon a node asks again whether it has caught up, and how long it waits for the answer.
+/// Pause between attempts to catch up.
 const AGAIN: Duration = Duration::from_millis(50);
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -32,7 +32,8 @@ const PATIENCE: Duration = Duration::from_secs(2);
 type Services = Option<Arc<[&'static str]>>;
 type Group = Handle<Published, Oneshot<Published>>;
 
-/// What a node shows of the group whose rights are [shown](Published::shown) by `rights`. Call it within a runtime.
+/// The HTTP routes of the group whose rights are [published](Published::shown) through `rights`.
+/// Call this within a runtime.
 #[must_use]
 pub fn shown(group: Group, rights: watch::Receiver<Option<Rights>>) -> Hosted {
     routes(group, rights, None)
@@ -70,7 +71,7 @@ async fn catch_up(group: &Group) -> bool {
         && group.look(Published::open).await.is_some()
 }
 
-/// Opens the rights once they are those of today.
+/// Starts publishing the rights once the node has caught up.
 async fn open(group: Group) {
     let mut leader = group.leader_changes();
     // A node that joined a cluster without users waits here for good.
@@ -136,7 +137,7 @@ async fn change(
     let command = command.filter(|_| !is_handed_on);
     let request = Request::from_parts(head, Body::from(body));
     let Some(command) = command else { return next.run(request).await };
-    // A task of its own, so that a caller who hangs up leaves a line all the same.
+    // A separate task writes the audit line even if the caller disconnects.
     let change = tokio::spawn(async move {
         let (head, body) = next.run(request).await.into_parts();
         let body = to_bytes(body, MAX_BYTES).await.unwrap_or_default();

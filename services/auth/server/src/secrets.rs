@@ -1,4 +1,4 @@
-//! Passwords and tokens: how they are made, and what is kept of them.
+//! Generating and hashing passwords and tokens.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use ring::digest::{SHA256, digest};
@@ -6,7 +6,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use synod_auth::{Digest, Password};
 use synod_tls::authority::hexadecimal;
 
-/// Bytes from the system's source.
+/// Returns bytes from the system's random number generator.
 #[must_use]
 pub fn random<const BYTES: usize>() -> [u8; BYTES] {
     let mut bytes = [0; BYTES];
@@ -14,17 +14,17 @@ pub fn random<const BYTES: usize>() -> [u8; BYTES] {
     bytes
 }
 
-/// What is kept of a new password. Takes some tens of milliseconds.
+/// Hashes a new password with a random salt. Takes some tens of milliseconds.
 #[must_use]
 pub fn keep(password: &str) -> Password {
     salted(password, random())
 }
 
-/// Whether this is the password of which `kept` was kept. Takes as long.
+/// Whether `password` matches the hash `kept`. Takes as long as hashing.
 #[must_use]
 pub fn is_password(kept: Password, password: &str) -> bool {
     let Password::Argon2id { salt, .. } = kept;
-    // The time that this comparison takes tells nothing to whoever does not know the salt.
+    // The timing of this comparison reveals nothing without the salt.
     salted(password, salt) == kept
 }
 
@@ -47,7 +47,7 @@ pub fn token() -> String {
     format!("synod_{}", hexadecimal(&random::<24>()))
 }
 
-/// What is kept of a token. It is random and long, so a quick hash will do.
+/// Hashes a token for storage. Tokens are long and random, so a fast hash suffices.
 #[must_use]
 pub fn digest_of(token: &str) -> Digest {
     digest(&SHA256, token.as_bytes()).as_ref().try_into().expect("SHA-256 has 32 bytes")
