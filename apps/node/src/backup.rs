@@ -1,6 +1,7 @@
-//! What a backup holds of each service, and how a new cluster begins with that.
+//! The state of each service in a backup, and founding a new cluster from it.
 //!
-//! The bytes and their route are [`synod_node::backup`]; here they meet the types of services and logs.
+//! [`synod_node::backup`] defines the format and the route. This module connects them to the types
+//! of services and logs.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -23,7 +24,7 @@ use crate::{SERVICES, Service};
 /// The chunks of one service.
 pub type Chunks<'a> = &'a mut dyn Iterator<Item = Bytes>;
 
-/// What people want to know of a state, such as how many keys it has.
+/// Summary figures of a state, such as its number of keys.
 pub(crate) type Facts = Map<String, Value>;
 
 /// The functions that read back and describe a service's replicated state.
@@ -43,7 +44,7 @@ impl StateBackup {
     }
 }
 
-/// Where the log of a restored service begins.
+/// The log position at which a restored service starts.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Beginning<'a> {
     index: Index,
@@ -52,7 +53,7 @@ pub(crate) struct Beginning<'a> {
     pub(crate) unrestored: &'a [String],
 }
 
-/// Reads a state back. `resume` is given a number beyond all that the old cluster has given to clients.
+/// Restores a state. `resume` gets a number above all that the old cluster has issued to clients.
 pub(crate) fn load<S: HostedState + Default>(
     chunks: Chunks<'_>,
     Beginning { index, epoch, .. }: Beginning<'_>,
@@ -63,7 +64,7 @@ pub(crate) fn load<S: HostedState + Default>(
     Ok(Frozen::of(&state, index, epoch))
 }
 
-/// What a backup of this node is made of.
+/// The services that a backup of this node includes or leaves out.
 #[must_use]
 pub fn sources(node: &AnyNode, engine: EngineName, services: &[Service]) -> Sources {
     let (mut held, mut left_out) = (Vec::new(), Vec::new());
@@ -80,7 +81,7 @@ pub fn sources(node: &AnyNode, engine: EngineName, services: &[Service]) -> Sour
     Sources { engine: engine.name(), held, left_out, facts }
 }
 
-/// What people want to know of a state.
+/// Returns summary figures of a state, such as its number of keys.
 #[must_use]
 pub fn facts(frozen: &Frozen) -> Map<String, Value> {
     SERVICES.iter().find_map(|service| (service.backup.facts)(frozen)).unwrap_or_default()
@@ -88,28 +89,30 @@ pub fn facts(frozen: &Frozen) -> Map<String, Value> {
 
 /// A service of a backup, read into memory.
 pub struct Loaded {
-    /// Which.
+    /// The service.
     pub service: Service,
-    /// The state that it begins with in the new cluster.
+    /// The service's initial state in the new cluster.
     pub state: Frozen,
 }
 
 impl Loaded {
-    /// Reads the chunks of a service, for a cluster that begins `now_us` microseconds after 1970.
+    /// Reads the chunks of a service, for a cluster that starts `now_us` microseconds after 1970.
     ///
-    /// Its log goes on from that number. The old cluster may have come beyond the backup, and so may one that was restored
-    /// before, but none applies an entry every microsecond: so no index, session or revision is given out twice.
+    /// The log continues at index `now_us`. The old cluster, or an earlier restored one, may have
+    /// advanced beyond the backup, but no cluster applies an entry every microsecond. No index,
+    /// session or revision is therefore issued twice.
     ///
     /// # Errors
-    /// Why this program cannot make a state of them.
+    /// If this program cannot decode the chunks.
     pub fn read(held: &Held, chunks: Chunks<'_>, now_us: u64) -> Result<Self, String> {
         Self::read_awaiting(held, chunks, now_us, &[])
     }
 
-    /// Like [`read`](Self::read), for a cluster that must still get the data of the `unrestored` services.
+    /// Like [`read`](Self::read), for a cluster that must still get the data of the `unrestored`
+    /// services.
     ///
     /// # Errors
-    /// Why this program cannot make a state of the chunks.
+    /// If this program cannot decode the chunks.
     pub fn read_awaiting(
         held: &Held,
         chunks: Chunks<'_>,
@@ -133,14 +136,15 @@ impl Loaded {
         self.service.backup.hint
     }
 
-    /// Whether it can go on under this engine. The epochs of Multi-Paxos are large numbers, and those of ZAB small.
+    /// Whether the state's epoch is valid for this engine. The epochs of Multi-Paxos are large
+    /// numbers, and those of ZAB small.
     #[must_use]
     pub fn fits(&self, engine: EngineName) -> bool {
         with_engine!(engine, Log => self.state.epoch <= Log::LATEST_EPOCH)
     }
 }
 
-/// Makes the data directory of a founder whose services begin with these states.
+/// Creates the data directory of a founding member whose services start with these states.
 ///
 /// # Errors
 /// As [`restore`].

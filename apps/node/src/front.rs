@@ -1,4 +1,4 @@
-//! What a service does beside its group once the node runs: routes, tasks, and a graceful stop.
+//! The front of a service: its routes, background tasks and graceful stop in a running node.
 
 use std::pin::Pin;
 
@@ -13,7 +13,7 @@ pub(crate) type Open = Box<dyn FnOnce(&mut AnyNode, &Node) -> Result<Front, Stri
 /// The running front of one service.
 #[derive(Default)]
 pub struct Front {
-    /// What the node shows of it over HTTP.
+    /// The service's HTTP routes.
     pub shown: Option<Hosted>,
     /// To be awaited after the node has stopped serving HTTP, and before its groups stop.
     pub stop: Option<Pin<Box<dyn Future<Output = ()>>>>,
@@ -24,10 +24,10 @@ pub struct Front {
 pub struct Fronts(pub(crate) Vec<Open>);
 
 impl Fronts {
-    /// Opens them all. Call it within a tokio runtime that lives as long as the node.
+    /// Opens all fronts. Call this within a tokio runtime that lives as long as the node.
     ///
     /// # Errors
-    /// Why a service cannot start.
+    /// The reason why a service cannot start.
     pub fn open(self, node: &mut AnyNode, file: &Node) -> Result<Vec<Front>, String> {
         self.0.into_iter().map(|open| open(node, file)).collect()
     }

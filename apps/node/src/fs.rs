@@ -30,7 +30,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
     let empty = Namespace::new(config.policy(), Sound);
     base.front(move |node, file| {
         let Some(address) = file.me().http.clone() else {
-            // One that joins hosts every service, though its cluster may have no file system.
+            // A joining node hosts every service, though its cluster may have no file system.
             let why =
                 "the file system is served on the HTTP port: give this [[node]] an http address";
             return file.joins_all_services().then(Front::default).ok_or_else(|| why.into());

@@ -1,9 +1,11 @@
-//! A node of the services that its file names, all on the replicated log that the file names.
+//! A node that hosts the services named in its configuration file, all on the configured replicated
+//! log.
 //!
-//! Here the runtime, the services and each log become one program. It is a crate of its own since this is what
-//! users measure: it is optimised in full, while the app around it compiles in half the time without.
+//! This crate combines the runtime, the services and each log into one program. It is a separate
+//! crate because it determines performance: it is fully optimised, while the app around it compiles
+//! in half the time without optimisation.
 //!
-//! To add a service: a line in [`SERVICES`], behind a feature if it takes long to build.
+//! To add a service, add a line to [`SERVICES`], behind a feature if it takes long to build.
 
 #[cfg(feature = "auth")]
 mod auth;
@@ -39,7 +41,8 @@ pub use front::{Front, Fronts};
 use offline::Offline;
 pub use offline::adopt_identity;
 
-/// All services that a node can host. The first has the members of the cluster, and all others take them over.
+/// All services that a node can host. The first holds the cluster's membership, which all others
+/// follow.
 pub const SERVICES: &[Service] = &[
     Service {
         seed: |base, service| Ok(vec![base.store(service)]),
@@ -68,19 +71,19 @@ pub const SERVICES: &[Service] = &[
 /// A service that a node can host.
 #[derive(Clone, Copy, Debug)]
 pub struct Service {
-    /// What files and people call it.
+    /// The name used in configuration files and commands.
     pub name: &'static str,
-    /// Its group: the same on all nodes, for ever, and never that of another.
+    /// The service's group id. It is unique, equal on all nodes, and never changes.
     pub group: GroupId,
-    /// Makes its groups, once the node's directory is locked. It may add a front to the base, which takes
-    /// along whatever was opened here. An error is a message for the operator.
+    /// Creates the service's groups, after the node's directory is locked. It may add a front to
+    /// the base, which takes over anything opened here. An error is a message for the operator.
     seed: fn(&mut Base<'_>, &Service) -> Result<Vec<AnySeed>, String>,
     shown: Option<fn(&AnyNode, GroupId) -> Option<Hosted>>,
     /// The part of its lifecycle that needs no running node.
     offline: Offline,
     /// Reads its state back from a backup. Unused if its lifecycle has [external data](Self::external_data).
     backup: StateBackup,
-    /// Requests over HTTP with which people try it: the path, and the body.
+    /// Example HTTP requests for trying the service, as path and body.
     pub tries: &'static [(&'static str, &'static str)],
     /// More lines that `synod up` prints: `{synod}` is the program, `{cluster}` the flag that names the
     /// cluster if one is needed, `{http}` the address of a node.
@@ -88,8 +91,8 @@ pub struct Service {
 }
 
 impl Service {
-    /// One that begins with the default of `S`, is asked through a [`Handle`](synod_runtime::Handle) of `S` and `R`, and
-    /// has these duties where it leads.
+    /// Defines a service that starts with the default of `S`, is accessed through a
+    /// [`Handle`](synod_runtime::Handle) of `S` and `R`, and runs the duties `D` on its leader.
     const fn new<S, R, D>(name: &'static str, group: u32) -> Self
     where
         S: HostedState + Default,
@@ -113,20 +116,20 @@ impl Service {
         }
     }
 
-    /// What `node` shows of it over HTTP, if it hosts it, and its clients have no server of their own.
+    /// The service's HTTP routes, if `node` hosts it and it has no server of its own.
     #[must_use]
     pub fn shown(&self, node: &AnyNode) -> Option<Hosted> {
         self.shown.and_then(|shown| shown(node, self.group))
     }
 
-    /// The one of this name.
+    /// Looks up a service by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         SERVICES.iter().copied().find(|service| service.name == name)
     }
 }
 
-/// Each has a group of its own.
+/// Checks at compile time that each service has its own group.
 const _: () = {
     let mut next = 0;
     while next < SERVICES.len() {
@@ -139,14 +142,14 @@ const _: () = {
     }
 };
 
-/// What the services of a node run on.
+/// The environment shared by the services of a node.
 struct Base<'a> {
-    /// Who the node is, and where its data is.
+    /// The node's identity and data directory.
     node: &'a NodeConfig,
     engine: EngineName,
     part: Part,
     knobs: &'a LogKnobs,
-    /// The store before the first command: others hold on to what it shows.
+    /// The key-value store before its first command. Other components subscribe to it.
     store: Watched,
     /// The state of the whole cluster, as this node applies it.
     #[allow(dead_code, reason = "the services that use it are features")]
@@ -194,8 +197,8 @@ impl Base<'_> {
     }
 }
 
-/// Starts a node that takes `part` in the groups of these services, on this engine, and is found and finds others
-/// by these endpoints. The key-value store, if it is among them, begins as `store`.
+/// Starts a node on this engine that takes `part` in the groups of these services. The endpoints
+/// connect it to its peers. The key-value store, if it is among the services, starts as `store`.
 ///
 /// # Errors
 /// As [`start_mixed`].

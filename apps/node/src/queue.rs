@@ -3,13 +3,14 @@
 //! | `POST` | body | answers |
 //! |---|---|---|
 //! | `/queue/push` | `{"work": "…"}` | `{"Pushed": 1}`, the task's number; `"Full"` |
-//! | `/queue/take` | `{"silence_ms": 30000}`: how long the worker may be silent; `wait_ms`: how long to wait for a task, else 10,000 | `{"Offered": {"task", "attempt", "work", "silence_ms"}}`; `"Empty"` |
-//! | `/queue/working` | `{"attempt": 1}` | `"GoOn"`: the task is the worker's for `silence_ms` more; `"Stop"` |
-//! | `/queue/size` | | `{"Size": [2, 1]}`: tasks that wait, and tasks that are worked at |
-//! | `/queue/done` | `{"attempt": 1}` | `"Done"`; `"Over"`: another may have the task |
+//! | `/queue/take` | `{"silence_ms": 30000}`: the worker's timeout; `wait_ms`: how long to wait for a task, by default 10,000 | `{"Offered": {"task", "attempt", "work", "silence_ms"}}`; `"Empty"` |
+//! | `/queue/working` | `{"attempt": 1}` | `"GoOn"`: the worker keeps the task for another `silence_ms`; `"Stop"` |
+//! | `/queue/size` | | `{"Size": [2, 1]}`: waiting tasks, and tasks in progress |
+//! | `/queue/done` | `{"attempt": 1}` | `"Done"`; `"Over"`: another worker may have the task |
 //!
-//! Whoever adds `client`, a number drawn at random, and `number`, which grows with each request, may repeat one that was
-//! not answered: it is done once. Time counts from when the worker asked, plus the header `synod-waited-ms`.
+//! An unanswered request can be repeated, and is applied once, if it has `client` (a random number)
+//! and `number` (which grows with each request). The timeout counts from when the worker sent the
+//! request, plus the header `synod-waited-ms`.
 
 use serde::Deserialize;
 use serde_json::json;
@@ -29,7 +30,7 @@ pub(crate) const BACKUP: StateBackup = StateBackup {
     hint: None,
 };
 
-/// For a worker that does not say how long it waits.
+/// The default of `wait_ms`.
 const WAIT_MS: u64 = 10_000;
 
 #[derive(Deserialize)]
@@ -44,7 +45,7 @@ struct Attempt {
     attempt: u64,
 }
 
-/// What a node shows of the queue.
+/// The queue's HTTP routes.
 pub(crate) fn shown(handle: Handle<Queue, Oneshot<Queue>>) -> Small<Queue> {
     let calls = Calls::new(handle.clone());
     let awaited = Awaited::<Queue> {

@@ -7,7 +7,7 @@ use synod_store_server::StoreLifecycle;
 
 use crate::{Front, Offline, Service};
 
-/// It has no name, since it leaves nothing in the node's log.
+/// The group of the row engine. It has no name, since it writes nothing to the node's log.
 const ENGINE: GroupId = GroupId(5);
 
 pub(crate) const SERVICE: Service = Service {

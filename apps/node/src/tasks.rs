@@ -86,7 +86,8 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
     Ok(vec![base.seed::<_, Oneshot<_>, Duty>(service, empty)])
 }
 
-/// Not before the cluster turns out to have the service: a node must not run programs unasked.
+/// Runs the agent once the cluster is known to have the service. A node must not run programs
+/// unless configured to.
 async fn run_agent(
     master: Handle<Replicated, Oneshot<Replicated>>,
     seat: Seat,
