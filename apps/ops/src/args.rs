@@ -1,4 +1,4 @@
-//! What can be typed.
+//! The command-line arguments of the operator commands.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub enum Command {
     Doctor(NodesArgs),
 }
 
-/// Which cluster is asked, over HTTP.
+/// Options that select a cluster to query over HTTP.
 #[derive(Args, Debug)]
 pub struct NodesArgs {
     /// A cluster.toml, or the HTTP addresses of nodes, `host:port,host:port`; else the cluster of the running `synod up`
@@ -117,7 +117,7 @@ impl RestoreArgs {
     }
 }
 
-/// How long a node of `target` may be silent.
+/// The timeout for a node of `target`.
 pub(crate) fn patience(target: &Target) -> Duration {
     Duration::from_millis(target.options.timeout_ms)
 }

@@ -1,7 +1,8 @@
-//! `synod backup`: fetches a backup from a node, and checks every byte on its way.
+//! `synod backup`: fetches a backup from a node, and verifies it during the transfer.
 //!
-//! Any node's backup holds all that was acknowledged, so the choice of one is only about load: a follower has least to
-//! do. If the node fails, the next is asked. The services that the node leaves out are then [copied](crate::external) behind it.
+//! Any node's backup holds all acknowledged writes, so the choice of node only affects load.
+//! Followers are preferred, and if a node fails, the next is tried. The services that the node
+//! leaves out are then [copied](crate::external) and appended.
 
 use std::io::{self, IsTerminal};
 use std::path::Path;
@@ -24,9 +25,9 @@ use crate::http::request;
 use crate::saved::{self, Saved};
 use crate::survey::{Node, Survey};
 
-/// After every node was asked in vain.
+/// Pause after all nodes were tried without success.
 const PAUSE: Duration = Duration::from_millis(200);
-/// So many transfers may break off.
+/// Maximum number of interrupted transfers.
 const MAX_BROKEN: u32 = 3;
 
 pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
@@ -132,7 +133,8 @@ impl Sink for CopySink<'_> {
     }
 }
 
-/// Asks one node after the other until one has sent all, or none has sent anything for too long.
+/// Tries the nodes in turn until one has sent a whole backup, or none has sent anything within the
+/// timeout.
 async fn insist(
     args: &BackupArgs,
     target: &Target,
@@ -174,7 +176,8 @@ async fn insist(
     }
 }
 
-/// The nodes that may be asked, the best first. One that does not host every service would leave one out unnoticed.
+/// The usable nodes, best first. A node that does not host every service is excluded, because its
+/// backup would silently lack one.
 fn candidates(survey: &Survey, wanted: Option<u64>) -> Result<Vec<&Node>> {
     let mut nodes: Vec<_> = survey.nodes.iter().collect();
     nodes.retain(|node| wanted.is_none_or(|wanted| wanted == node.status.node));
@@ -194,7 +197,7 @@ fn candidates(survey: &Survey, wanted: Option<u64>) -> Result<Vec<&Node>> {
 /// Which side of a transfer failed.
 enum Broken {
     Node(String),
-    /// The cluster must not be backed up now. Every node would say the same.
+    /// The cluster must not be backed up now. Every node would refuse.
     Refused(String),
     Out(io::Error),
 }
@@ -258,7 +261,7 @@ impl Draft {
         Ok(Self { manifest, encoder, progress })
     }
 
-    /// Whether it holds this service, or says that it does not.
+    /// Whether the manifest lists this service, as included or as left out.
     fn names(&self, service: &str) -> bool {
         let Manifest { services, copied, left_out, .. } = &self.manifest;
         let names = services.iter().map(|it| &it.name).chain(left_out.iter().map(|it| &it.name));
@@ -269,7 +272,7 @@ impl Draft {
         write(&self.encoder.chunk(service as u32, chunk), out, &self.progress)
     }
 
-    /// How many bytes it has in all.
+    /// Finishes the backup and returns its size in bytes.
     fn end(self, out: &mut Destination) -> io::Result<u64> {
         write(&self.encoder.end(), out, &self.progress).map(|()| self.progress.position())
     }

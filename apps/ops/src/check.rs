@@ -1,6 +1,8 @@
-//! `synod node --check`: what a start would find wrong on this machine. It changes nothing, and the node may be running.
+//! `synod node --check`: finds the problems that would keep a node from starting on this machine.
+//! It changes nothing, and the node may be running.
 //!
-//! The file itself was validated when it was read. Each check here calls the code that the start calls.
+//! The file itself was validated when it was read. Each check here calls the code that the start
+//! calls.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -132,7 +134,7 @@ fn dir(node: &Node) -> Vec<Finding> {
         };
         return vec![Finding::problem(error, advice)];
     }
-    // One that is missing is made in the nearest that is there.
+    // A missing directory would be created in its nearest existing ancestor.
     let there = node.dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("."));
     // A start as another user, such as root, leaves these to that user.
     let inside = ["lock", "log", "blobs"].map(|name| node.dir.join(name));

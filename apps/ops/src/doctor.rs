@@ -1,7 +1,7 @@
-//! `synod doctor`: asks every node how it and its machine are, then goes through a list of checks.
+//! `synod doctor`: collects the status of every node and its machine, then runs a list of checks.
 //!
-//! To add a check: a function in `cluster` or `machines`, and its line in [`CHECKS`]. Services need
-//! none: each reports its own problems through its lifecycle.
+//! To add a check, write a function in `cluster` or `machines` and list it in [`CHECKS`]. Services
+//! need none: each reports its own problems through its lifecycle.
 
 mod cluster;
 mod machines;
@@ -41,12 +41,12 @@ const CHECKS: &[(&str, Check)] = &[
     ("clocks", machines::clocks),
 ];
 
-/// All that was found out. Checks ask nobody.
+/// All collected data. The checks make no requests of their own.
 #[derive(Default)]
 struct Examined {
     survey: Survey,
     hosts: Vec<Host>,
-    /// Nodes that told nothing of their machines, and why.
+    /// Nodes that did not report on their machines, each with the reason.
     untold: Vec<(u64, String)>,
     /// Each member's report on its services, or the reason why it gave none.
     healths: Vec<(u64, std::result::Result<NodeHealth, String>)>,
@@ -59,9 +59,10 @@ struct Examined {
 struct Host {
     node: u64,
     machine: Machine,
-    /// How far its clock is ahead of this machine's, at least and at most: its answer took some time.
+    /// Lower and upper bound of how far the node's clock is ahead of the local one. The range is
+    /// due to the response time.
     ahead_ms: (i64, i64),
-    /// Its page `/metrics`.
+    /// The node's `/metrics` page.
     metrics: String,
 }
 

@@ -1,4 +1,4 @@
-//! What a check has found, and how it is told.
+//! The findings of checks, and how they are printed.
 
 use std::fmt::Display;
 
@@ -9,17 +9,17 @@ use synod_cli::say;
 #[derive(Debug, Serialize)]
 pub(crate) struct Finding {
     pub(crate) level: Level,
-    /// What is so, and where.
+    /// The observed condition and its location.
     pub(crate) what: String,
-    /// What to do about it.
+    /// The recommended action.
     pub(crate) advice: String,
 }
 
-/// How much it matters.
+/// The severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Level {
-    /// It works, and may not go on so.
+    /// The cluster works, but is at risk.
     Warning,
     /// Something does not work.
     Problem,
@@ -39,20 +39,20 @@ impl Finding {
     }
 }
 
-/// Tells people what the check of this name has found.
+/// Prints the findings of the named check.
 pub(crate) fn show(check: &str, findings: &[Finding]) {
     if findings.is_empty() {
         say!("ok       {check}");
     }
     for finding in findings {
         let level = if finding.is_problem() { "PROBLEM" } else { "warning" };
-        // It may quote a node or a file.
+        // The text may quote a node or a file.
         let what = finding.what.replace(char::is_control, " ");
         say!("{level}  {check}: {what}\n         {}", finding.advice);
     }
 }
 
-/// What is to be said of a cluster with so many voters.
+/// Warns about an even number of voters.
 pub(crate) fn voters(count: usize) -> Option<Finding> {
     (count > 0 && count.is_multiple_of(2)).then(|| {
         let what = format!("{count} voters survive no more failures than {}", count - 1);

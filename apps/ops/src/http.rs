@@ -16,9 +16,9 @@ use tokio::time::timeout;
 
 use crate::args::patience;
 
-/// A host that is off must not hold up a command which others can serve.
+/// Connect timeout. A host that is down must not delay a command that other nodes can serve.
 const CONNECT: Duration = Duration::from_secs(3);
-/// No page of a node is longer.
+/// Maximum size of a node's page.
 const MAX_PAGE_BYTES: usize = 4 << 20;
 const SILENT: &str = "no answer in time";
 
@@ -28,7 +28,8 @@ pub(crate) struct Answer {
     patience: Duration,
 }
 
-/// Asks the node of `target` that speaks HTTP at `address`. An error says why there is no answer, or none but a refusal.
+/// Sends a `GET` to the node of `target` at `address`. The error explains a missing response or an
+/// error status.
 pub(crate) async fn get(target: &Target, address: &str, path: &str) -> Result<Answer, String> {
     let (status, answer) = request(target, address, path).await?;
     if status.is_success() { Ok(answer) } else { Err(answer.refusal(path, status).await) }
@@ -54,7 +55,7 @@ pub(crate) async fn request(
         None => format!("{error} (is this a node's address for HTTP?)"),
     };
     let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(foreign)?;
-    // It ends with the answer, or when nobody reads that any more.
+    // The connection ends with the response, or when the response is dropped.
     tokio::spawn(connection);
     let response = timeout(patience, sender.send_request(request)).await;
     let (head, body) = response.map_err(|_| SILENT)?.map_err(foreign)?.into_parts();
@@ -71,14 +72,14 @@ impl Answer {
         }
     }
 
-    /// Its next bytes; `None` at its end.
+    /// The next bytes of the body; `None` at its end.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, String> {
         let frame = timeout(self.patience, self.body.frame()).await.map_err(|_| SILENT)?;
         let frame = frame.transpose().map_err(|error| error.to_string())?;
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 
-    /// All of a page.
+    /// Reads the whole body as text.
     pub(crate) async fn text(mut self) -> Result<String, String> {
         let mut page = Vec::new();
         while let Some(bytes) = self.next().await? {
@@ -90,7 +91,7 @@ impl Answer {
         Ok(String::from_utf8_lossy(&page).into_owned())
     }
 
-    /// What a page says.
+    /// Parses the body as JSON.
     pub(crate) async fn json<T: DeserializeOwned>(self) -> Result<T, String> {
         let page = self.text().await?;
         serde_json::from_str(&page).map_err(|error| format!("it is no node of synod: {error}"))

@@ -1,12 +1,12 @@
 //! The commands for operators.
 //!
-//! | module | what it does |
+//! | module | purpose |
 //! |---|---|
-//! | `args` | what can be typed |
-//! | `backup`, `restore` | take a backup, and make a cluster of one; `destination` stores one, `saved` reads and describes one |
-//! | `external`, `refill` | copy the services whose data is not in their log, and write that back |
-//! | `doctor`, `check` | look at a running cluster, and at a node's file; both report `finding`s |
-//! | `survey`, `http` | find the nodes of a cluster, and ask them |
+//! | `args` | the command-line arguments |
+//! | `backup`, `restore` | take a backup, and create a cluster from one; `destination` stores one, `saved` reads and describes one |
+//! | `external`, `refill` | copy the services whose data is not in their log, and write that data back |
+//! | `doctor`, `check` | examine a running cluster, and a node's file; both report `finding`s |
+//! | `survey`, `http` | find the nodes of a cluster, and query them |
 
 mod args;
 mod backup;
@@ -27,7 +27,7 @@ use synod_cli::exit::{Exit, Result};
 pub use args::{BackupArgs, Command, NodesArgs, RestoreArgs};
 pub use check::check;
 
-/// Does what was typed.
+/// Runs the command.
 pub fn run(command: Command) -> Result<Exit> {
     let (json, ended) = match command {
         Command::Backup(args) if args.verify => (args.nodes.json, backup::verify(&args)),

@@ -1,7 +1,8 @@
-//! `synod restore`: makes the directory of a new cluster of a backup.
+//! `synod restore`: creates the directory of a new cluster from a backup.
 //!
-//! The whole backup is read and checked before anything is written. The cluster is then built in a folder within its
-//! directory and moved up, `cluster.toml` last: what a crash leaves is never taken for a cluster.
+//! The whole backup is read and checked before anything is written. The cluster is then built in a
+//! subfolder and moved up, `cluster.toml` last, so the remains of a crash are never mistaken for a
+//! cluster.
 
 use std::fs::{self, File};
 use std::io;
@@ -23,9 +24,9 @@ use synod_serve::backup::{Loaded, facts, found};
 use crate::args::RestoreArgs;
 use crate::saved;
 
-/// A group has no more members.
+/// Maximum number of members of a group.
 pub(crate) const MAX_NODES: u64 = 64;
-/// Where the cluster is built.
+/// The subfolder in which the cluster is built.
 const UNFINISHED: &str = "unfinished-restore";
 
 pub(crate) fn run(args: &RestoreArgs, dir: &Path) -> Result<Exit> {
@@ -83,7 +84,7 @@ fn is_empty(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// The new cluster: like the old one, but for what was typed.
+/// The options of the new cluster: those of the old one, overridden by the arguments.
 fn wish(args: &RestoreArgs, manifest: &Manifest, loaded: &[Loaded]) -> Result<Wish> {
     let engine = args.engine.or_else(|| EngineName::named(&manifest.engine)).unwrap_or_default();
     if let Some(Loaded { service, state }) = loaded.iter().find(|it| !it.fits(engine)) {
@@ -105,7 +106,7 @@ fn wish(args: &RestoreArgs, manifest: &Manifest, loaded: &[Loaded]) -> Result<Wi
     })
 }
 
-/// Makes the cluster, or nothing.
+/// Creates the cluster, and cleans up on failure.
 fn make(dir: &Path, wish: &Wish, loaded: &[Loaded]) -> Result<Cluster> {
     let failed = |error| unusable(dir, &error);
     let missing: Vec<_> = dir.ancestors().take_while(|dir| !dir.exists()).collect();
@@ -113,7 +114,7 @@ fn make(dir: &Path, wish: &Wish, loaded: &[Loaded]) -> Result<Cluster> {
     fs::create_dir_all(dir).and_then(|()| fs::create_dir(&unfinished)).map_err(failed)?;
     let made = build(&unfinished, wish, loaded);
     let made = made.and_then(|it| move_up(&unfinished, dir, &it).map(|()| it).map_err(failed));
-    // What cannot be removed is in nobody's way, or keeps the next attempt from beginning.
+    // Errors are ignored: leftovers are harmless, or keep the next attempt from starting.
     fs::remove_dir_all(&unfinished).ok();
     if made.is_err() {
         missing.iter().for_each(|dir| drop(fs::remove_dir(dir)));
@@ -129,7 +130,8 @@ fn build(dir: &Path, wish: &Wish, loaded: &[Loaded]) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Each file is moved when all that it names is there: a node that found no data would begin empty.
+/// Moves each file only after everything that it refers to. A node that found no data would start
+/// empty.
 fn move_up(from: &Path, to: &Path, cluster: &Cluster) -> io::Result<()> {
     let of_nodes =
         |end: &str| cluster.nodes.iter().map(|it| format!("node{}{end}", it.id)).collect();

@@ -1,4 +1,4 @@
-//! A backup that was read to its end, and what people are told of it.
+//! Reading a backup and describing its contents.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -21,7 +21,7 @@ const READ_BYTES: usize = 256 << 10;
 /// A backup whose file is intact.
 pub(crate) struct Saved {
     pub(crate) manifest: Manifest,
-    /// What it holds of the services that it has copied.
+    /// The copies of services whose data is outside the log.
     pub(crate) copies: Vec<ServiceCopy>,
     /// The items that could not be read when the backup was taken.
     pub(crate) missing: Vec<Missing>,
@@ -29,7 +29,8 @@ pub(crate) struct Saved {
 }
 
 impl Saved {
-    /// Tells of it, after this word. What it lacks is said on standard error, so that nobody's pipe swallows it.
+    /// Prints a summary that starts with `word`. Omissions go to standard error, so that a pipe
+    /// does not hide them.
     pub(crate) fn tell(&self, word: &str, json: bool) {
         match json {
             true => tell(&self.as_json()),
@@ -38,7 +39,7 @@ impl Saved {
         self.lacks().for_each(|line| note!("{line}"));
     }
 
-    /// All that [`tell`](Self::tell) says to people.
+    /// The lines that [`tell`](Self::tell) prints without JSON.
     pub(crate) fn lines(&self, word: &str) -> Vec<String> {
         self.held(word).chain(self.lacks()).collect()
     }
@@ -95,7 +96,7 @@ pub(crate) fn read(path: &Path, each: impl FnMut(Loaded)) -> Result<Saved> {
     let mut reader = Reader::open(path)?;
     let manifest = reader.decoder.manifest().cloned().unwrap_or_default();
     let copies = reader.load(&manifest, each).and_then(|()| reader.count(&manifest));
-    // Damage explains why a service could not be read, so it is told first.
+    // Damage explains why a service could not be read, so it is reported first.
     let saved = reader.end().and_then(|size_bytes| {
         Ok(Saved {
             manifest,
@@ -119,9 +120,9 @@ pub(crate) fn is_incomplete(path: &Path) -> bool {
 pub(crate) struct Reader {
     input: BufReader<Box<dyn Read>>,
     decoder: Decoder,
-    /// The next chunk, and whose it is.
+    /// The next chunk, with the index of its service.
     ahead: Option<(usize, Bytes)>,
-    /// Why there is none, unless the input has ended.
+    /// The error that stopped reading, if any.
     failure: Option<String>,
 }
 
@@ -182,7 +183,7 @@ impl Reader {
         })
     }
 
-    /// Reads the rest; how many bytes the backup has, if it is whole.
+    /// Reads the rest. Returns the backup's size in bytes if it is complete.
     pub(crate) fn end(&mut self) -> std::result::Result<u64, String> {
         self.chunks_of(usize::MAX).for_each(drop);
         self.failure.take().map_or(Ok(()), Err)?;

@@ -1,4 +1,4 @@
-//! The nodes of a cluster, and what each says of itself under `/status`.
+//! Finds the nodes of a cluster and collects their `/status`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use synod_cli::place::Target;
 
 use crate::http::get;
 
-/// How a node is.
+/// The status of a node.
 #[derive(Clone, Default, Deserialize)]
 pub(crate) struct Status {
     pub(crate) cluster: String,
@@ -18,7 +18,7 @@ pub(crate) struct Status {
     pub(crate) role: String,
     pub(crate) term: u64,
     pub(crate) commit: u64,
-    /// Why it is not ready.
+    /// The reason why the node is not ready.
     pub(crate) reason: Option<String>,
     pub(crate) disk: String,
     pub(crate) peers: Vec<Peer>,
@@ -31,16 +31,16 @@ pub(crate) struct Status {
     pub(crate) unrestored: Vec<String>,
 }
 
-/// How its certificates are.
+/// The status of a node's certificates.
 #[derive(Clone, Default, Deserialize)]
 pub(crate) struct Tls {
     pub(crate) mode: String,
     pub(crate) revoked: u64,
-    /// Which expires soon.
+    /// A warning about a certificate that expires soon.
     pub(crate) warning: Option<String>,
 }
 
-/// How one of its services is.
+/// The status of one service on a node.
 #[derive(Clone, Default, Deserialize)]
 pub(crate) struct Service {
     pub(crate) leader: Option<u64>,
@@ -49,7 +49,7 @@ pub(crate) struct Service {
     pub(crate) ready: bool,
 }
 
-/// How its link to another node is.
+/// The status of a node's link to a peer.
 #[derive(Clone, Deserialize)]
 pub(crate) struct Peer {
     pub(crate) node: u64,
@@ -78,11 +78,11 @@ pub(crate) struct Node {
 /// All nodes that could be found.
 #[derive(Default)]
 pub(crate) struct Survey {
-    /// Those that answered, by their ids; one at least.
+    /// The nodes that responded, sorted by id. Never empty.
     pub(crate) nodes: Vec<Node>,
-    /// The addresses of the others, and why they did not.
+    /// The addresses that did not respond, each with the reason.
     pub(crate) silent: BTreeMap<String, String>,
-    /// The members, as the node knows them that knows most.
+    /// The members, according to the best-informed node.
     pub(crate) members: Vec<Member>,
 }
 
@@ -132,7 +132,7 @@ impl Survey {
         }
     }
 
-    /// How the node of this id is, if it has answered.
+    /// The status of the node with this id, if it has responded.
     pub(crate) fn node(&self, id: u64) -> Option<&Status> {
         self.nodes.iter().map(|node| &node.status).find(|status| status.node == id)
     }

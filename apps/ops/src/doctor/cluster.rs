@@ -1,4 +1,4 @@
-//! Checks of the cluster: who is there, who leads, who hears whom, who keeps up.
+//! Checks of the cluster: membership, leaders, links between peers, and lag.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use super::Examined;
 use crate::finding::{self, Finding};
 use crate::survey::{Member, Node, Peer, Status, Survey};
 
-/// Every member answers, in the life that was admitted, and hosts every service.
+/// Every member responds, has the admitted incarnation, and hosts every service.
 pub(super) fn members(examined: &Examined) -> Vec<Finding> {
     let survey = &examined.survey;
     if survey.members.is_empty() {
@@ -77,7 +77,7 @@ pub(super) fn leaders(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     unled.map(|name| Finding::problem(format!("nobody leads {name}"), advice)).collect()
 }
 
-/// Nodes that run hear each other, and each is one process.
+/// Running nodes are connected to each other, and no node runs twice.
 pub(super) fn links(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     let (mut apart, mut doubled) = (BTreeSet::new(), BTreeSet::new());
     for status in statuses(survey) {
@@ -100,11 +100,12 @@ pub(super) fn links(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     apart.chain(doubled).collect()
 }
 
-/// Every node answers a read in time. How many entries it lacks would not tell: under load all lack some.
+/// Every node answers a read in time. The number of missing entries is no use here, because under
+/// load all nodes lack some.
 pub(super) fn lag(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     let is_arbiter = |id| survey.members.iter().any(|it| it.node == id && it.seat == "arbiter");
     let lag = |status: &Status| {
-        // Want of a leader or of room is another check's to tell.
+        // Other checks report a missing leader or a full disk.
         let mut services = status.services.iter();
         let (name, service) = services.find(|(_, it)| !it.ready && it.leader.is_some())?;
         let reason = status.reason.as_ref().filter(|_| status.disk != "low")?;

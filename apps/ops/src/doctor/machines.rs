@@ -5,18 +5,20 @@ use indicatif::HumanBytes;
 use super::{Examined, Host};
 use crate::finding::Finding;
 
-/// A bound of the histogram of syncs, in seconds. Every write waits for one.
+/// Threshold for a slow sync, in seconds, matching a histogram bucket. Every write waits for a
+/// sync.
 const SLOW_SYNC_SECONDS: f64 = 0.08;
-/// Of fewer syncs, a hundredth is one or none.
+/// Minimum number of syncs for a meaningful 99th percentile.
 const MIN_SYNCS: f64 = 100.0;
-/// Four times what a node keeps in reserve unless it is told otherwise.
+/// Threshold for low disk space: four times a node's default reserve.
 const SCARCE_BYTES: f64 = (1u64 << 30) as f64;
-/// A node asks the system for far more, so this is a limit that somebody forgot.
+/// Threshold for a low limit of open files. A node requests far more, so a lower limit is an
+/// oversight.
 const FEW_FILES: u64 = 4_096;
-/// Far more than NTP leaves.
+/// Maximum clock skew. Clocks under NTP differ far less.
 const MAX_SKEW_MS: i64 = 500;
 
-/// Every node has told of its machine: the other checks here say nothing of one that has not.
+/// Every node has reported on its machine. The other checks here skip a node that has not.
 pub(super) fn answer(examined: &Examined) -> Vec<Finding> {
     let untold = |(node, why): &(u64, String)| {
         let what = format!("node {node} tells nothing of its machine: {why}");
@@ -76,7 +78,7 @@ pub(super) fn open_files(examined: &Examined) -> Vec<Finding> {
     examined.hosts.iter().filter_map(scarce).collect()
 }
 
-/// The clocks agree, as far as the time that answers took lets one tell.
+/// The clocks agree, within the uncertainty of the response times.
 pub(super) fn clocks(Examined { hosts, .. }: &Examined) -> Vec<Finding> {
     let fast = hosts.iter().max_by_key(|host| host.ahead_ms.0);
     let slow = hosts.iter().min_by_key(|host| host.ahead_ms.1);
