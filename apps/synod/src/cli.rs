@@ -1,4 +1,4 @@
-//! What can be typed.
+//! The command-line arguments.
 
 use std::path::PathBuf;
 
@@ -22,7 +22,7 @@ use crate::engines::EngineName;
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
-    /// How nodes write their log
+    /// The format of the nodes' logs
     #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text, env = "SYNOD_LOG_FORMAT")]
     pub(crate) log_format: LogFormat,
 }
@@ -40,18 +40,18 @@ pub(crate) enum Command {
     /// Read and write the tunable store, which has no leader: each request chooses its consistency
     #[cfg(feature = "store")]
     Store(synod_store_cli::StoreArgs),
-    /// Show and change who belongs to a cluster, and who leads it
+    /// Show and change the members and the leader of a cluster
     Members(MembersArgs),
     #[cfg(feature = "auth")]
     #[command(flatten)]
     Auth(synod_auth_cli::Command),
-    /// Show how the nodes of a cluster are
+    /// Show the status of a cluster's nodes
     Status(StatusArgs),
-    /// Show what the nodes of a cluster told, or the trace of a simulated run, side by side
+    /// Show the logs of a cluster's nodes, or the trace of a simulated run, side by side
     Log(Box<LogArgs>),
-    /// Bring back a node whose log or snapshots are damaged, as a newcomer
+    /// Bring back a node whose log or snapshots are damaged, as a new incarnation
     Repair(RepairArgs),
-    /// Make one survivor of a majority that is lost for good a cluster of its own; loses data
+    /// Turn one survivor of a permanently lost majority into a cluster of its own; loses data
     Recover(RecoverArgs),
     #[cfg(feature = "ops")]
     #[command(flatten)]
@@ -89,7 +89,7 @@ pub(crate) enum Command {
     #[cfg(feature = "tools")]
     #[command(flatten)]
     Tool(crate::tools::Tool),
-    /// Print which program this is, as `--version` does
+    /// Print the version, as `--version` does
     #[command(hide = true)]
     Version,
     /// Print a completion script for a shell
@@ -107,7 +107,7 @@ pub(crate) struct NodeArgs {
     /// Start only if the configuration names this replicated log
     #[arg(long, value_enum)]
     pub(crate) engine: Option<EngineName>,
-    /// Start nothing: say what is wrong with the configuration on this machine, and where
+    /// Check the configuration against this machine and report problems, without starting
     #[cfg(feature = "ops")]
     #[arg(long)]
     pub(crate) check: bool,
@@ -120,13 +120,14 @@ pub(crate) struct NodeArgs {
 pub(crate) struct RepairArgs {
     /// The node's data directory; the node must not run
     pub(crate) dir: PathBuf,
-    /// Tell what is damaged and change nothing; exit code 1 if nothing is
+    /// Report the damage and change nothing; exit code 1 if there is none
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Give up the log and the snapshots even if nothing is damaged, or if that cannot be told
+    /// Discard the log and the snapshots even if no damage is found, or it cannot be determined
     #[arg(long)]
     pub(crate) force: bool,
-    /// Join this cluster (16 hexadecimal digits, as `synod recover` told it) from now on, with --force
+    /// Join this cluster (16 hexadecimal digits, as printed by `synod recover`) from now on, with
+    /// --force
     #[arg(long, value_name = "ID", requires = "force", value_parser = cluster_id)]
     pub(crate) cluster: Option<ClusterId>,
     /// Print JSON, for programs
@@ -138,7 +139,7 @@ pub(crate) struct RepairArgs {
 pub(crate) struct RecoverArgs {
     /// The survivor's data directory; the node must not run
     pub(crate) dir: PathBuf,
-    /// Yes: what only the lost nodes knew may go
+    /// Confirm that writes known only to the lost nodes may be lost
     #[arg(long)]
     pub(crate) accept_data_loss: bool,
     /// Print JSON, for programs
@@ -166,15 +167,14 @@ pub(crate) struct MembersArgs {
     pub(crate) what: Membering,
 }
 
-/// Each may be tried again: what is done already is not done twice.
+/// Every command may be repeated: completed steps are skipped.
 #[derive(Subcommand, Debug)]
 pub(crate) enum Membering {
-    /// Print the members, and how far each has come
+    /// Print the members and their replication progress
     List,
-    /// Take in the node whose clients' address this is: as a learner and, once it has caught up, as a
-    /// voter
+    /// Add the node with this client address: as a learner and, once it has caught up, as a voter
     Add {
-        /// Where the node serves clients, `host:port`
+        /// The node's client address, `host:port`
         address: String,
         /// Leave it a learner, which receives the log and has no vote
         #[arg(long)]
@@ -204,12 +204,12 @@ pub(crate) enum Membering {
         #[arg(long)]
         accept_data_loss: bool,
     },
-    /// Drain a member, and give its seat to the node at an address: another node, or the same one
+    /// Drain a member, and replace it with the node at an address: another node, or the same one
     /// after `synod repair`
     Replace {
-        /// The member whose seat it is
+        /// The member to replace
         node: u64,
-        /// Where the new node serves clients, `host:port`
+        /// The new node's client address, `host:port`
         address: String,
         /// Go on even if the member is down and holds the last copies of data
         #[arg(long)]

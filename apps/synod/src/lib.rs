@@ -1,8 +1,9 @@
-//! The one binary: parse, wire, run.
+//! The `synod` binary: parses the command line and runs the command.
 //!
-//! `cli` says what can be typed; `commands` has a module for each subcommand that serves, or talks to who serves, `tools`
-//! for simulators, judges and benchmarks; `words` says in what order flags may be typed. What all commands share is
-//! [`synod_cli`], and the commands of other services are crates on top of that, each a feature of this one.
+//! `cli` defines the arguments. `commands` has a module for each subcommand that runs or contacts
+//! nodes, and `tools` has simulators, checkers and benchmarks. `words` reorders flags. Shared
+//! helpers are in [`synod_cli`]. The commands of other services are crates on top of that, each
+//! behind a feature of this one.
 
 mod cli;
 mod commands;
@@ -22,7 +23,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches};
 use synod_cli::{exit, output};
 
-/// Which program this is: its version and, where the build knew it, the commit.
+/// The program's version, with the commit if the build knew it.
 const VERSION: &str = env!("SYNOD_VERSION");
 
 /// Runs the command line of this process.
@@ -62,7 +63,8 @@ fn run() -> ExitCode {
         Ok(exit) => exit.into(),
         Err(failure) => {
             failure.report();
-            // Its last words may still be on their way. That it failed, the exit code says anyhow.
+            // Waits for pending output. The result is ignored, since the exit code already reports
+            // a failure.
             output::is_lost();
             failure.exit.into()
         }
@@ -75,12 +77,12 @@ fn parse(mut command: clap::Command, words: Vec<OsString>) -> Result<cli::Cli, c
     cli::Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
 }
 
-/// What was typed makes no sense, or asks for help: says so as usual, or to programs in their way.
+/// Prints a usage error or the help text. With `--json`, an error is printed as JSON.
 fn wrong_usage(error: &clap::Error) -> ExitCode {
     if error.use_stderr() && std::env::args_os().any(|word| word == "--json") {
         exit::Failure::tell_usage(&error.render().to_string());
     } else {
-        // Whoever reads may have gone.
+        // The output may be closed.
         error.print().ok();
     }
     if error.use_stderr() { exit::Exit::Usage.into() } else { exit::Exit::Done.into() }

@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-/// Threads that free what others allocated cost the C library's a fifth of a loaded node: decision 10.
+/// With the C library's allocator, freeing memory across threads takes a fifth of a loaded node's
+/// time (decision 10).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,5 +1,4 @@
-//! What people type, put into the order in which the command line is understood, and hints for what it does not
-//! know.
+//! Reorders command-line arguments for the parser, and adds hints for unknown commands.
 
 use std::ffi::OsString;
 
@@ -11,7 +10,7 @@ use clap::{Arg, Command};
 const ANYWHERE: [(&str, bool); 3] =
     [("--cluster", true), ("--timeout-ms", true), ("--json", false)];
 
-/// The same words, with flags that stand before the name of their command behind it.
+/// Moves flags that precede the name of their command behind it.
 pub(crate) fn in_order(words: impl IntoIterator<Item = OsString>, cli: &Command) -> Vec<OsString> {
     let mut words = words.into_iter();
     let mut ordered: Vec<_> = words.next().into_iter().collect();

@@ -1,4 +1,4 @@
-//! What the groups of a node's directory are: which service each, on which log.
+//! The service and the replicated log of each group in a node's directory.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use synod_runtime::{GroupKind, Lock};
 
 use crate::engines::EngineName;
 
-/// The groups of a directory that have names. One that names none is of a time when there was the store alone, on the
-/// log of the directory.
+/// The named groups of a directory. A directory without any predates named groups, and has only the
+/// key-value store on the directory's log.
 pub(super) struct Kinds {
     /// The log of the directory, and of groups that have no name.
     pub(super) engine: EngineName,
@@ -19,7 +19,7 @@ pub(super) struct Kinds {
 }
 
 impl Kinds {
-    /// What the locked directory says.
+    /// Reads the groups of a locked directory.
     pub(super) fn of(lock: &Lock) -> Result<Self> {
         let unknown = |name: &str| {
             let what = format!(
@@ -49,13 +49,13 @@ impl Kinds {
         self.groups.get(&group).map_or(self.engine, |(_, engine, _)| *engine)
     }
 
-    /// The first service whose log is another one than this.
+    /// The first service that runs on a log other than `engine`.
     pub(super) fn other_than(&self, engine: EngineName) -> Option<(&str, EngineName)> {
         let other = self.groups.values().find(|(_, log, _)| *log != engine);
         other.map(|(service, log, _)| (&**service, *log))
     }
 
-    /// Says it to people, if there is more than the store alone.
+    /// Prints the groups, if there is more than one.
     pub(super) fn show(&self) {
         if self.groups.len() > 1 {
             for (group, (service, log, is_on)) in &self.groups {
@@ -65,7 +65,7 @@ impl Kinds {
         }
     }
 
-    /// Says it to programs.
+    /// The groups as JSON.
     pub(super) fn as_json(&self) -> Value {
         let groups = self.groups.iter().map(|(group, (service, log, is_on))| {
             json!({ "group": group.0, "service": service, "log": log.name(), "on": is_on })

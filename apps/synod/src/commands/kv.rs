@@ -25,8 +25,8 @@ pub(crate) async fn run(args: KvArgs) -> Result<Exit> {
     let KvArgs { cluster, mut operation } = args;
     let json = cluster.json;
     let told = async {
-        // What is wrong is refused before a cluster is asked for, and the time that it takes to come is not the
-        // cluster's.
+        // Input is read first, so that bad input fails before connecting and slow input does not
+        // count against the timeout.
         operation.read_input()?;
         let clerk = cluster.target()?.connect().await?;
         let exit = operate(&clerk, operation, json).await;
@@ -39,7 +39,7 @@ pub(crate) async fn run(args: KvArgs) -> Result<Exit> {
 }
 
 impl Operation {
-    /// Takes in what the command line only names.
+    /// Reads the input that the command line refers to.
     fn read_input(&mut self) -> Result<()> {
         match self {
             Self::Put { value, .. } | Self::Append { value, .. } | Self::Cas { value, .. } => {
@@ -120,7 +120,7 @@ async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit
     }
 }
 
-/// The first key that begins so, and the first after all that do.
+/// The inclusive start and exclusive end of the keys with this prefix.
 fn bounds(prefix: Bytes) -> (Bytes, Option<Bytes>) {
     match Span::prefix(prefix) {
         Span::Range { start, end } => (start, end),
@@ -128,7 +128,7 @@ fn bounds(prefix: Bytes) -> (Bytes, Option<Bytes>) {
     }
 }
 
-/// Deletes all keys that begin so.
+/// Deletes all keys with this prefix.
 async fn delete_all(clerk: &Clerk, prefix: String, json: bool) -> Result<Exit> {
     if prefix.is_empty() {
         return Err(Failure::usage(
@@ -144,7 +144,7 @@ async fn delete_all(clerk: &Clerk, prefix: String, json: bool) -> Result<Exit> {
     Ok(if count > 0 { Exit::Done } else { Exit::No })
 }
 
-/// Prints all keys that begin so, one answer after the other.
+/// Prints all keys with this prefix, page by page.
 async fn show_all(clerk: &Clerk, prefix: Bytes, json: bool) -> Result<Exit> {
     let (mut start, end) = bounds(prefix);
     let mut exit = Exit::No;

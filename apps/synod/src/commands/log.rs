@@ -1,4 +1,4 @@
-//! `synod log`: what the nodes of a cluster told, or the trace of a simulated run, side by side.
+//! `synod log`: the logs of a cluster's nodes, or the trace of a simulated run, side by side.
 
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
@@ -12,10 +12,10 @@ use synod_cli::note;
 use synod_cluster::sign::local_dir;
 use synod_trace::{Clock, Columns, Mark, Topic, Trace, Wish, logs_in, span};
 
-/// How often files are looked at that may be written.
+/// Polling interval for files that may still grow.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// Where no terminal says how wide it is.
+/// The page width if the output is not a terminal.
 const USUAL_WIDTH: usize = 160;
 
 /// Shown below the help.
@@ -29,7 +29,7 @@ what clients write.
   synod log --last 30s --follow           what happens now
   synod sim run --seed 7 --trace | synod log -";
 
-/// Said if nothing is shown.
+/// Printed if no entry is shown.
 const SILENT: &str = "nothing of that was told; messages, records and events are if the nodes are started \
                       with SYNOD_LOG=debug";
 
@@ -65,13 +65,13 @@ pub(crate) struct LogArgs {
     /// Show only the last 30s, 10m or 2h
     #[arg(long, value_name = "LENGTH", value_parser = span::parse, conflicts_with = "since")]
     last: Option<Duration>,
-    /// Go on with what is written from now on, until Ctrl-C
+    /// Keep printing new entries until Ctrl-C
     #[arg(long, short, conflicts_with = "until")]
     follow: bool,
-    /// Tell the time of day (UTC), not the seconds since the beginning
+    /// Print the time of day (UTC), not the seconds since the beginning
     #[arg(long)]
     absolute: bool,
-    /// How many letters wide [default: as the terminal]
+    /// Width in characters [default: that of the terminal]
     #[arg(long, value_name = "LETTERS")]
     width: Option<usize>,
     /// Print one JSON object per entry, for programs
@@ -131,7 +131,7 @@ fn page(args: &LogArgs, trace: &Trace) -> Columns {
     Columns::new(clock, args.width.unwrap_or(width), height)
 }
 
-/// Tells what is wanted, until there is no more or nobody listens.
+/// Prints the selected entries until they end or the output is closed.
 fn tell(args: &LogArgs, mut trace: Trace) -> Result<Exit> {
     let mut columns = page(args, &trace);
     trace.nodes().map_err(Failure::usage)?.iter().for_each(|node| columns.seat(node));
@@ -158,7 +158,7 @@ fn tell(args: &LogArgs, mut trace: Trace) -> Result<Exit> {
         }
     };
     match told {
-        // Whoever reads has seen enough.
+        // A broken pipe only means that the reader has exited.
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
             let what = format!("what nodes told could not be written: {error}");
             return Err(Failure::new(Exit::Untold, what));

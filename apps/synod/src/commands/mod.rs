@@ -18,7 +18,7 @@ use synod_cli::{block_on, say};
 use crate::VERSION;
 use crate::cli::{Cli, Command};
 
-/// Does what was typed.
+/// Runs the command.
 pub(crate) fn run(cli: Cli) -> Result<Exit> {
     match cli.command {
         Command::Up(args) => block_on(up::run(args, cli.log_format)),

@@ -120,7 +120,7 @@ async fn live(config: &Node) -> Result<Exit> {
     let observing: Vec<_> = observing.collect();
     let duties = tokio::spawn(duties(server.clone(), shown.clone(), config.limits.peer_version()));
     let reason = tokio::select! {
-        // Signals are listened for before anybody is told that the node is ready.
+        // Signal handlers are installed before the node reports that it is ready.
         biased;
         signal = asked => {
             tracing::info!(node = config.id, signal = signal?, "stopping");
@@ -168,7 +168,7 @@ fn exit(config: &Node, reason: StopReason) -> Result<Exit> {
     }
 }
 
-/// Says that the node is ready, and has it begin services that are new to its cluster, for as long as it runs.
+/// Reports readiness, then keeps starting services that are new to the cluster.
 async fn begin(node: &AnyNode, config: &Node, services: &[Service]) -> Infallible {
     notify::ready();
     let others = services.iter().filter(|service| service.name != STORE);
@@ -177,7 +177,7 @@ async fn begin(node: &AnyNode, config: &Node, services: &[Service]) -> Infallibl
     std::future::pending().await
 }
 
-/// Where a node is found, as its file says.
+/// The configured addresses of a node.
 fn located(Member { id, client, peer, http }: &Member) -> (NodeId, Located) {
     let (client, peer) = (Some(client.clone()), Some(peer.clone()));
     (NodeId(*id), Located { client, peer, http: http.clone() })

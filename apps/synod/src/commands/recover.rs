@@ -13,7 +13,7 @@ use crate::cli::RecoverArgs;
 use crate::commands::kinds::Kinds;
 use crate::engines::EngineName;
 
-/// What it costs, told before and after.
+/// The warning about data loss, printed before and after the recovery.
 const PRICE: &str = "Writes that only the lost nodes knew, acknowledged ones among them, are lost for \
                      good, and the old nodes can never join this one again without `synod repair`.";
 

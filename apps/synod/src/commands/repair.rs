@@ -1,4 +1,4 @@
-//! `synod repair`: brings back a node whose log or snapshots are damaged, as a newcomer.
+//! `synod repair`: brings back a node whose log or snapshots are damaged, as a new incarnation.
 
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};

@@ -1,4 +1,4 @@
-//! `synod status`: how the nodes of a cluster are.
+//! `synod status`: the status of a cluster's nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -84,7 +84,8 @@ fn describe(state: State, node: NodeId, health: Option<&NodeHealth>) -> String {
     text
 }
 
-/// Tells which certificates expire soon: those that the nodes have shown, the authority's, and that of this command.
+/// Warns of certificates that expire soon: those of the nodes, of the authority, and of this
+/// command.
 fn warn_of_certificates(nodes: &Nodes) {
     let connector = Connector::current();
     let shown =
@@ -157,7 +158,7 @@ fn is_restarting(node: NodeId, healths: &Healths) -> bool {
     healths.values().any(|health| health.cluster.is_restarting(node))
 }
 
-/// Who leads each service, and whether the nodes of the cluster take part in it.
+/// A table of each service's leader, members and state.
 fn services_as_table(services: &[Service<'_>], problems: &BTreeMap<&str, Vec<&Problem>>) -> Table {
     let mut table = table(&["service", "leader", "members", "state"]);
     for service in services {
@@ -190,7 +191,7 @@ fn blank() -> Vec<Cell> {
     (0..9).map(|_| Cell::new("-")).collect()
 }
 
-/// How each service is at a node: with the members as that node knows them.
+/// The status of each service at a node, with the members as that node knows them.
 fn services_as_json(services: &[ServiceReport]) -> Value {
     let services = services.iter().filter(|service| !service.log.members.is_empty());
     let service = |ServiceReport { name, log }: &ServiceReport| {

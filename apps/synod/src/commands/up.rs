@@ -27,16 +27,16 @@ mod told;
 
 #[derive(Args, Debug)]
 pub(crate) struct UpArgs {
-    /// Services that the nodes host besides those that they do [default: kv]
+    /// Services to host in addition to the current ones [default: kv]
     #[arg(value_name = "SERVICE", value_parser = service())]
     services: Vec<String>,
-    /// How many nodes [default: 3]; an existing cluster keeps its own
+    /// Number of nodes [default: 3]; an existing cluster keeps its own
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9))]
     nodes: Option<u64>,
-    /// Which replicated log a new cluster runs [default: raft]; an existing cluster keeps its own
+    /// The replicated log of a new cluster [default: raft]; an existing cluster keeps its own
     #[arg(long, value_enum)]
     engine: Option<EngineName>,
-    /// Where the cluster keeps its data
+    /// The cluster's data directory
     #[arg(long, default_value = "synod-data")]
     dir: PathBuf,
     /// The first port of a new cluster [default: 7101]: clients from here on, peers 100 higher, HTTP 200 higher; 0
@@ -64,7 +64,7 @@ impl UpArgs {
         Wish { services: self.services.clone(), nodes, engine, port, restart }
     }
 
-    /// Says so if the cluster was there before, and keeps its own ports.
+    /// Warns if `--port` is ignored because an existing cluster keeps its own ports.
     fn mind_port(&self, cluster: &Cluster) {
         let first = cluster.nodes.first().map_or("", |node| &node.client);
         let is_other = |port: &u16| *port != 0 && !first.ends_with(&format!(":{port}"));
@@ -93,7 +93,7 @@ pub(crate) async fn run(args: UpArgs, log_format: LogFormat) -> Result<Exit> {
     ended.map_err(|failure| failure.in_json(args.json))
 }
 
-/// This one, for a node or another `synod up`.
+/// The running executable, for starting a node or another `synod up`.
 fn program(log_format: LogFormat) -> Result<Program> {
     let program = Program::this().map_err(|error| Failure::new(Exit::Data, error))?;
     Ok(program.with(["--log-format", log_format.name()]))
@@ -138,7 +138,7 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
     if !args.json {
         say!("stopping");
     }
-    // Whoever asks twice does not want to wait.
+    // A second signal skips the graceful stop.
     tokio::select! {
         () = cluster.nodes.stop() => {}
         () = stop.asked() => {}

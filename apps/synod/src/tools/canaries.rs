@@ -1,4 +1,5 @@
-//! `synod sim canaries`: takes out one rule after the other, and tells how soon random runs miss it.
+//! `synod sim canaries`: injects bugs by disabling one safety rule at a time, and reports how soon
+//! random runs find each.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -27,13 +28,13 @@ pub(crate) struct CanariesArgs {
     /// The first seed
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// How many seeds to try for each rule
+    /// Number of seeds to try for each rule
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u64).range(1..1 << 40))]
     seeds: u64,
-    /// On how many threads [default: all]
+    /// Number of threads [default: all]
     #[arg(long)]
     jobs: Option<NonZeroUsize>,
-    /// For how long to look for a smaller run of each; 0 for none
+    /// Time limit for shrinking each failing run; 0 disables shrinking
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     shrink_seconds: u64,
     /// Write the decisions of the smaller runs to this directory, as PROTOCOL-RULE.decisions
@@ -54,7 +55,7 @@ pub(crate) fn run(args: &CanariesArgs) -> Result<Exit> {
         if args.json { ProgressBar::hidden() } else { ProgressBar::new(canaries.len() as u64) };
     let style = ProgressStyle::with_template("{bar:40} {pos}/{len} rules, {elapsed}, {msg}");
     bar.set_style(style.expect("a template that was tried"));
-    // A panic is a verdict, told with its run.
+    // A panic is reported as the verdict of its run.
     std::panic::set_hook(Box::new(|_| {}));
     let mut told =
         table(&["protocol", "rule", "what it says", "seed", "broken", "draws", "events", "s"]);
@@ -87,7 +88,7 @@ pub(crate) fn run(args: &CanariesArgs) -> Result<Exit> {
     Ok(if missed == 0 { Exit::Done } else { Exit::Missed })
 }
 
-/// Those that were asked for.
+/// The injected bugs that the arguments select.
 fn canaries(args: &CanariesArgs) -> Result<Vec<Canary>> {
     let all = Canary::all(args.protocol);
     let Some(rule) = &args.rule else { return Ok(all) };

@@ -1,4 +1,4 @@
-//! `synod check`: judges a recorded history, of any system.
+//! `synod check`: checks a recorded history of any system.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -23,16 +23,16 @@ use crate::tools::named;
 pub(crate) struct CheckArgs {
     /// The history: a file, packed with gzip or not, a directory of Jepsen's, or - for standard input
     history: PathBuf,
-    /// What was recorded [default: what the history shows]
+    /// The model of the recorded system [default: detected from the history]
     #[arg(long, value_parser = models())]
     model: Option<&'static str>,
-    /// What is asked about it [default: linearizable; of messages: reliable]
+    /// The consistency to check [default: linearizable; of messages: reliable]
     #[arg(long, value_parser = named(&Consistency::ALL))]
     consistency: Option<Consistency>,
-    /// How it is written [default: as it looks]
+    /// The file format [default: detected]
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// Give up on a key after so many steps of the search, and say that it is undecided
+    /// Give up on a key after this number of search steps, and report it as undecided
     #[arg(long, default_value_t = DEFAULT_MAX_STEPS, value_parser = clap::value_parser!(u64).range(1..))]
     max_steps: u64,
     /// Draw a violation into this file
@@ -50,7 +50,7 @@ fn models() -> impl TypedValueParser<Value = &'static str> {
     named(&known.chain(services).collect::<Vec<_>>())
 }
 
-/// How a history is written.
+/// The file format of a history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Format {
     /// Whole operations in JSON, as synod records them
@@ -101,7 +101,7 @@ fn as_json(Written { lines, process, operation }: &Written) -> Value {
     json!({ "lines": lines, "process": process, "operation": operation })
 }
 
-/// Judges, and shows on a terminal how far that is.
+/// Runs the checker, with a progress bar on a terminal.
 fn follow(
     args: &CheckArgs,
     judge: impl FnOnce(&mut dyn FnMut(Progress)) -> Judgement,

@@ -10,7 +10,7 @@ use crate::compare::{self, key};
 
 #[derive(Args, Debug)]
 pub(crate) struct CompareArgs {
-    /// How many crashes of leaders; each partition is tried a tenth as often
+    /// Number of leader crashes; each partition is tried a tenth as often
     #[arg(long, default_value_t = compare::SEEDS, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     seeds: u64,
     /// Print JSON, for programs

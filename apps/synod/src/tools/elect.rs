@@ -1,4 +1,5 @@
-//! `synod elect`: many copies of a program, one of which is active. [`synod_elect`] runs them; here is told what happens.
+//! `synod elect`: many copies of a program, one of which is active. [`synod_elect`] runs them, and
+//! this module prints the events.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -37,52 +38,52 @@ Example, each line on a machine of its own, or in a terminal:
   synod elect --id 2 --peers 1=127.0.0.1:7501,2=127.0.0.1:7502,3=127.0.0.1:7503 --exec ./scheduler
   synod elect --id 3 --peers 1=127.0.0.1:7501,2=127.0.0.1:7502,3=127.0.0.1:7503 --exec ./scheduler";
 
-/// What to do.
+/// The arguments of `synod elect`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = ONE_ACTIVE)]
 pub(crate) struct ElectArgs {
-    /// Which of the peers this node is
+    /// This node's id among the peers
     #[arg(long)]
     pub(crate) id: u64,
     /// All nodes, the same everywhere: the id of each, and where the others reach it
     #[arg(long, value_name = "ID=HOST:PORT,...", value_delimiter = ',', value_parser = Peers::read_one, required = true)]
     pub(crate) peers: Vec<(u64, String)>,
-    /// How they agree on one; the same everywhere
+    /// The election algorithm; the same everywhere
     #[arg(long, value_enum, default_value_t = Algorithm::Raft)]
     pub(crate) algorithm: Algorithm,
-    /// Tells this group from others, so that their nodes do not mix; the same everywhere
+    /// The group's name, which keeps its nodes apart from other groups; the same everywhere
     #[arg(long, default_value = "")]
     pub(crate) name: String,
-    /// Where it keeps what it must not forget; made if it is missing [default: synod-elect/node<ID>]
+    /// The directory for durable state; created if missing [default: synod-elect/node<ID>]
     #[arg(long)]
     pub(crate) dir: Option<PathBuf>,
-    /// A leader that is silent for so long is replaced, in milliseconds; the same everywhere
+    /// Timeout after which a silent leader is replaced, in milliseconds; the same everywhere
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(200..=3_600_000))]
     pub(crate) timeout_ms: u64,
-    /// How long the command may take to stop, in milliseconds; at most half of --timeout-ms
+    /// Time that the command may take to stop, in milliseconds; at most half of --timeout-ms
     /// [default: a quarter of it]
     #[arg(long)]
     pub(crate) stop_ms: Option<u64>,
-    /// Count epochs from here on; the same everywhere. For a group that begins anew with empty directories:
-    /// what its commands change may remember higher ones
+    /// Count epochs from here on; the same everywhere. For a group that restarts with empty
+    /// directories, since the systems that its commands change may remember higher epochs
     #[arg(long, value_name = "EPOCH", default_value_t = 0)]
     pub(crate) epochs_above: u64,
     /// Print one JSON object per event, for programs
     #[arg(long)]
     pub(crate) json: bool,
-    /// What to run while this node leads; all that follows belongs to it
+    /// The command to run while this node leads; all following arguments belong to it
     ///
-    /// Its output is its own; what this node has to tell goes to standard error then.
+    /// The command keeps standard output, and this node then prints its events to standard error.
     #[arg(long, value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true)]
     pub(crate) exec: Vec<OsString>,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct WatchdogArgs {
-    /// Until when the command may run, in nanoseconds of the clock that both processes share
+    /// The command's deadline, in nanoseconds of the clock that both processes share
     #[arg(long, default_value_t = 0)]
     until: u64,
-    /// How long it may take to stop, in milliseconds
+    /// Time that the command may take to stop, in milliseconds
     #[arg(long, default_value_t = 0)]
     stop_ms: u64,
     /// Become the command when standard input ends, and die with this process, the parent
@@ -121,14 +122,14 @@ fn config(args: &ElectArgs) -> Result<Config> {
     Ok(config)
 }
 
-/// Tells a program, or a person.
+/// Prints an event as JSON or as text.
 fn tell(args: &ElectArgs, since_us: u64, event: Event) {
     let (mut told, words) = (event.as_json(), event.told_by(args.id));
     let at_us = now_us();
     (told["at_us"], told["node"]) = (at_us.into(), args.id.into());
     let at_ms = at_us.saturating_sub(since_us) as f64 / 1_000.0;
     let line = if args.json { told.to_string() } else { format!("{at_ms:>9.1} ms  {words}") };
-    // Where a command runs, standard output is its own.
+    // With `--exec`, standard output belongs to the command.
     if args.exec.is_empty() { say!("{line}") } else { note!("{line}") }
 }
 
@@ -143,7 +144,8 @@ pub(crate) fn watch(args: &WatchdogArgs) -> Result<Exit> {
         let what = format!("{} cannot be run: {error}", program.display());
         return Err(Failure::new(Exit::Usage, what));
     }
-    // Whoever kills all processes of this program by its name means nodes. The command is stopped as it should be.
+    // Renamed so that killing the nodes by process name spares the watchdog, which then stops the
+    // command properly.
     #[cfg(target_os = "linux")]
     rustix::thread::set_name(c"watchdog").map_err(|error| cannot(error.into()))?;
     block_on(async {

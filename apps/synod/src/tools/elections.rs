@@ -1,4 +1,4 @@
-//! `synod sim elections`: what elections cost: how many messages, and how long nobody leads.
+//! `synod sim elections`: the cost of elections, in messages and in time without a leader.
 
 use clap::Args;
 use comfy_table::ContentArrangement;
@@ -10,10 +10,11 @@ use synod_elections::Costs;
 
 #[derive(Args, Debug)]
 pub(crate) struct ElectionsArgs {
-    /// Count messages among so many nodes
+    /// The cluster sizes for which messages are counted
     #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "3,5,7", value_parser = clap::value_parser!(u64).range(3..=50))]
     nodes: Vec<u64>,
-    /// How many leaders of Raft crash for each range of its timeout; the other times are means of a tenth as many
+    /// Number of Raft leader crashes per timeout range; the other times are means of a tenth as
+    /// many
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     seeds: u64,
     /// Print JSON, for programs

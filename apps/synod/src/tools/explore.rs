@@ -24,7 +24,7 @@ mod follow;
 
 #[derive(Args, Debug)]
 pub(crate) struct ExploreArgs {
-    /// Which protocols [default: all, one after the other]
+    /// The protocols to explore [default: all, one after the other]
     #[arg(value_parser = PossibleValuesParser::new(MODELS.map(|model| model.name)))]
     protocols: Vec<String>,
     #[command(flatten)]
@@ -32,19 +32,19 @@ pub(crate) struct ExploreArgs {
     /// Break this rule, to see it found; `synod explore PROTOCOL --without help` lists them
     #[arg(long, value_name = "RULE")]
     without: Option<String>,
-    /// Give up a size after so many minutes
+    /// Give up a size after this number of minutes
     #[arg(long, value_name = "M", default_value_t = 15)]
     minutes: u32,
-    /// Or after so many states; each takes one to three kilobytes while it waits
+    /// Give up a size after this number of states; each queued state takes one to three kilobytes
     #[arg(long, value_name = "N", default_value_t = 3_000_000)]
     states: usize,
-    /// On how many threads [default: all]
+    /// Number of threads [default: all]
     #[arg(long)]
     jobs: Option<NonZeroU8>,
     /// Write the shortest history that ends badly to this file, as a scenario
     #[arg(long, value_name = "FILE")]
     script: Option<PathBuf>,
-    /// Explore nothing; let the history in this file happen again, and tell what comes of each step
+    /// Replay the history in this file instead of exploring, and print the result of each step
     #[arg(long, value_name = "FILE", conflicts_with = "script")]
     follow: Option<PathBuf>,
     /// Print one JSON object per size, for programs
@@ -52,7 +52,7 @@ pub(crate) struct ExploreArgs {
     json: bool,
 }
 
-/// What is not said is as the protocol's model has it.
+/// Omitted options take their values from the protocol's model.
 #[derive(Args, Debug, Default, PartialEq)]
 #[command(
     next_help_heading = "What may happen in one history [default: several sizes, by the protocol]"
@@ -79,8 +79,8 @@ struct SizeArgs {
     /// Disks that stand still for a while
     #[arg(long, value_name = "N")]
     stalls: Option<u8>,
-    /// How messages travel: links keep their order and end with a crash, each of their lanes keeps its own order,
-    /// datagrams arrive in any order
+    /// The network model: links keep their order and end with a crash, each of their lanes keeps
+    /// its own order, datagrams arrive in any order
     #[arg(long, value_name = "links|lanes|datagrams")]
     network: Option<Network>,
     /// Begin with a leader whom all follow, not with nodes that have just started
@@ -89,7 +89,7 @@ struct SizeArgs {
 }
 
 impl SizeArgs {
-    /// The sizes of this model; its first, changed, if anything is said.
+    /// All sizes of the model or, if any option is given, its first size with those overrides.
     fn of(&self, model: &Model) -> Result<Vec<Size>> {
         if *self == Self::default() {
             return Ok(model.sizes.to_vec());
@@ -141,7 +141,7 @@ fn explore_or_follow(args: &ExploreArgs) -> Result<Exit> {
     };
     let clusters: Vec<_> = models.iter().map(clusters).collect::<Result<_>>()?;
     if let Some(file) = &args.script {
-        // Better known now than after minutes.
+        // The file is created now, so that an error does not come after minutes of work.
         let created = File::create(file);
         created.map_err(|error| {
             Failure::usage(format!("{}: {error}; nothing was run", file.display()))
@@ -154,7 +154,7 @@ fn explore_or_follow(args: &ExploreArgs) -> Result<Exit> {
     let (mut exit, mut trails, mut has_told) = (Exit::Done, String::new(), false);
     for (model, clusters) in models.iter().zip(&clusters) {
         for (size, cluster) in clusters {
-            // Who interrupts at once is told of the first search, too.
+            // The first search is reported even after an immediate interrupt.
             if has_told && interrupt::is_asked() {
                 exit = worse(exit, Exit::Undecided);
                 break;
@@ -234,13 +234,13 @@ fn bad(end: &End) -> Exit {
     }
 }
 
-/// What is broken comes first, then what stands still, then what is not known.
+/// The more severe exit code: a violation, then a stall, then an undecided result.
 fn worse(a: Exit, b: Exit) -> Exit {
     let order = [Exit::Violation, Exit::Stalled, Exit::Undecided];
     order.into_iter().find(|exit| [a, b].contains(exit)).unwrap_or(Exit::Done)
 }
 
-/// The history, and where it can be seen again.
+/// Describes a failing history and how to replay it.
 fn told_trail(args: &ExploreArgs, model: &Model, size: Size, trail: &Trail) -> Result<String> {
     let script = model.scenario(size, trail);
     let Some(file) = &args.script else {
@@ -251,7 +251,7 @@ fn told_trail(args: &ExploreArgs, model: &Model, size: Size, trail: &Trail) -> R
     let (file, name) = (file.display(), model.name);
     let without =
         args.without.as_ref().map(|rule| format!(" --without {rule}")).unwrap_or_default();
-    // What comes later than its last command, a scenario does not say.
+    // A scenario does not show what happens after its last command.
     let again = match (EngineName::named(name), &trail.end) {
         (Some(_), End::Broken(_)) => format!("{} sim script {file}{without}", program()),
         _ => format!("{} explore {name}{without} --follow {file}", program()),

@@ -19,7 +19,7 @@ use crate::lab_tests::{SCENARIOS, Scenario, Setting};
 
 #[derive(Args, Debug)]
 pub(crate) struct MitArgs {
-    /// Which scenarios, as the course calls them; all, if none is named
+    /// The scenarios, by their names in the course; all if none is named
     #[arg(value_name = "NAME", value_parser = scenario)]
     names: Vec<&'static str>,
     /// Only those of this lab, as of 2021: 2 is the replicated log, 3 the service on it
@@ -31,10 +31,10 @@ pub(crate) struct MitArgs {
     /// The first seed
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// How many seeds of each
+    /// Number of seeds per scenario
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=1 << 32))]
     seeds: u64,
-    /// On how many threads [default: all]
+    /// Number of threads [default: all]
     #[arg(long)]
     jobs: Option<NonZeroUsize>,
     /// Break this rule, to see it found; needs --engine
@@ -71,7 +71,7 @@ pub(crate) fn run(args: &MitArgs) -> Result<Exit> {
     if args.trace {
         return trace(args, &scenarios, engines[0]);
     }
-    // A panic is a verdict, told with its run.
+    // A panic is reported as the verdict of its run.
     std::panic::set_hook(Box::new(|_| {}));
     interrupt::listen()?;
     let begin = Instant::now();

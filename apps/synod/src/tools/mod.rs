@@ -1,7 +1,7 @@
-//! What a cluster does not need to serve: elections for other programs, benchmarks, simulators and judges.
+//! Commands that a cluster does not need: elections for other programs, benchmarks, simulators and
+//! checkers.
 //!
-//! They are the feature `tools`, which every build has unless it is told not to: without them `synod up` is there in
-//! half the time.
+//! They are behind the default feature `tools`. Without it, the build takes half the time.
 
 pub(crate) mod bench;
 mod canaries;
@@ -69,9 +69,9 @@ pub(crate) enum Tool {
         #[command(subcommand)]
         what: Paxos,
     },
-    /// Judge a recorded history: is it linearizable
+    /// Check whether a recorded history is linearizable
     Check(CheckArgs),
-    /// Break a cluster of real processes, again and again, and judge what its clients saw
+    /// Inject faults into a cluster of real processes, and check what its clients saw
     Torture(Box<TortureArgs>),
 }
 
@@ -93,25 +93,25 @@ pub(crate) enum Bench {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Sim {
-    /// One run of a protocol under faults. Its invariants are judged; where it is a log, so is the key-value store
-    /// on it: exactly-once and linearizability
+    /// One run of a protocol under faults. Its invariants are checked, and for a log also the
+    /// key-value store on it: exactly-once and linearizability
     Run(Box<SimArgs>),
     /// A scenario from a file, step by step, as it happens or told as a story
     Script(ScriptArgs),
-    /// Plant one fault after the other, each a safety rule taken out, and tell how soon random runs find it
+    /// Disable one safety rule at a time, and report how soon random runs find each bug
     Canaries(CanariesArgs),
-    /// The replicated logs side by side: what writes and reads cost, how soon another leads, what becomes of
-    /// writing where only some hear each other
+    /// Compare the replicated logs: the cost of writes and reads, failover time, and writes under
+    /// partial partitions
     Compare(CompareArgs),
-    /// What elections cost: how many messages, and how long nobody leads
+    /// Measure elections: the number of messages, and the time without a leader
     Elections(ElectionsArgs),
     /// The lab tests of MIT's course on distributed systems, on every replicated log
     Mit(MitArgs),
-    /// How often the tunable store reads an old value, and what it costs in time, for each N, W and R
+    /// Measure stale reads and latency of the tunable store, for each N, W and R
     Staleness(staleness::StalenessArgs),
 }
 
-/// Does what was typed.
+/// Runs the command.
 pub(crate) fn run(tool: Tool, log_format: LogFormat) -> Result<Exit> {
     match tool {
         Tool::Bench { what } => match what {
@@ -141,7 +141,7 @@ pub(crate) fn run(tool: Tool, log_format: LogFormat) -> Result<Exit> {
     }
 }
 
-/// Takes one of these by its name.
+/// A parser that selects one of these values by name.
 pub(crate) fn named<T: Clone + Send + Sync + 'static>(
     all: &[(T, &'static str, &'static str)],
 ) -> impl TypedValueParser<Value = T> + use<T> {
@@ -153,12 +153,12 @@ pub(crate) fn named<T: Clone + Send + Sync + 'static>(
     })
 }
 
-/// Where clients of any service find a node.
+/// The addresses of a node for clients of any service.
 pub(crate) fn server(Member { client, http, .. }: &Member) -> Server {
     Server { client: client.clone(), http: http.clone() }
 }
 
-/// Microseconds since 1970, for people: nothing is decided by it.
+/// Microseconds since 1970, for display. No decision depends on it.
 pub(crate) fn now_us() -> u64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     since.map_or(0, |since| since.as_micros() as u64)

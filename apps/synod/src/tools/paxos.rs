@@ -15,7 +15,7 @@ mod propose;
 mod status;
 mod up;
 
-/// Where the nodes are that `synod paxos up` starts.
+/// The addresses of the nodes that `synod paxos up` starts.
 const USUAL: &str = "1=127.0.0.1:7401,2=127.0.0.1:7402,3=127.0.0.1:7403";
 
 const ONE_DECISION: &str = "\
@@ -25,19 +25,19 @@ after all nodes were killed and started again.";
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Paxos {
-    /// Start a few nodes in this terminal, and show what they say to each other
+    /// Start a few nodes in this terminal, and show their messages
     #[command(after_help = ONE_DECISION)]
     Up(UpArgs),
-    /// Run one node, and show what it says and hears
+    /// Run one node, and show the messages that it sends and receives
     #[command(after_help = ONE_DECISION)]
     Node(NodeArgs),
     /// Get a value chosen, or learn which other one is, and show each phase as it happens
     ///
-    /// The value is handed to one node, which proposes it; shown is what that node says, hears and
-    /// writes down until the outcome is known. `1a` and `1b` are the messages of phase 1 (prepare,
-    /// promise), `2a` and `2b` those of phase 2 (accept, accepted), as in "Paxos Made Simple". Propose
-    /// different values at two nodes at the same time to see a duel. Exit code 1: another value is
-    /// chosen.
+    /// The value is handed to one node, which proposes it. The output shows what that node sends,
+    /// receives and persists until the outcome is known. `1a` and `1b` are the messages of phase 1
+    /// (prepare, promise), `2a` and `2b` those of phase 2 (accept, accepted), as in "Paxos Made
+    /// Simple". Propose different values at two nodes at the same time to see a duel. Exit code 1:
+    /// another value is chosen.
     Propose(ProposeArgs),
     /// Show what each node has promised, has accepted and knows
     Status(StatusArgs),
@@ -45,10 +45,10 @@ pub(crate) enum Paxos {
 
 #[derive(Args, Debug)]
 pub(crate) struct UpArgs {
-    /// How many nodes
+    /// Number of nodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=9))]
     pub(crate) nodes: u64,
-    /// Where they keep what they must not forget
+    /// The directory for the nodes' durable state
     #[arg(long, default_value = "synod-paxos")]
     pub(crate) dir: PathBuf,
     /// The port of the first node; the others follow
@@ -60,12 +60,12 @@ pub(crate) struct UpArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct NodeArgs {
-    /// Which of the peers this node is
+    /// This node's id among the peers
     #[arg(long)]
     pub(crate) id: u64,
     #[command(flatten)]
     pub(crate) peers: PeersArgs,
-    /// Where it keeps what it must not forget; made if it is missing
+    /// The directory for durable state; created if missing
     #[arg(long)]
     pub(crate) dir: PathBuf,
     #[command(flatten)]
@@ -78,10 +78,10 @@ pub(crate) struct NodeArgs {
     pub(crate) since_us: Option<u64>,
 }
 
-/// How a node behaves, and what it prints.
+/// Options for a node's behaviour and output.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Show {
-    /// How nodes learn what is chosen; the same for all nodes
+    /// The way in which nodes learn the chosen value; the same for all nodes
     #[arg(long, value_enum, default_value_t = Way::Everyone)]
     pub(crate) learning: Way,
     /// Print one JSON object per event, for programs
@@ -91,14 +91,14 @@ pub(crate) struct Show {
 
 #[derive(Args, Debug)]
 pub(crate) struct ProposeArgs {
-    /// What is to be chosen, if nothing is yet
+    /// The value to propose
     pub(crate) value: String,
     /// The node that is to propose it; else the first that can be reached
     #[arg(long)]
     pub(crate) node: Option<u64>,
     #[command(flatten)]
     pub(crate) peers: PeersArgs,
-    /// How long to wait for the outcome, in milliseconds
+    /// Maximum wait for the outcome, in milliseconds
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) timeout_ms: u64,
     /// Print one JSON object per event, for programs
@@ -136,7 +136,7 @@ impl PeersArgs {
     }
 }
 
-/// Does what was typed.
+/// Runs the command.
 pub(crate) fn run(what: Paxos, log_format: LogFormat) -> Result<Exit> {
     match what {
         Paxos::Up(args) => up::run(&args, log_format),
@@ -149,7 +149,7 @@ pub(crate) fn run(what: Paxos, log_format: LogFormat) -> Result<Exit> {
     }
 }
 
-/// Nobody is there.
+/// The failure for nodes that cannot be reached.
 fn unreachable(what: &str) -> Failure {
     let what = format!(
         "{what}; nothing was changed; are the nodes running? `synod paxos up` starts three, and --peers \

@@ -1,5 +1,4 @@
-//! What one simulated run and many have in common: which faults, how messages travel, how long, which rule is out; how
-//! they are told, and how they end.
+//! Options, output and exit codes shared by single and repeated simulated runs.
 
 use clap::Args;
 use comfy_table::Table;
@@ -12,11 +11,11 @@ use crate::sim::{Planted, Runs, Subject};
 
 #[derive(Args, Debug)]
 pub(super) struct RunArgs {
-    /// Which faults: calm, default, lossy, crashy, slow-disks, drifting, stepping, lying-disk or bad-clocks
-    /// [default: those that the protocol survives, in turn]
+    /// The fault mix: calm, default, lossy, crashy, slow-disks, drifting, stepping, lying-disk or
+    /// bad-clocks [default: those that the protocol survives, in turn]
     #[arg(long)]
     mix: Option<String>,
-    /// How messages travel: sessions or datagrams [default: in turn]
+    /// The transport: sessions or datagrams [default: in turn]
     #[arg(long, value_parser = transport)]
     transport: Option<Transport>,
     /// The length of each run
@@ -28,7 +27,7 @@ pub(super) struct RunArgs {
 }
 
 impl RunArgs {
-    /// Such runs of this.
+    /// Describes the runs of `subject` with these options.
     pub(super) fn of(&self, subject: Subject) -> Result<Runs> {
         Ok(Runs {
             of: subject,
@@ -74,7 +73,7 @@ pub(super) fn rows(rows: &Rows) -> Table {
     table
 }
 
-/// How a command ends whose runs came to this.
+/// The exit code for runs with this verdict.
 pub(super) fn exit(kind: Kind) -> Exit {
     match kind {
         Kind::Ok => Exit::Done,

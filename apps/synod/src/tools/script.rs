@@ -1,4 +1,4 @@
-//! `synod sim script`: a scenario from a file. What can stand in one is told by `testkit/script`.
+//! `synod sim script`: runs a scenario from a file. `testkit/script` documents the syntax.
 
 use std::path::PathBuf;
 
@@ -18,7 +18,7 @@ pub(crate) struct ScriptArgs {
     /// The replicated log that it is played on [default: the one that the file names, else raft]
     #[arg(long, value_enum)]
     engine: Option<EngineName>,
-    /// Tell all that happens in sentences, also where the file does not ask for it
+    /// Narrate all events in sentences, even where the file does not ask for it
     #[arg(long)]
     narrate: bool,
     /// Break this rule, to see what it prevents; `--without help` lists them

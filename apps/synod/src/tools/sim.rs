@@ -36,7 +36,7 @@ pub(crate) struct SimArgs {
     /// A replicated log, with the key-value store on it, or a protocol by itself
     #[arg(value_enum, default_value_t)]
     protocol: Subject,
-    /// Which run: one seed is one run, the same everywhere
+    /// The seed; equal seeds give equal runs on every machine
     #[arg(long, default_value_t = 0)]
     seed: u64,
     #[command(flatten)]
@@ -44,7 +44,7 @@ pub(crate) struct SimArgs {
     /// Print everything that happens
     #[arg(long)]
     trace: bool,
-    /// Tell what happens in sentences: elections, refusals, what is committed and what is lost
+    /// Narrate the run in sentences: elections, refusals, what is committed and what is lost
     #[arg(long, conflicts_with_all = ["trace", "json"])]
     narrate: bool,
     /// Write all decisions of the run to this file
@@ -53,11 +53,11 @@ pub(crate) struct SimArgs {
     /// Run the decisions in this file again, without drawing any
     #[arg(long, value_name = "FILE", conflicts_with_all = ["protocol", "seed", "mix", "transport", "events", "without", "record"])]
     replay: Option<PathBuf>,
-    /// If the run fails, find a smaller one that fails in the same way, and write its decisions to a file:
-    /// that of --record, that of --replay anew, or PROTOCOL-SEED.decisions
+    /// If the run fails, find a smaller one that fails in the same way, and write its decisions to
+    /// a file: that of --record, that of --replay (overwritten), or PROTOCOL-SEED.decisions
     #[arg(long)]
     shrink: bool,
-    /// For how long to look for a smaller one
+    /// Time limit for shrinking
     #[arg(long, value_name = "SECONDS", default_value_t = 20, requires = "shrink")]
     shrink_seconds: u64,
     /// For gossip: simulate table 1, 2 or 3 of Demers et al., and print it beside the published figures
@@ -130,7 +130,7 @@ fn replay(args: &SimArgs, file: &Path) -> Result<Exit> {
     tell_one(args, &run, file)
 }
 
-/// Tells a run; if it failed and shall be made small, that goes to this file.
+/// Prints a run. If it failed and `--shrink` is set, the shrunk run is written to `file`.
 fn tell_one(args: &SimArgs, run: &Run, file: &Path) -> Result<Exit> {
     if let Some(trace) = &run.trace {
         write_bytes(trace.as_bytes());
@@ -148,7 +148,7 @@ fn tell_one(args: &SimArgs, run: &Run, file: &Path) -> Result<Exit> {
     Ok(exit(report.verdict.kind()))
 }
 
-/// Makes a failure small, and says how to see it again.
+/// Shrinks a failing run, and prints how to replay it.
 fn shrunk(args: &SimArgs, run: &Run, file: &Path) -> Result<()> {
     interrupt::listen()?;
     let time = Duration::from_secs(args.shrink_seconds);

@@ -9,10 +9,10 @@ use synod_store_sim::staleness::{AFTER_MS, Staleness, TUNINGS, measure};
 
 #[derive(Args, Debug)]
 pub(crate) struct StalenessArgs {
-    /// How many reads each figure rests on
+    /// Number of reads behind each figure
     #[arg(long, default_value_t = 2_000, value_parser = value_parser!(u32).range(1..=100_000))]
     reads: u32,
-    /// Seed of the draws
+    /// Seed of the random number generator
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Print JSON, for programs

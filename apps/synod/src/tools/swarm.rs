@@ -25,27 +25,27 @@ pub(crate) struct SwarmArgs {
     /// The first seed
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// How many seeds to run [default: 1000, or as many as --minutes allows]
+    /// Number of seeds to run [default: 1000, or as many as --minutes allows]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: Option<u64>,
     /// Begin no run later than this
     #[arg(long, value_name = "M")]
     minutes: Option<u64>,
-    /// On how many threads [default: all]
+    /// Number of threads [default: all]
     #[arg(long)]
     jobs: Option<std::num::NonZeroUsize>,
     #[command(flatten)]
     runs: RunArgs,
-    /// Stop after so many failures
+    /// Stop after this number of failures
     #[arg(long, default_value = "10")]
     max_failures: std::num::NonZeroUsize,
     /// Make every K-th run twice, and compare; 0 for none
     #[arg(long, value_name = "K", default_value_t = 25)]
     twice_every: u64,
-    /// For how long to look for a smaller run of each of the first three failures; 0 for none
+    /// Time limit for shrinking each of the first three failures; 0 disables shrinking
     #[arg(long, value_name = "SECONDS", default_value_t = 20)]
     shrink_seconds: u64,
-    /// Where the decisions of these smaller runs go
+    /// The directory for the decisions of the shrunk runs
     #[arg(long, value_name = "DIR", default_value = ".")]
     keep: PathBuf,
     /// Print JSON, for programs
@@ -56,7 +56,7 @@ pub(crate) struct SwarmArgs {
 /// A batch of this many runs is expected to reach every point.
 const ENOUGH: u64 = 1_000;
 
-/// So many failures are made small.
+/// Number of failures that are shrunk.
 const SHRUNK: usize = 3;
 
 pub(crate) fn run(args: &SwarmArgs) -> Result<Exit> {
@@ -64,7 +64,7 @@ pub(crate) fn run(args: &SwarmArgs) -> Result<Exit> {
     let begin = Instant::now();
     let swarm = swarm(args, begin)?;
     let bar = Bar::new(args, begin);
-    // A panic is a verdict, told with its run.
+    // A panic is reported as the verdict of its run.
     std::panic::set_hook(Box::new(|_| {}));
     interrupt::listen()?;
     let summary = swarm.run_while(
@@ -110,7 +110,7 @@ fn swarm(args: &SwarmArgs, begin: Instant) -> Result<Swarm> {
     })
 }
 
-/// How far the swarm is: by seeds, or by time where that is all that ends it.
+/// The progress bar. It counts seeds, or time if that is the only limit.
 struct Bar {
     bar: ProgressBar,
     by_time: bool,
@@ -135,7 +135,7 @@ impl Bar {
         Self { bar, by_time, begin, failures: AtomicUsize::new(0), told: Mutex::new(()) }
     }
 
-    /// A run is over; a failure is told at once, should somebody interrupt.
+    /// Counts a finished run. A failure is printed at once, in case the user interrupts.
     fn ran(&self, report: &Report) {
         if self.by_time {
             self.bar.set_position(self.begin.elapsed().as_secs());
@@ -155,7 +155,7 @@ impl Bar {
 fn make_small(args: &SwarmArgs, runs: &Runs, failures: &[Report]) -> Result<Vec<Option<Small>>> {
     let time = Duration::from_secs(args.shrink_seconds);
     let most = if time.is_zero() { 0 } else { SHRUNK };
-    // Who has seen enough does not wait for less.
+    // An interrupt skips the shrinking.
     let failures = failures.iter().take(most).take_while(|_| !interrupt::is_asked());
     let small = failures.map(|report| {
         let seed = report.seed;

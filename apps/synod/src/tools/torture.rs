@@ -1,4 +1,5 @@
-//! `synod torture`: breaks a cluster of real processes again and again, and judges what its clients saw.
+//! `synod torture`: repeatedly injects faults into a cluster of real processes, and checks what its
+//! clients saw.
 
 use std::fs::File;
 use std::io::IsTerminal;
@@ -25,52 +26,52 @@ use crate::VERSION;
 use crate::engines::EngineName;
 use crate::tools::{named, server};
 
-/// How often the progress line is drawn.
+/// Interval between redraws of the progress line.
 const DRAW_EVERY: Duration = Duration::from_millis(250);
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct TortureArgs {
-    /// What is tortured
+    /// The service to test
     #[arg(value_parser = named(&Subject::ALL), default_value = Subject::Kv.name(), conflicts_with = "resume")]
     service: Subject,
     /// The replicated log beneath it
     #[arg(long, value_enum, default_value_t, conflicts_with_all = ["attach", "resume"])]
     engine: EngineName,
-    /// How many nodes
+    /// Number of nodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=9), conflicts_with_all = ["attach", "resume"])]
     nodes: u64,
     /// Servers of a cluster that runs, its cluster.toml or `host:port,host:port`: clients call them and are judged, and
     /// the only fault is that leadership moves
     #[arg(long, value_name = "FILE|ADDRESSES", value_delimiter = ',')]
     attach: Vec<String>,
-    /// Where the nodes keep their data, and the report is written
+    /// The directory for the nodes' data and the report
     #[arg(long, default_value = "synod-torture")]
     dir: PathBuf,
     /// Go on with what was ended in --dir, until --duration is reached in all
     #[arg(long)]
     resume: bool,
-    /// How long: 90s, 10m, 2h, 1h30m
+    /// The total duration: 90s, 10m, 2h, 1h30m
     #[arg(long, default_value = "5m", value_parser = span::parse)]
     duration: Duration,
-    /// How long faults strike before everything is mended and judged, in seconds
+    /// Duration of the faults in each round, before repair and checking, in seconds
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     round_seconds: u64,
-    /// Within how many seconds all must be well again after a round
+    /// Time in which the cluster must recover after a round, in seconds
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     recovery_seconds: u64,
-    /// Decides when which fault strikes whom, and what clients ask
+    /// Seed for the schedule of faults and the requests of clients
     #[arg(long, default_value_t = 0, conflicts_with = "resume")]
     seed: u64,
-    /// Which faults strike [default: all but disk]
+    /// The faults to inject [default: all but disk]
     #[arg(long, value_parser = named(&Kind::ALL), value_delimiter = ',', value_name = "FAULTS")]
     faults: Vec<Kind>,
-    /// How many clients, each with one call under way
+    /// Number of clients, each with one call in flight
     #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u64).range(1..=1_000))]
     clients: u64,
-    /// How many calls a second all clients together aim at
+    /// Target number of calls per second over all clients
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     rate: u64,
-    /// How many keys the calls of a round are about, at the store
+    /// Number of keys per round, for the store
     #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     keys: u64,
     /// Print one JSON object per round and one in the end, for programs

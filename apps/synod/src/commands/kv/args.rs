@@ -1,4 +1,4 @@
-//! What can be typed after `synod kv`.
+//! The command-line arguments of `synod kv`.
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -9,14 +9,14 @@ use synod_clerk::{Span, Txn};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Operation {
-    /// Print the value of a key, or all keys that begin alike; exit code 1 if there is none
+    /// Print the value of a key, or all keys with a prefix; exit code 1 if there is none
     Get {
         #[command(flatten)]
         keys: KeyArgs,
         /// Print the value and nothing else, not even the end of the line
         #[arg(long, conflicts_with_all = ["json", "prefix"])]
         raw: bool,
-        /// Who answers, and what that promises
+        /// The consistency of the read
         #[arg(long, value_enum, default_value_t)]
         reads: Level,
     },
@@ -37,8 +37,8 @@ pub(crate) enum Operation {
         #[arg(allow_negative_numbers = true, value_parser = value)]
         value: Bytes,
     },
-    /// Remove a key, or all that begin alike, in pieces: others may see some of them gone and some not yet; exit
-    /// code 1 if there is none
+    /// Remove a key, or all keys with a prefix (in batches, so others may see a partial removal);
+    /// exit code 1 if there is none
     #[command(visible_alias = "del", alias = "rm")]
     Delete {
         #[command(flatten)]
@@ -65,28 +65,28 @@ pub(crate) enum Operation {
         end: Option<String>,
         #[command(flatten)]
         prefix: PrefixArgs,
-        /// At most so many
+        /// Maximum number of keys
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
         limit: u64,
-        /// Who answers, and what that promises
+        /// The consistency of the read
         #[arg(long, value_enum, default_value_t)]
         reads: Level,
     },
     /// Compare, then do one thing or another, all at once; exit code 1 if a comparison fails
     #[command(after_help = TXN)]
     Txn {
-        /// Where the transaction is written; `-` is standard input
+        /// The file with the transaction; `-` is standard input
         #[arg(default_value = "-")]
         file: PathBuf,
-        /// What is written there.
+        /// The parsed contents of `file`.
         #[arg(skip)]
         txn: Txn,
     },
-    /// Print what happens to a key, a line an event; exit code 1 if it is compacted
+    /// Print the changes of a key, one line per event; exit code 1 if they were compacted
     Watch(WatchArgs),
 }
 
-/// How a transaction is written.
+/// Help text on the syntax of transactions.
 const TXN: &str = "\
 A transaction:
   # a lock that nobody holds
@@ -102,7 +102,7 @@ A transaction:
 
 Comparisons: KEY absent, KEY exists, KEY value|version|created|modified =|!=|<|> OPERAND.";
 
-/// One key, or all that begin alike.
+/// Arguments that select a key or a prefix.
 #[derive(Args, Debug)]
 pub(crate) struct KeyArgs {
     #[arg(required_unless_present = "prefix", allow_negative_numbers = true)]
@@ -114,7 +114,7 @@ pub(crate) struct KeyArgs {
 /// `KEY --prefix` and `--prefix KEY` are the same, and so is `--prefix=KEY`.
 #[derive(Args, Debug)]
 pub(crate) struct PrefixArgs {
-    /// All keys that begin so
+    /// All keys with this prefix
     #[arg(long, value_name = "KEY", require_equals = true)]
     prefix: Option<Option<String>>,
 }
@@ -124,11 +124,11 @@ fn value(typed: &str) -> Result<Bytes, Infallible> {
     Ok(Bytes::copy_from_slice(typed.as_bytes()))
 }
 
-/// Which keys are meant.
+/// The selected keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Keys {
     One(String),
-    /// All that begin so.
+    /// All keys with this prefix.
     Prefix(String),
 }
 
@@ -139,7 +139,7 @@ impl KeyArgs {
 }
 
 impl PrefixArgs {
-    /// With the key that was typed apart from the flag.
+    /// Combines the flag with the positional `key`.
     pub(super) fn keys(self, key: String) -> Keys {
         match self.prefix {
             None => Keys::One(key),
@@ -158,7 +158,7 @@ impl From<Keys> for Span {
     }
 }
 
-/// Who answers a read, and what that promises.
+/// The consistency level of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
 pub(crate) enum Level {
     /// The leader; linearizable
@@ -177,13 +177,13 @@ pub(crate) struct WatchArgs {
     /// From this revision on, instead of from now on
     #[arg(long)]
     pub(crate) rev: Option<u64>,
-    /// Tell also what the key held before
+    /// Also print the previous value
     #[arg(long)]
     pub(crate) prev: bool,
     /// Only such events
     #[arg(long, value_enum)]
     pub(crate) only: Option<Only>,
-    /// End after so many events
+    /// Exit after this number of events
     #[arg(long)]
     pub(crate) count: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! `synod kv watch`: what happens to keys, a line an event, until somebody ends it.
+//! `synod kv watch`: prints changes of keys, one line per event, until interrupted.
 
 use std::io::Write;
 
@@ -34,7 +34,7 @@ pub(super) async fn run(clerk: &Clerk, args: WatchArgs, json: bool) -> Result<Ex
     }
 }
 
-/// Shows so many events, or all that ever come.
+/// Prints `count` events, or all events without limit.
 async fn show(watcher: &mut Watcher, count: Option<u64>, json: bool) -> Result<Exit> {
     let mut left = count.unwrap_or(u64::MAX);
     while left > 0 {
@@ -44,7 +44,8 @@ async fn show(watcher: &mut Watcher, count: Option<u64>, json: bool) -> Result<E
         } else {
             shown(&as_line(&event)).into_owned()
         };
-        // Line by line: whoever reads this waits for it. When the reader has gone, so is the reason.
+        // Flushed per line, because the reader is waiting. The command ends when the reader has
+        // gone.
         let mut out = std::io::stdout().lock();
         if out.write_all(&line).and_then(|()| out.flush()).is_err() {
             return Ok(Exit::Done);

@@ -45,7 +45,7 @@ impl Outlook {
         Ok(outlook)
     }
 
-    /// Where two nodes answer for one service, the less favourable answer counts.
+    /// Merges one node's answers. Of two answers for one service, the less favourable counts.
     fn merge(&mut self, answers: BTreeMap<String, Option<Departure>>) {
         let weight = |answer: &Option<Departure>| {
             answer.as_ref().map(|answer| (answer.losses.len(), answer.pending))
@@ -80,7 +80,7 @@ impl Outlook {
         self.answers().map(|(name, answer)| (name, answer.pending))
     }
 
-    /// What is left to do, in one line.
+    /// Describes the remaining work in one line.
     pub(super) fn progress(&self) -> String {
         let busy = self.answers().filter(|(_, answer)| answer.pending > 0);
         let busy = busy.map(|(name, answer)| format!("{name}: {}", answer.progress));
@@ -89,7 +89,7 @@ impl Outlook {
         busy.chain(silent).collect::<Vec<_>>().join("; ")
     }
 
-    /// What would be lost, one indented line for each loss.
+    /// Describes the data that would be lost, one indented line per loss.
     pub(super) fn losses(&self) -> Option<String> {
         let lines = self.answers().flat_map(|(name, answer)| {
             answer.losses.iter().map(move |loss| format!("\n  {name}: {loss}"))

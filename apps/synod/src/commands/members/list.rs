@@ -1,4 +1,4 @@
-//! `synod members list`: who belongs to a cluster, where each is found, and how far it has come.
+//! `synod members list`: the members of a cluster, with their addresses and replication progress.
 
 use comfy_table::Cell;
 use serde_json::json;
@@ -8,11 +8,11 @@ use synod_cli::place::Target;
 use synod_cli::say;
 use synod_consensus::{Member, Seat};
 
-/// What is known of a member.
+/// One member's row in the table.
 struct Row<'a> {
     member: &'a Member,
     role: &'static str,
-    /// How many committed entries it has not applied yet.
+    /// Number of committed entries that the member has not applied yet.
     lag: Option<u64>,
     peer: Option<String>,
     client: Option<String>,
@@ -46,8 +46,8 @@ pub(super) fn show(nodes: &Nodes, target: &Target, json: bool) {
 }
 
 impl<'a> Row<'a> {
-    /// The log says where members are found that were taken in; founders say it themselves, and so does the
-    /// configuration.
+    /// Addresses of added members come from the log. Those of founding members come from their own
+    /// report, or from the configuration.
     fn of(member: &'a Member, leader: &NodeReport, nodes: &Nodes, target: &Target) -> Self {
         let report = nodes.report(member.node);
         let contact = member.contact.as_ref().or(report.map(|report| &report.contact));
@@ -87,7 +87,7 @@ impl<'a> Row<'a> {
     }
 }
 
-/// What a member does, and how many committed entries the leader knows it to lack.
+/// A member's role, and the number of committed entries that it lacks according to the leader.
 fn standing(member: &Member, leader: &NodeReport) -> (&'static str, Option<u64>) {
     if member.node == leader.log.node {
         return ("leader", Some(0));

@@ -17,7 +17,7 @@ impl Progress {
         Self { bar: None, is_quiet }
     }
 
-    /// Shows that `node` lacks so many entries.
+    /// Shows that `node` is `behind` entries behind.
     pub(super) fn show(&mut self, node: NodeId, behind: u64) {
         if self.is_quiet {
             return;

@@ -1,4 +1,5 @@
-//! `synod up --detach`: starts another `synod up`, tells what that one tells until the cluster is ready, and leaves it.
+//! `synod up --detach`: starts another `synod up`, relays its events until the cluster is ready,
+//! and leaves it running.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::told::{self, Pids};
 use super::{UpArgs, down, program};
 
-/// How long a cluster may take until it is ready.
+/// Maximum wait for the cluster to become ready.
 const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
@@ -29,7 +30,7 @@ pub(super) async fn start(args: &UpArgs, log_format: LogFormat) -> Result<Exit> 
         }
         return Ok(Exit::Done);
     }
-    // What is wrong with the files is told here; the other one finds them made.
+    // The files are created here, so that this process reports any errors in them.
     let (cluster, hold) = layout::prepare(dir, &args.wish())?;
     drop(hold);
     args.mind_port(&cluster);
@@ -56,11 +57,11 @@ pub(super) async fn start(args: &UpArgs, log_format: LogFormat) -> Result<Exit> 
     }
 }
 
-/// Tells what happens until the cluster is ready.
+/// Prints events until the cluster is ready.
 async fn until_ready(other: &mut Background, args: &UpArgs, cluster: &Cluster) -> Result<Exit> {
     let (dir, mut pids, mut why) = (&args.dir, Pids::new(), String::new());
     loop {
-        // Asked before its last words are read.
+        // Checked before reading, so that the final events of an exited process are not missed.
         let ended = other.ended();
         let ended = ended.map_err(|error| Failure::new(Exit::Fatal, error))?;
         while let Some(event) = other.next_event() {

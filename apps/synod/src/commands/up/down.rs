@@ -22,7 +22,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 #[derive(Args, Debug)]
 pub(crate) struct DownArgs {
-    /// Where the cluster keeps its data [default: that of the running `synod up`]
+    /// The cluster's data directory [default: that of the running `synod up`]
     #[arg(long)]
     dir: Option<PathBuf>,
     /// Print JSON, for programs
@@ -37,7 +37,7 @@ pub(crate) async fn run(args: DownArgs) -> Result<Exit> {
 async fn go_down(args: &DownArgs) -> Result<Exit> {
     let dir = args.dir.clone().or_else(local_dir);
     let cluster = match &args.dir {
-        // A directory that was named is one of a cluster.
+        // An explicitly named directory must contain a cluster.
         Some(dir) => Some(Cluster::read(&dir.join(CLUSTER_FILE))?),
         None => dir.as_ref().and_then(|dir| Cluster::read(&dir.join(CLUSTER_FILE)).ok()),
     };
@@ -88,12 +88,13 @@ pub(super) async fn end_tasks(dir: &Path, cluster: &Cluster) -> usize {
     ending.join_all().await.into_iter().sum()
 }
 
-/// Asks the `synod up` that runs the cluster in `dir` to stop, and waits until it has: which one, if there was one.
+/// Stops the `synod up` that runs the cluster in `dir`, and waits for it. Returns that process, if
+/// there was one.
 pub(super) async fn stop(dir: &Path) -> Result<Option<Holder>> {
     let Some(running) = holder(dir) else { return Ok(None) };
     let pid = running.pid;
     match kill_process(pid, Signal::TERM) {
-        // It may have ended by itself meanwhile.
+        // The process may have exited meanwhile.
         Ok(()) | Err(rustix::io::Errno::SRCH) => {}
         Err(error) => {
             let what =

@@ -1,4 +1,4 @@
-//! What `synod up` tells: to people as tables and commands, to programs as one JSON object per event.
+//! The output of `synod up`: tables and example commands, or one JSON object per event.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,7 +13,7 @@ use synod_cluster::{layout, sign};
 use synod_serve::Service;
 use synod_tls::Files;
 
-/// The processes of the nodes that run, by the ids of these.
+/// The pids of the running nodes, by node id.
 pub(super) type Pids = BTreeMap<u64, u32>;
 
 pub(super) fn started_as_json(cluster: &Cluster, pids: &Pids, dir: &Path) -> Value {
@@ -65,7 +65,7 @@ pub(super) fn show_how_to_use(leader: u64, cluster: &Cluster, pids: &Pids, dir: 
     }
     let https = cluster.nodes.iter().filter_map(|node| node.http.as_ref());
     let tries = services(cluster, dir).into_iter().flat_map(|service| service.tries);
-    // Each at another node: any answers.
+    // Each example uses a different node, since any node answers.
     for ((path, body), http) in tries.zip(https.cycle()) {
         say!(
             "  {strong}{}{strong:#}",
@@ -84,7 +84,7 @@ pub(super) fn show_how_to_use(leader: u64, cluster: &Cluster, pids: &Pids, dir: 
     }
 }
 
-/// A line for a plain cluster, as it is for this one.
+/// Adapts an example command to TLS, if the cluster uses it.
 fn secured(cluster: &Cluster, line: String) -> String {
     let Some(Files { ca, own: Some((cert, key)), .. }) = cluster.tls.as_ref().map(TlsKnobs::files)
     else {
@@ -97,7 +97,7 @@ fn secured(cluster: &Cluster, line: String) -> String {
     )
 }
 
-/// What the nodes host, as the file of the first says.
+/// The hosted services, according to the first node's file.
 fn services(cluster: &Cluster, dir: &Path) -> Vec<Service> {
     let first = cluster.nodes.first().map(|node| Node::read(&layout::node_file(dir, node.id)));
     let Some(Ok(node)) = first else { return Vec::new() };
@@ -128,7 +128,7 @@ pub(super) fn ended_as_json(ended: &Ended, nodes: &Processes) -> Value {
     })
 }
 
-/// Says to people what programs are told.
+/// Prints the JSON event of a node's exit as text.
 pub(super) fn show_ended(event: &Value) {
     let yellow = anstyle::AnsiColor::Yellow.on_default();
     let (node, pid) = (&event["node"], &event["pid"]);

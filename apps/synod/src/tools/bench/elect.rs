@@ -11,19 +11,19 @@ use synod_elect::Algorithm;
 
 use super::failure;
 
-/// What to do.
+/// The arguments of `synod bench elect`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct SuccessionArgs {
-    /// Which elections; all if none is named
+    /// The election algorithms; all if none is named
     #[arg(value_enum)]
     algorithms: Vec<Algorithm>,
-    /// How many nodes
+    /// Number of nodes
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(3..=64))]
     nodes: u64,
-    /// How often to kill the leader
+    /// Number of times to kill the leader
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     rounds: u32,
-    /// A leader that is silent for so long is replaced, in milliseconds
+    /// Timeout after which a silent leader is replaced, in milliseconds
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(200..=3_600_000))]
     timeout_ms: u64,
     /// Print one JSON object per election, for programs

@@ -14,18 +14,18 @@ use synod_cli::{block_on, interrupt, say};
 
 use super::{clean_up, failure, servers};
 
-/// What to do.
+/// The arguments of `synod bench failover`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct FailoverArgs {
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
-    /// How often to kill the leader
+    /// Number of times to kill the leader
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     rounds: u32,
     /// Clients that write all the time, one after the other
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     clients: u32,
-    /// How long all is well before a kill, in milliseconds
+    /// Time without faults before each kill, in milliseconds
     #[arg(long, default_value_t = 1_000)]
     calm_ms: u64,
 }

@@ -1,4 +1,4 @@
-//! How any service is driven, whatever is asked of it.
+//! Load options shared by the benchmarks of all services.
 
 use std::time::Duration;
 
@@ -8,29 +8,29 @@ use synod_cli::exit::{Failure, Result};
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct LoadArgs {
-    /// Requests under way at a time, over all connections; with --rate, at most so many
+    /// Requests in flight over all connections; with --rate, the maximum
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(crate) in_flight: u32,
     /// Threads that share the connections
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=64))]
     pub(crate) threads: u32,
-    /// Ask so many times a second in all, however long answers take (an open load): latencies then
-    /// count from when a request was due, and requests for which no place is free in time are dropped
+    /// Total requests per second, regardless of response times (an open load). Latencies then count
+    /// from when a request was due, and requests that find no free slot in time are dropped
     #[arg(long, value_name = "PER_SECOND")]
     pub(crate) rate: Option<f64>,
-    /// How long to measure
+    /// Duration of the measurement
     #[arg(long, default_value_t = 10.0)]
     pub(crate) seconds: f64,
-    /// How long to run before measuring
+    /// Duration of the warm-up before the measurement
     #[arg(long, default_value_t = 1.0)]
     pub(crate) warm_up_seconds: f64,
-    /// Seed of the draws
+    /// Seed of the random number generator
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
 }
 
 impl LoadArgs {
-    /// The load over so many connections.
+    /// The load plan for this number of connections.
     pub(super) fn plan(&self, connections: u32) -> Result<Plan> {
         if !(self.seconds > 0.0 && self.seconds <= 86_400.0) {
             return Err(Failure::usage("--seconds is above 0 and at most a day"));

@@ -9,7 +9,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::tell;
 use synod_cli::say;
 
-/// Where to measure.
+/// The arguments of `synod bench machine`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct MachineArgs {
     /// A directory on the disk in question; 64 MiB are written there and removed

@@ -1,7 +1,9 @@
-//! `synod bench kv`: drives a running cluster and says how it did; its keys are its own, and go with it.
+//! `synod bench kv`: puts load on a running cluster and reports the results. It uses its own keys
+//! and removes them afterwards.
 //!
-//! What drives is [`synod_bench`]; `load` says how, `report` prints. Beside it: `synod bench queue` ([`queue`]),
-//! `synod bench failover` ([`failover`]), `synod bench elect` ([`elect`]) and `synod bench machine` ([`machine`]).
+//! [`synod_bench`] generates the load, `load` has its options, and `report` prints. The other
+//! benchmarks are `synod bench queue` ([`queue`]), `synod bench failover` ([`failover`]), `synod
+//! bench elect` ([`elect`]) and `synod bench machine` ([`machine`]).
 
 pub(crate) mod elect;
 pub(crate) mod failover;
@@ -35,7 +37,7 @@ use load::LoadArgs;
 pub(crate) use machine::MachineArgs;
 pub(crate) use queue::QueueArgs;
 
-/// What to measure.
+/// The arguments of `synod bench kv`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct BenchArgs {
     #[command(flatten)]
@@ -48,13 +50,13 @@ pub(crate) struct BenchArgs {
     /// Bytes of each value
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u64).range(0..=1 << 20))]
     pub(crate) value_bytes: u64,
-    /// Which part of the requests are linearizable reads, from 0 to 1; the rest are puts
+    /// The share of linearizable reads among the requests, from 0 to 1; the rest are puts
     #[arg(long, default_value_t = 0.0)]
     pub(crate) read_share: f64,
-    /// How many keys there are
+    /// Number of keys
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     pub(crate) keys: u64,
-    /// How keys are drawn
+    /// The distribution of keys
     #[arg(long, default_value = "uniform", value_parser = named(&DISTRIBUTIONS))]
     pub(crate) distribution: Distribution,
     /// Leave the keys in the store; else they are removed in the end
@@ -62,7 +64,7 @@ pub(crate) struct BenchArgs {
     pub(crate) keep: bool,
 }
 
-/// How keys are drawn, with names and help.
+/// The key distributions, with names and help texts.
 const DISTRIBUTIONS: [(Distribution, &str, &str); 2] = [
     (Distribution::Uniform, "uniform", "Each as often as any other"),
     (Distribution::Zipf, "zipf", "Few very often, most rarely (Zipf's law, exponent 0.99)"),
@@ -123,7 +125,8 @@ fn show(args: &BenchArgs, plan: &Plan, tally: &Tally, time: Duration) {
     report::show(&about, plan, tally, time);
 }
 
-/// Drives the cluster until the time is over, or somebody has seen enough: what came of it, and in how long.
+/// Runs the load until the time is over or the user interrupts. Returns the results and the elapsed
+/// time.
 fn drive(
     args: &BenchArgs,
     plan: &Plan,
@@ -148,7 +151,7 @@ fn drive(
     driven.map_err(failure)
 }
 
-/// What a benchmark drives.
+/// The servers that a benchmark sends requests to.
 fn servers(target: &Target) -> Servers {
     let nodes = match &target.cluster {
         Some(cluster) => cluster.nodes.iter().map(server).collect(),

@@ -1,4 +1,4 @@
-//! `synod bench queue`: drives the work queue of a running cluster and says how it did.
+//! `synod bench queue`: puts load on the work queue of a running cluster and reports the results.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::load::LoadArgs;
 use super::{enough, failure, report, servers, spinner};
 use crate::tools::now_us;
 
-/// What to measure.
+/// The arguments of `synod bench queue`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct QueueArgs {
     #[command(flatten)]

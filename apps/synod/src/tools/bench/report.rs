@@ -1,4 +1,4 @@
-//! What a measurement says.
+//! Prints the results of a benchmark.
 
 use std::time::Duration;
 

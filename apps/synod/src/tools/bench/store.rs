@@ -1,4 +1,5 @@
-//! `synod bench store`: drives the tunable store of a running cluster and says how it did.
+//! `synod bench store`: puts load on the tunable store of a running cluster and reports the
+//! results.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use synod_store_cli::TuningArgs;
 use super::load::LoadArgs;
 use super::{enough, failure, report, servers, spinner};
 
-/// What to measure.
+/// The arguments of `synod bench store`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct StoreArgs {
     #[command(flatten)]
@@ -27,13 +28,13 @@ pub(crate) struct StoreArgs {
     /// Clients that share the requests, spread over the nodes [default: one for ten requests]
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     connections: Option<u32>,
-    /// How many keys are drawn from
+    /// Number of keys
     #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u64).range(1..))]
     keys: u64,
-    /// How long each value is
+    /// Bytes of each value
     #[arg(long, default_value_t = 256, value_parser = value_parser!(u32).range(..=512 << 10))]
     value_bytes: u32,
-    /// How many requests of a hundred are gets
+    /// Percentage of requests that are gets
     #[arg(long, default_value_t = 0, value_parser = value_parser!(u64).range(..=100))]
     read_percent: u64,
 }

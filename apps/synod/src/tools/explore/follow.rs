@@ -1,4 +1,4 @@
-//! `synod explore --follow`: a history that happens again, step by step.
+//! `synod explore --follow`: replays a history step by step.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use synod_models::{History, Model, leaders};
 
 use super::{ExploreArgs, bad, cluster};
 
-/// Lets a history happen again. However much goes wrong in it is allowed.
+/// Replays a history, without a limit on its faults.
 pub(super) fn run(args: &ExploreArgs, model: &Model, file: &Path) -> Result<Exit> {
     let name = file.display();
     let text = read_text(file)?;
@@ -31,7 +31,7 @@ pub(super) fn run(args: &ExploreArgs, model: &Model, file: &Path) -> Result<Exit
     Ok(told(args, model, followed))
 }
 
-/// What came of each command, and of all.
+/// Prints the result of each command and of the whole history.
 fn told(args: &ExploreArgs, model: &Model, Followed { told, end }: Followed) -> Exit {
     let exit = end.as_ref().map_or(Exit::Done, bad);
     let (end, leaders) = (end.map(|end| end.to_string()), leaders(&told));
@@ -48,7 +48,7 @@ fn told(args: &ExploreArgs, model: &Model, Followed { told, end }: Followed) -> 
     }
     let is_well = match leaders.len() {
         0 | 1 => "all is well".to_owned(),
-        // Who promises more than that has an invariant for it.
+        // A protocol that promises a single leader has an invariant for it.
         _ => format!(
             "{} lead at the same time; what is promised holds all the same",
             leaders.join(" and ")

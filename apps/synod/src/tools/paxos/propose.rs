@@ -48,7 +48,7 @@ pub(super) async fn run(args: ProposeArgs) -> Result<Exit> {
     Ok(if is_own { Exit::Done } else { Exit::No })
 }
 
-/// Shows what the node sees, until it knows.
+/// Prints the node's events until it knows the chosen value.
 async fn follow(mut conversation: Conversation, json: bool) -> Result<Value> {
     let mut since = None;
     loop {

@@ -58,17 +58,17 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
         say!("stopping");
     }
     for pid in running.values() {
-        // Ctrl-C has reached it too; asked twice, it stops once.
+        // Ctrl-C may have reached the node too. A second signal is harmless.
         if let Some(pid) = Pid::from_raw(*pid as i32) {
             kill_process(pid, Signal::TERM).ok();
         }
     }
-    // One that had hardly begun dies of the signal, and loses nothing.
+    // A node that has only just started dies of the signal, and loses nothing.
     while ends.join_next().await.is_some() {}
     Ok(Exit::Done)
 }
 
-/// How a node ended, in words and as an exit code.
+/// Describes a node's exit, as text and as an exit code.
 fn how_ended(status: std::io::Result<ExitStatus>) -> (String, Exit) {
     match status {
         Ok(status) => {
