@@ -1,4 +1,4 @@
-//! The tables of `docs/comparison.md` are what the simulator says, and what theory says.
+//! Checks the tables of `docs/comparison.md` against the simulator and against theory.
 //!
 //! `SYNOD_REWRITE=1 cargo test -p synod --test comparison` writes them into the page.
 
@@ -7,7 +7,7 @@ use std::process::Command;
 
 use synod::compare::{SEEDS, Table, tables};
 
-/// The cells of the one row of the table of this title that begins so.
+/// The only row that starts with `begins` in the table with this title.
 #[track_caller]
 fn row<'a>(tables: &'a [Table], title: &str, begins: &[&str]) -> &'a [String] {
     let table = tables.iter().find(|table| table.title == title).expect("a table of this title");
@@ -17,8 +17,8 @@ fn row<'a>(tables: &'a [Table], title: &str, begins: &[&str]) -> &'a [String] {
     &found[begins.len()..]
 }
 
-/// One round trip and one sync to a majority; each other member is sent the entry, acknowledges it, and is told
-/// that it is committed. A follower's user waits for one more round trip.
+/// A write costs one round trip and one sync at a majority. Each other member receives the entry,
+/// acknowledges it, and is notified of the commit. A follower's client waits one more round trip.
 #[test]
 fn writes_and_reads_cost_what_theory_says() {
     let tables = tables(1);

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-/// What `synod sim elections` says.
+/// The output of `synod sim elections`.
 fn elections(arguments: &str) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
     let ran = command.args(["sim", "elections"]).args(arguments.split(' ')).output().unwrap();

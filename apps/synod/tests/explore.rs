@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::process::Command;
 
-/// The exit code and all that `synod` says in this directory.
+/// Runs `synod` in this directory. Returns the exit code and all output.
 fn synod(dir: &Path, arguments: &str) -> (Option<i32>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
     let ran = command.args(arguments.split(' ')).current_dir(dir).output().unwrap();
@@ -59,7 +59,7 @@ fn a_cluster_that_is_stuck_is_seen_again() {
     assert_eq!(synod(dir.path(), again).0, Some(12), "{again}");
 }
 
-/// What the guide of `synod elect` tells of elections that ask no quorum.
+/// Checks the claim in the guide of `synod elect` about elections without a quorum.
 #[test]
 fn two_bullies_lead_at_once_and_break_no_promise() {
     let file =

@@ -44,7 +44,7 @@ fn a_scenario_that_says_something_else_is_shown_the_difference() {
     assert!(said.contains("\n+ n1 threw away 3@1 (coffee)"), "{said}");
 }
 
-/// What the rule of figure 8 prevents.
+/// Shows the violation that the rule of figure 8 prevents.
 #[test]
 fn without_its_rule_a_scenario_breaks_and_says_where() {
     let output = script(&scenarios().join("figure_8.txt"), &["--without", "own_term_commit"]);
@@ -70,7 +70,7 @@ fn a_scenario_that_makes_no_sense_is_refused_with_file_and_line() {
     }
 }
 
-/// A simulated run is told like a scenario, and is the same run as without its story.
+/// A simulated run is narrated like a scenario, and narration does not change the run.
 #[test]
 fn a_simulated_run_is_told_as_a_story() {
     let run = |engine: &str, options: &[&str]| {

@@ -44,7 +44,7 @@ impl Writes {
         until("writes go on", async || (self.newest() >= goal).then_some(())).await;
     }
 
-    /// What the store held at this revision.
+    /// The store's contents at this revision.
     fn keys_at(&self, revision: u64) -> BTreeMap<Bytes, Entry> {
         let mut keys = BTreeMap::<_, Entry>::new();
         for (&mod_revision, (key, value)) in self.0.borrow().range(..=revision) {
@@ -94,7 +94,7 @@ async fn all_keys(clerk: &Clerk) -> BTreeMap<Bytes, Entry> {
 async fn lose_the_leader(cluster: &mut Cluster, writes: &Writes) -> [u64; 2] {
     let leader = cluster.ready().await;
     let follower = 1 + leader % 3;
-    // It is behind when it is asked.
+    // The follower will be behind when the backup is requested.
     cluster.signal(follower, Signal::STOP);
     writes.go_on(200).await;
     let before_the_first = writes.newest();
@@ -169,7 +169,8 @@ async fn a_backup_under_load_while_the_leader_dies_is_restored_on_any_nodes_and_
     }
 }
 
-/// What the queue answers at last. The request has a number, so it may be repeated through elections.
+/// Calls the queue until it responds. The request has a number, so it can be repeated across
+/// elections.
 async fn queue(http: &str, call: &str, number: u64, mut body: Value) -> Value {
     (body["client"], body["number"]) = (1.into(), number.into());
     let (body, mut page) = (body.to_string(), String::new());
@@ -190,7 +191,7 @@ async fn take(http: &str, number: u64, silence_ms: u64) -> Value {
     queue(http, "take", number, json!({ "silence_ms": silence_ms })).await["Offered"].take()
 }
 
-/// What the only node of a cluster makes of a command. A clerk would open another session and say nothing.
+/// Sends a raw command to the cluster's only node. A clerk would silently open another session.
 fn apply(cluster: &Cluster, command: &Command) -> Response {
     let mut stream = TcpStream::connect(&cluster.clients[0]).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();

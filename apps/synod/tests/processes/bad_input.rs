@@ -1,5 +1,5 @@
-//! What a node refuses to start on or to listen to: each with its exit code, in words, and without
-//! having changed anything.
+//! Bad configurations and requests. A node refuses each with an exit code and a message, and
+//! changes nothing.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -124,7 +124,7 @@ async fn keys_and_values_beyond_the_bounds_are_not_done() {
     assert_eq!(clerk.get("k").await, Ok(None));
 }
 
-/// What the server says to `bytes` before it closes the connection.
+/// The server's replies to `bytes` before it closes the connection.
 fn last_words(address: &str, bytes: &[u8]) -> Vec<FromServer> {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.write_all(bytes).unwrap();

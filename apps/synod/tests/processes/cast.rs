@@ -54,7 +54,7 @@ impl Place {
     }
 }
 
-/// How the sending went.
+/// The sender's summary.
 fn summary(ran: &Ran) -> Value {
     serde_json::from_str(ran.out.lines().next_back().unwrap_or_default()).unwrap()
 }
@@ -63,7 +63,7 @@ fn names(dir: &Path) -> usize {
     std::fs::read_dir(dir).unwrap().count()
 }
 
-/// How many blocks a receiver has noted that it has: a bit stands for each.
+/// Number of blocks that a receiver has recorded in its bitmap.
 fn noted_blocks(dir: &Path) -> Option<u32> {
     let mut entries = std::fs::read_dir(dir).ok()?.flatten();
     let note = entries.find(|it| it.file_name().to_string_lossy().ends_with(".have"))?;
@@ -72,15 +72,16 @@ fn noted_blocks(dir: &Path) -> Option<u32> {
     Some(bits.iter().map(|byte| byte.count_ones()).sum())
 }
 
-/// A way to a receiver on which only the first two megabytes of blocks pass, and all that is short.
+/// A proxy to a receiver that passes only the first two megabytes of blocks, and all short
+/// datagrams.
 fn narrow_way(receiver: SocketAddr) -> SocketAddr {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = socket.local_addr().unwrap();
-    // It ends with the test's process.
+    // The thread ends with the test process.
     std::thread::spawn(move || {
         let (mut bytes, mut sender, mut passed) = ([0; 2_000], receiver, 0);
         while let Ok((length, from)) = socket.recv_from(&mut bytes) {
-            // Whoever is dead hears nothing.
+            // Send errors are ignored, since the recipient may be dead.
             if from == receiver {
                 socket.send_to(&bytes[..length], sender).ok();
             } else if length < 1_000 || passed < 2_000_000 {
@@ -135,7 +136,7 @@ async fn a_receiver_that_was_killed_gets_the_rest_when_it_comes_back() {
     let ran = run(&mut place.command(&["send", "big", "--to", &listen]));
     assert_eq!((ran.code, second.wait().unwrap().code()), (Some(0), Some(0)), "{ran:?}");
     assert!(place.read("a/big") == Some(content));
-    // What a busy receiver loses is sent twice.
+    // Data that a busy receiver drops is sent twice.
     let summary = summary(&ran);
     let [sent, lost] = [&summary["sent_bytes"], &summary["receivers"][0]["lost_bytes"]]
         .map(|bytes| bytes.as_u64().unwrap());

@@ -23,12 +23,12 @@ struct Talk {
 }
 
 impl Talk {
-    /// Three that know each other; `more` is in their file, too.
+    /// Starts three processes that know each other. `more` is appended to their configuration.
     async fn start(order: &str, weather: [&str; 2], more: &str) -> Self {
         let (dir, port) = (tempfile::tempdir().unwrap(), three_ports());
         let mut talk = Self { dir, port, running: Vec::new() };
         let hosts = [0, 1, 2].map(|next| format!("\"127.0.0.1:{}\"", port + next)).join(", ");
-        // Who stands still on a busy machine is not left behind.
+        // A long timeout keeps a process that stalls on a busy machine in the group.
         let plan =
             format!("ordering = \"{order}\"\nhosts = [{hosts}]\nsilence_ms = 3000\n{more}\n");
         talk.write("config.toml", &plan);
@@ -80,12 +80,12 @@ impl Talk {
         std::fs::read_to_string(self.dir.path().join(process.to_string())).unwrap()
     }
 
-    /// What a process wrote to standard error.
+    /// The standard error of a process.
     fn noted(&self, process: usize) -> String {
         std::fs::read_to_string(self.dir.path().join(format!("{process}.err"))).unwrap()
     }
 
-    /// What a process was shown, in its order.
+    /// The messages delivered to a process, in order.
     fn shown(&self, process: usize) -> Vec<String> {
         let told = self.told(process);
         let events =
@@ -111,7 +111,7 @@ impl Talk {
         kill_process(Pid::from_child(child), signal).unwrap();
     }
 
-    /// Ends the input of a process; what it reports.
+    /// Closes the input of a process and returns its report.
     async fn ends(&mut self, process: usize) -> serde_json::Value {
         self.ends_with(process, 0).await
     }
@@ -236,7 +236,7 @@ async fn one_multicast_reaches_all_and_what_strangers_send_changes_nothing() {
     let mut talk = Talk::start("total", ["0.2", "0"], &more).await;
     let stranger = UdpSocket::bind("127.0.0.1:0").unwrap();
     let mut replayed = vec![0; 2_000];
-    // The place of the third is taken by somebody who sends back whatever is sent there.
+    // An echo server replaces the third process.
     talk.kill(2);
     let echo = UdpSocket::bind(("127.0.0.1", talk.port + 2)).unwrap();
     echo.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
@@ -274,7 +274,7 @@ async fn who_takes_part_as_another_is_told_and_leaves() {
     talk.write("twin.toml", &format!("hosts = ['127.0.0.1:{}', {others}]", three_ports()));
     let mut twin = talk.command(0, GOOD, "twin.toml");
     let twin = twin.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-    // Its input stays open.
+    // The twin's input stays open.
     let mut twin = twin.unwrap();
     let input = twin.stdin.take();
     until("the other one has left", async || twin.try_wait().unwrap()).await;

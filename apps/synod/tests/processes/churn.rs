@@ -19,7 +19,7 @@ struct Weather {
     /// The nodes that may be cut off.
     nodes: Arc<Mutex<Vec<usize>>>,
     random: Random,
-    /// How many there were.
+    /// Number of cuts so far.
     cuts: Arc<AtomicUsize>,
 }
 
@@ -57,8 +57,8 @@ async fn next_cut(cuts: &AtomicUsize) {
     .await;
 }
 
-/// So often a node is added, made a voter and the leader, and an older one removed for it. The first
-/// two founders stay: a client must know somebody.
+/// In each round, adds a node, makes it a voter and the leader, and removes an older one. The first
+/// two founding members stay, so that clients always know a node.
 async fn churn(engine: EngineName, rounds: usize, seed: u64) {
     let mut cluster = Cluster::start_in_network(engine, 3, "").await;
     let load = load(&cluster).await;
@@ -80,7 +80,7 @@ async fn churn(engine: EngineName, rounds: usize, seed: u64) {
         nodes.lock().unwrap().push(new);
         next_cut(&cuts).await;
         members(&cluster, &["promote", &new.to_string()]).await;
-        // It may be cut off just now: then another leads, or nobody moved.
+        // The new node may be cut off just now. Then another node leads, or leadership stays.
         cluster.synod_aside(&["members", "lead", &new.to_string()]).await;
         load.next_write().await;
         next_cut(&cuts).await;

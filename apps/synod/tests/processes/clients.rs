@@ -1,4 +1,4 @@
-//! What people see whose cluster is not at its best: commands keep to their time, and say what they know.
+//! Commands against a degraded cluster: they keep their time limits and report what they know.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -15,8 +15,8 @@ fn lines(ran: &Ran) -> Vec<Value> {
     ran.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// Suspended processes take connections and say nothing; a deadline covers that as well. To give each of
-/// five its second takes as long as the usual limit.
+/// Suspended processes accept connections but never respond, and the deadline covers that too. One
+/// second for each of five nodes would use up the default limit.
 #[tokio::test]
 async fn a_time_limit_covers_opening_connections() {
     let mut cluster = Cluster::start(5).await;
@@ -36,7 +36,7 @@ async fn a_time_limit_covers_opening_connections() {
     assert_eq!(timed(&["members", "list"]), Some(5));
     assert_eq!(timed(&["members", "lead"]), Some(5));
     cluster.signal(leader, Signal::CONT);
-    // Once it has noticed that it is alone, it leads no more.
+    // The leader steps down once it notices that it is alone.
     let ends = [Some(3), Some(4), Some(5)];
     assert!(ends.contains(&timed(&["kv", "put", "a", "2"])), "nobody commits it");
 }
@@ -79,7 +79,7 @@ async fn shown_as_removed(cluster: &Cluster, node: usize) {
     .await;
 }
 
-/// Whoever asks hears why the leader does not answer, and not that there is none.
+/// The client gets the reason why the leader does not answer, not a report that there is no leader.
 #[tokio::test]
 async fn a_leader_without_room_for_connections_is_said_to_be_full() {
     let knobs = format!("{}\n[limits]\nmax_connections = 3", steady(EngineName::Raft));

@@ -25,7 +25,8 @@ pub(crate) const AMPLE: [&str; 2] = ["--timeout-ms", "30000"];
 /// The id of every cluster that [`Cluster::make`] creates.
 const CLUSTER: u64 = 0xc1;
 
-/// Knobs with which nobody is taken for dead because the machine is busy: for stories that need one leader throughout.
+/// Settings with long timeouts, so that a busy machine causes no election. For tests that need one
+/// leader throughout.
 pub(crate) fn steady(engine: EngineName) -> &'static str {
     match engine {
         EngineName::Raft | EngineName::Paxos => {
@@ -46,17 +47,17 @@ pub(crate) struct Cluster {
     /// The `[[node]]`s of the files.
     members: String,
     running: BTreeMap<usize, Child>,
-    /// What is between the nodes, if it can be cut.
+    /// The proxy network between the nodes, if links can be cut.
     network: Option<Arc<Network>>,
 }
 
 impl Cluster {
-    /// Makes the files of `nodes` nodes, with `knobs` in each of their files, and starts none.
+    /// Creates the files of `nodes` nodes, each with the settings `knobs`, and starts none.
     pub(crate) fn make(nodes: usize, knobs: &str) -> Self {
         Self::make_on(EngineName::Raft, nodes, knobs)
     }
 
-    /// The same, on this engine.
+    /// Like `make`, on this engine.
     pub(crate) fn make_on(engine: EngineName, nodes: usize, knobs: &str) -> Self {
         Self::make_in(None, engine, nodes, knobs)
     }
@@ -127,12 +128,12 @@ impl Cluster {
         std::fs::write(self.config(id), text).unwrap();
     }
 
-    /// Starts one node more, which waits to be taken in; its id.
+    /// Starts another node, which waits to be added. Returns its id.
     pub(crate) fn join(&mut self) -> usize {
         self.join_with("")
     }
 
-    /// The same, with `knobs` in its file.
+    /// Like `join`, with the settings `knobs` in the node's file.
     pub(crate) fn join_with(&mut self, knobs: &str) -> usize {
         let id = self.prepare_join(knobs);
         self.run(id);
@@ -153,12 +154,12 @@ impl Cluster {
         Self::start_with(nodes, "").await
     }
 
-    /// The same, with `knobs` in each node's file.
+    /// Like `start`, with the settings `knobs` in each node's file.
     pub(crate) async fn start_with(nodes: usize, knobs: &str) -> Self {
         Self::start_on(EngineName::Raft, nodes, knobs).await
     }
 
-    /// The same, on this engine.
+    /// Like `start_with`, on this engine.
     pub(crate) async fn start_on(engine: EngineName, nodes: usize, knobs: &str) -> Self {
         let mut cluster = Self::make_on(engine, nodes, knobs);
         cluster.run_all();
@@ -166,7 +167,7 @@ impl Cluster {
         cluster
     }
 
-    /// The same, with a network between them that can be cut.
+    /// Like `start_on`, with a network that can be cut.
     pub(crate) async fn start_in_network(engine: EngineName, nodes: usize, knobs: &str) -> Self {
         let network = Some(Arc::new(Network::start().unwrap()));
         let mut cluster = Self::make_in(network, engine, nodes, knobs);
@@ -175,7 +176,7 @@ impl Cluster {
         cluster
     }
 
-    /// What is between the nodes.
+    /// The proxy network between the nodes.
     pub(crate) fn network(&self) -> &Arc<Network> {
         self.network.as_ref().expect("it was started in one")
     }
@@ -209,7 +210,7 @@ impl Cluster {
         self.spawn(node, command, "info", log.into());
     }
 
-    /// Starts a node that tells so much there.
+    /// Starts a node with this log level and log destination.
     pub(crate) fn run_telling(
         &mut self,
         node: usize,
@@ -280,7 +281,7 @@ impl Cluster {
         status.code()
     }
 
-    /// Waits until all nodes that run are ready and one leads; which.
+    /// Waits until all running nodes are ready and one leads. Returns the leader.
     pub(crate) async fn ready(&mut self) -> usize {
         let mut nodes: Vec<usize> = self.running.keys().copied().collect();
         until("a node leads and all are ready", async || {
@@ -312,7 +313,7 @@ impl Cluster {
         .await;
     }
 
-    /// Waits until a node has applied all that is committed, and has told its leader that it keeps it.
+    /// Waits until a node has applied all committed entries and acknowledged them to its leader.
     pub(crate) async fn caught_up(&self, node: usize) {
         until("the node has all that is committed", async || {
             let mut logs = Vec::new();
@@ -328,7 +329,7 @@ impl Cluster {
         .await;
     }
 
-    /// How a node says it is.
+    /// The status that a node reports.
     pub(crate) async fn status(&self, node: usize) -> Option<NodeReport> {
         status_of(&self.clients[node - 1], &Options::default()).await.ok()
     }
@@ -339,8 +340,8 @@ impl Cluster {
         connect(&self.clients, &options).await
     }
 
-    /// A clerk that was told of this node only, and reads through it, linearizably, for as long as it is
-    /// willing.
+    /// A clerk that is given only this node, and reads through it linearizably while the node
+    /// allows that.
     pub(crate) async fn reader(&self, node: usize, timeout: Duration) -> Clerk {
         let options = Options { timeout_ms: timeout.as_millis() as u64, ..Options::default() };
         let clerk = connect(&self.clients[node - 1..node], &options).await;
@@ -352,7 +353,7 @@ impl Cluster {
         run(&mut self.command(arguments))
     }
 
-    /// The same, for a command that takes a time limit and is not meant to reach it.
+    /// Like `synod`, with a time limit that the command should never reach.
     pub(crate) fn patiently(&self, arguments: &[&str]) -> Ran {
         self.synod(&[&AMPLE[..], arguments].concat())
     }
@@ -391,7 +392,7 @@ async fn connect(addresses: &[String], options: &Options) -> Clerk {
     .await
 }
 
-/// How a command ended.
+/// The exit code and output of a command.
 #[derive(Debug)]
 pub(crate) struct Ran {
     pub(crate) code: Option<i32>,

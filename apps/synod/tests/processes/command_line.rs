@@ -1,4 +1,4 @@
-//! What commands print and how they exit.
+//! The output and exit codes of commands.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -167,8 +167,8 @@ async fn a_benchmark_leaves_the_queue_as_it_was_and_a_busy_one_alone() {
     assert!(ran.out.contains("in use"), "{ran:?}");
 }
 
-/// Whether a process hears SIGINT by now. A handler is installed a moment before it is told what to do, and drops a
-/// signal in between; so this looks at SIGTERM, whose turn comes after that of SIGINT.
+/// Whether a process handles SIGINT yet. A handler is installed just before it gets its action, and
+/// drops signals in between. This therefore checks SIGTERM, which is set up after SIGINT.
 fn hears_interrupts(pid: u32) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap();

@@ -12,14 +12,14 @@ use crate::history::Load;
 
 const CALL: Duration = Duration::from_secs(20);
 
-/// Kills the leader so many times under such a load, each time when the node killed before is back.
-/// How long it took each time until a write was acknowledged that was asked for after the kill.
+/// Kills the leader `kills` times under load, each time after the previous victim is back. Returns
+/// the time from each kill until a new write was acknowledged.
 async fn kill_leaders(engine: EngineName, kills: usize, load: (u64, u64)) -> Vec<Duration> {
     let mut cluster = Cluster::start_on(engine, 3, "").await;
     kill_leaders_of(&mut cluster, kills, load).await
 }
 
-/// The same in this cluster, with a load of so many lanes and keys.
+/// Like `kill_leaders`, in this cluster and with this number of lanes and keys.
 pub(crate) async fn kill_leaders_of(
     cluster: &mut Cluster,
     kills: usize,
@@ -108,7 +108,7 @@ pub(crate) async fn the_only_survivor_shows_what_was_committed(engine: EngineNam
     assert_eq!(shown_by_first(&cluster, CALL).await, Ok(Some("v".into())));
 }
 
-/// What the first node shows of `k`, be it old.
+/// A stale read of `k` at the first node.
 async fn shown_by_first(
     cluster: &Cluster,
     patience: Duration,

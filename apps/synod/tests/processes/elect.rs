@@ -18,11 +18,11 @@ use crate::cluster::{run, synod, three_ports, until};
 
 const NODES: usize = 5;
 
-/// Writes "epoch node" for as long as it runs, whatever it is told.
+/// Writes "epoch node" in a loop, and ignores SIGTERM.
 const COMMAND: &str =
     r#"trap "" TERM; while :; do echo "$SYNOD_EPOCH $SYNOD_NODE" >> written; sleep 0.01; done"#;
 
-/// What is between the nodes.
+/// The proxies between the nodes.
 enum Links {
     Streams(Network),
     Datagrams(Datagrams),
@@ -35,16 +35,16 @@ struct Datagrams {
 }
 
 impl Datagrams {
-    /// Where `from` finds `to`, which listens there.
+    /// Starts a proxy from `from` to `to`, which listens at `listens`. Returns the proxy's address.
     fn lead(&self, (from, to): (usize, usize), listens: SocketAddr) -> SocketAddr {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         let (address, cut) = (socket.local_addr().unwrap(), self.cut.clone());
-        // It ends with the test's process.
+        // The thread ends with the test process.
         std::thread::spawn(move || {
             let mut bytes = [0; 2_000];
             while let Ok(length) = socket.recv(&mut bytes) {
                 if !cut.lock().unwrap().contains(&(from, to)) {
-                    // Whoever is dead hears nothing.
+                    // Send errors are ignored, since the recipient may be dead.
                     socket.send_to(&bytes[..length], listens).ok();
                 }
             }
@@ -57,7 +57,7 @@ struct Nodes {
     dir: TempDir,
     algorithm: &'static str,
     links: Links,
-    /// Where each node finds the others.
+    /// The peer list of each node.
     peers: BTreeMap<usize, String>,
     running: BTreeMap<usize, Child>,
 }
@@ -112,13 +112,13 @@ impl Nodes {
         self.dir.path().join(format!("node{node}.log"))
     }
 
-    /// What a node has told.
+    /// The events that a node has printed.
     fn told(&self, node: usize) -> Vec<Value> {
         let log = std::fs::read_to_string(self.log(node)).unwrap_or_default();
         log.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
     }
 
-    /// Who leads, as this node told last, and in which epoch.
+    /// The epoch and leader that this node reported last.
     fn led(&self, node: usize) -> Option<(u64, usize)> {
         let told = self.told(node);
         let last =
@@ -126,13 +126,13 @@ impl Nodes {
         Some((last["epoch"].as_u64()?, last["leader"].as_u64()? as usize))
     }
 
-    /// The reign of `leader`, if all nodes have told of the same one last.
+    /// The epoch and id of `leader`, if all nodes reported them last.
     fn led_all(&self, leader: usize) -> Option<(u64, usize)> {
         let reign = self.led(leader).filter(|reign| reign.1 == leader);
         reign.filter(|_| (1..=NODES).all(|node| self.led(node) == reign))
     }
 
-    /// What the commands wrote, in order: epoch and node.
+    /// The commands' writes in order, as epoch and node.
     fn written(&self) -> Vec<(u64, usize)> {
         let written = std::fs::read_to_string(self.dir.path().join("written")).unwrap_or_default();
         let parse = |line: &str| {
@@ -155,7 +155,7 @@ impl Nodes {
         kill_process(Pid::from_child(&self.running[&node]), signal).unwrap();
     }
 
-    /// Stands between `part` and the others, or no longer does.
+    /// Cuts `part` off from the other nodes. An empty `part` heals the network.
     fn part(&self, part: &[usize]) {
         let ways = (1..=NODES).flat_map(|from| (1..=NODES).map(move |to| (from, to)));
         let cut =
@@ -167,7 +167,8 @@ impl Nodes {
         }
     }
 
-    /// The watchdog and the command of a reign, if its node has told of them and they still run.
+    /// The pids of the watchdog and the command of an epoch, if its node has reported them and they
+    /// still run.
     fn pids(&self, (epoch, node): (u64, usize)) -> Option<[Pid; 2]> {
         let told = self.told(node);
         let watchdog = told.iter().find(|told| is_start(told, epoch))?["watchdog"].as_i64()?;
@@ -275,7 +276,8 @@ async fn a_command_that_slept_through_its_reign_comes_with_a_lower_epoch_than_it
     .await;
 }
 
-/// The bully takes whoever is cut off for dead: here are the two leaders that `--help` speaks of.
+/// The bully algorithm treats unreachable nodes as dead, which gives the two leaders that `--help`
+/// warns of.
 #[tokio::test]
 async fn of_a_parted_network_each_part_has_a_bully_and_only_epochs_tell_them_apart() {
     let nodes = Nodes::start("bully");
@@ -289,7 +291,7 @@ async fn of_a_parted_network_each_part_has_a_bully_and_only_epochs_tell_them_apa
     let both = until("both write", async || {
         let written = nodes.written();
         let first = written.iter().position(|(epoch, _)| *epoch == new)?;
-        // The highest may have begun another reign in its own part.
+        // The highest node may have started another epoch in its own part.
         let is_late = |(epoch, node): &&(u64, usize)| *node == highest && *epoch != new;
         let late = written[first..].iter().filter(is_late).count();
         (late > 10).then_some(written)
@@ -311,7 +313,7 @@ async fn every_algorithm_replaces_a_leader_that_was_killed() {
     for algorithm in ["paxos", "zab", "ring", "lelann", "maximum"] {
         let mut nodes = Nodes::start(algorithm);
         let all: Vec<_> = (1..=NODES).collect();
-        // Where the highest id wins, lower ones may lead before it is heard.
+        // Where the highest id wins, lower ones may lead until its messages arrive.
         tokio::time::sleep(Duration::from_secs(1)).await;
         let (epoch, killed) = nodes.active(&all, 0).await;
         nodes.signal(killed, Signal::KILL);
@@ -335,8 +337,8 @@ async fn a_command_that_ends_takes_its_node_along_and_another_one_leads() {
     assert_one_at_a_time(&nodes.written());
 }
 
-/// Whoever stands still for a moment has its command stopped, and goes on as a node; the command runs again, in a later
-/// reign.
+/// A briefly paused node has its command stopped but stays in the group. The command runs again in
+/// a later epoch.
 #[tokio::test]
 async fn a_node_that_stood_still_for_a_moment_stays_and_some_command_runs_again() {
     let mut nodes = Nodes::start("raft");
@@ -347,7 +349,7 @@ async fn a_node_that_stood_still_for_a_moment_stays_and_some_command_runs_again(
         nodes.signal(leader, Signal::STOP);
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         nodes.signal(leader, Signal::CONT);
-        // It may have been just short enough.
+        // The pause may have been too short to stop the command.
         tokio::time::sleep(Duration::from_secs(1)).await;
         let mut since = nodes.told(leader).into_iter().skip_while(|told| !is_start(told, active));
         if since.any(|told| told["event"] == "stopped") {
@@ -359,7 +361,7 @@ async fn a_node_that_stood_still_for_a_moment_stays_and_some_command_runs_again(
     assert_one_at_a_time(&nodes.written());
 }
 
-/// Its command has children, and nobody is left to stop it but its node.
+/// The command has children, and only its node is left to stop them.
 #[tokio::test]
 async fn a_watchdog_that_is_killed_or_stands_still_takes_the_whole_command_along() {
     let mut nodes = Nodes::start("raft");

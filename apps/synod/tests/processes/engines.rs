@@ -1,5 +1,5 @@
-//! The stories that are told on every engine, in real processes; and that a directory and a peer of another
-//! engine are refused.
+//! Scenarios that run on every engine in real processes, and the refusal of a directory or peer of
+//! another engine.
 
 use rustix::process::Signal;
 use synod::engines::EngineName;
@@ -87,7 +87,7 @@ async fn a_directory_and_a_peer_of_another_engine_are_refused() {
     let log = || std::fs::read_to_string(&file).unwrap();
     assert!(log().contains("was written by paxos, and zab cannot read it"), "{}", log());
 
-    // In an empty directory it starts, and nobody hears it.
+    // The node starts in an empty directory, but its peers refuse it.
     std::fs::remove_dir_all(cluster.path("node3")).unwrap();
     cluster.run(3);
     until("it is refused", async || log().contains("it runs another engine").then_some(())).await;

@@ -32,7 +32,7 @@ fn configure(cluster: &Cluster, node: usize, settings: &str) {
     std::fs::write(cluster.path(&format!("node{node}/fs.toml")), settings).unwrap();
 }
 
-/// Waits until just so many servers are up, and no chunk lacks a copy.
+/// Waits until exactly `servers` servers are up, and no chunk lacks a copy.
 async fn healthy(client: &Client, servers: usize) {
     let look = async || {
         let health = client.health().await.ok()?;

@@ -56,7 +56,7 @@ impl Running {
         self.wait_for("out", |text| text.split_once('\n')?.0.split(' ').nth(1)?.parse().ok())
     }
 
-    /// Waits until its last line about `name` ends so.
+    /// Waits until the last line about `name` ends with `state`.
     fn sees(&self, name: &str, state: &str) {
         let is_about = |line: &&str| line.split(' ').next() == Some(name);
         self.wait_for("out", |text| text.lines().rfind(is_about)?.ends_with(state).then_some(()));
@@ -97,7 +97,7 @@ fn facts_spread_and_a_member_that_is_stopped_says_that_it_leaves() {
     assert_eq!(a.ask("get role --of a").out, "two\nlines\x1b\n");
     assert_eq!(a.ask("unset role").code, Some(0));
     b.sees("a", "alive");
-    // One that stands still counts as dead for a moment, and its facts are left out.
+    // A stalled member briefly counts as dead, and its facts are left out.
     assert_eq!(
         a.wait_for("out", |_| Some(a.ask("get role").out).filter(|it| !it.is_empty())),
         "b db\n"

@@ -45,7 +45,7 @@ fn answers(cluster: &Cluster, requests: &[u8], count: usize) -> Vec<Outcome> {
     outcomes
 }
 
-/// All places for sessions are taken by a client that opens them for a day and leaves.
+/// A client fills all session slots with day-long leases and disconnects.
 #[tokio::test]
 async fn sessions_that_were_left_behind_keep_nobody_from_writing() {
     let cluster = Cluster::start(1).await;
@@ -62,7 +62,7 @@ async fn sessions_that_were_left_behind_keep_nobody_from_writing() {
     assert!(counter_of(&cluster, 1, "synod_client_sessions") > Some(0));
 }
 
-/// It asks for twice as much as a client may leave unread, and reads all of it.
+/// The client requests twice the limit of unread responses, and reads all of them.
 #[tokio::test]
 async fn a_client_that_asks_for_much_at_once_and_reads_it_gets_all_of_it() {
     let cluster = Cluster::start(1).await;
@@ -79,7 +79,7 @@ async fn a_client_that_asks_for_much_at_once_and_reads_it_gets_all_of_it() {
     assert_eq!(counter_of(&cluster, 1, "synod_client_stalled_total"), Some(0));
 }
 
-/// Fills the store with so many keys.
+/// Fills the store with this number of keys.
 async fn fill(clerk: &Clerk, keys: usize) {
     let keys: Vec<_> = (0..keys).collect();
     for keys in keys.chunks(MAX_TXN_ACTIONS) {
@@ -111,7 +111,7 @@ async fn a_transaction_for_which_all_others_would_wait_is_refused_and_says_why()
     assert!(done.succeeded);
 }
 
-/// Two clients that say nothing have all places.
+/// Two idle clients occupy all connection slots.
 #[tokio::test]
 async fn a_connection_at_rest_gives_way_to_who_comes() {
     let cluster = Cluster::start_with(1, "[limits]\nmax_connections = 2").await;

@@ -1,7 +1,7 @@
-//! A load that writes down every answer, and the judge of what it wrote.
+//! A load generator that records every response, and the check of the recorded history.
 //!
-//! Each lane is a client that makes one call after the other. A call that was surely not done is left
-//! out; one of unknown fate stands without an end.
+//! Each lane is a client that makes one call after the other. A call that definitely failed is left
+//! out. A call with an unknown outcome is recorded without an end.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -28,7 +28,8 @@ struct Shared {
     keys: u64,
     stop: AtomicBool,
     values: AtomicU64,
-    /// When the last acknowledged write that counts was asked for, in nanoseconds since the start.
+    /// The start time of the last acknowledged write that counts, in nanoseconds since the load
+    /// started.
     newest_write: AtomicU64,
     acknowledged: AtomicU64,
     records: Mutex<Vec<Record>>,
@@ -40,7 +41,7 @@ impl Load {
         Self::start_on(std::slice::from_ref(clerk), lanes, keys)
     }
 
-    /// The same, where the lanes take turns with these clerks.
+    /// Like `start`, with the lanes spread over these clerks.
     pub(crate) fn start_on(clerks: &[Clerk], lanes: u64, keys: u64) -> Self {
         let shared = Arc::new(Shared {
             start: Instant::now(),
@@ -80,7 +81,7 @@ impl Load {
         now.elapsed()
     }
 
-    /// Stops the load, reads every key, and has the history judged. How many operations it has.
+    /// Stops the load, reads every key, and checks the history. Returns its number of operations.
     pub(crate) async fn judge(mut self) -> usize {
         self.shared.stop.store(true, Ordering::Relaxed);
         while let Some(lane) = self.lanes.join_next().await {

@@ -78,7 +78,7 @@ impl Site {
         ran.stdout
     }
 
-    /// Runs a job that must fail without a result; what it says.
+    /// Runs a job that must fail without a result. Returns its standard error.
     pub(super) fn refused(&self, words: &[&str]) -> String {
         let ran = self.run(words);
         let said = String::from_utf8(ran.stderr).unwrap();
@@ -97,7 +97,7 @@ impl Site {
         lines
     }
 
-    /// How the last job is.
+    /// The status of the last job.
     pub(super) fn status(&self) -> Value {
         let ran = self.run(&["status", "--json"]);
         serde_json::from_slice(&ran.stdout).unwrap_or_default()
@@ -116,7 +116,7 @@ impl Site {
         }
     }
 
-    /// How often each word occurs in the books, counted here.
+    /// The expected count of each word in the books.
     pub(super) fn counted(&self) -> Vec<String> {
         let mut counts = BTreeMap::new();
         for book in 0..8 {

@@ -1,4 +1,4 @@
-//! What nodes tell on standard error, and that nothing else depends on it.
+//! The log of nodes on standard error, and that serving does not depend on it.
 
 use std::fs::File;
 use std::io::Read;

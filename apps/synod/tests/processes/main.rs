@@ -1,7 +1,7 @@
-//! The binary as people run it: real processes, sockets, disks and signals.
+//! Tests of the binary with real processes, sockets, disks and signals.
 //!
-//! [`cluster`] starts nodes and takes them down, [`synod::network`] is between them, [`history`]
-//! drives them and judges what they answered; the others tell stories.
+//! [`cluster`] starts and stops nodes, [`synod::network`] connects them, and [`history`] puts load
+//! on them and checks their responses. The other modules are scenarios.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -18,10 +18,10 @@ use crate::cluster::{Ran, run};
 const FIRST: [&str; 4] =
     ["README.md", "docs/guide/fs.md", "docs/guide/tasks.md", "docs/guide/first-hour.md"];
 const FOLDERS: [&str; 3] = ["docs", "docs/guide", "docs/reference"];
-/// What examples may call: nothing that reaches beyond the desk and its cluster.
+/// The programs that examples may call. None reaches beyond the test directory and its cluster.
 const CALLS: [&str; 11] =
     ["synod", "awk", "cat", "echo", "grep", "kill", "printf", "rm", "set", "sleep", "true"];
-/// Where the Rust on the pages comes from.
+/// The source files of the Rust code on the pages.
 const SOURCES: &[&str] = &[
     "drivers/tls/src/lib.rs",
     "services/store/client/src/lib.rs",
@@ -58,7 +58,7 @@ fn pages() -> Vec<String> {
     FIRST.map(str::to_owned).into_iter().chain(others).collect()
 }
 
-/// What stands between two fences, or between two backticks.
+/// The text of a fenced code block or of an inline code span.
 struct Example {
     place: String,
     language: String,
@@ -97,7 +97,7 @@ fn examples(page: &str) -> Vec<Example> {
     found
 }
 
-/// Where a reader sits: a directory with the examples of the repository, and `synod` on the path.
+/// A reader's environment: a directory with the repository's examples, and `synod` on the path.
 pub(crate) struct Desk(tempfile::TempDir);
 
 impl Desk {
@@ -135,7 +135,7 @@ impl Desk {
         run(command.env_remove("SYNOD_CLUSTER").env_remove("SYNOD_LOG"))
     }
 
-    /// What is wrong with an example that is run.
+    /// Runs an example and describes its failure, if any.
     fn fault(&self, example: &Example) -> Option<String> {
         let text = format!("\n{}", example.text);
         let is_shown = example.language == "console";
@@ -230,7 +230,7 @@ fn commands(text: &str) -> impl Iterator<Item = String> {
             known.pop_if(|word| word.starts_with("--"));
         }
         let known = known.join(" ");
-        // A text that was cut in two tells nothing.
+        // A command that was cut inside a quoted string cannot be checked.
         (known.matches(['\'', '"']).count() % 2 == 0).then_some(known)
     })
 }

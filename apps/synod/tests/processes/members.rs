@@ -13,7 +13,7 @@ use crate::serving::queue;
 
 const CALL: Duration = Duration::from_secs(20);
 
-/// What `synod members` does in these words, and that it was done. The load goes on meanwhile.
+/// Runs `synod members`, asserts success, and returns the output. The load continues meanwhile.
 pub(crate) async fn members(cluster: &Cluster, arguments: &[&str]) -> String {
     let all = [&["members", "--timeout-ms", "30000", "--json"], arguments].concat();
     let ran = cluster.synod_aside(&all).await;
@@ -21,7 +21,7 @@ pub(crate) async fn members(cluster: &Cluster, arguments: &[&str]) -> String {
     ran.out
 }
 
-/// The ids of the voters, as `synod members list` tells them.
+/// The ids of the voters, according to `synod members list`.
 pub(crate) async fn voters(cluster: &Cluster) -> Vec<u64> {
     let lines = members(cluster, &["list"]).await;
     let members = lines.lines().map(|line| serde_json::from_str(line).unwrap());
@@ -60,7 +60,7 @@ pub(crate) async fn a_founder_is_replaced_under_load_and_nothing_is_lost(engine:
     load.judge().await;
 }
 
-/// The clients were told of the founders only, and see all of them go.
+/// The clients are given only the founding members, all of which are removed.
 pub(crate) async fn all_founders_are_replaced_one_after_another_under_load_and_nothing_is_lost(
     engine: EngineName,
 ) {
@@ -130,7 +130,8 @@ async fn an_arbiter_and_a_hidden_member_are_shown_and_named_to_no_client() {
     };
     assert_eq!(told(2), ("arbiter", Some(0), Some(true)));
     assert_eq!(told(3), ("voter", Some(0), Some(true)));
-    // Who asks one node is told of no others but by the members, and the leader knows who is heard.
+    // A client that asks one node learns of the others only through the membership. The leader
+    // knows which are in contact.
     until("both are shown as heard by the leader", async || {
         let first_leads = cluster.status(1).await?.log.role == Role::Leader;
         let leader = &cluster.clients[usize::from(!first_leads)];
@@ -182,7 +183,7 @@ async fn who_has_moved_is_found_by_clients_and_peers() {
     assert_eq!((got.code, got.out.trim()), (Some(0), "yes"));
 }
 
-/// Waits until these nodes, and no others, tell that they vote on the queue.
+/// Waits until exactly these nodes report that they vote on the queue.
 async fn queue_has(cluster: &Cluster, voters: &[u64]) {
     until("all nodes know who votes on the queue", async || {
         let status = cluster.synod(&["status", "--json"]);
@@ -203,7 +204,7 @@ async fn the_queue_has_the_members_of_the_cluster_and_outlives_its_founders() {
             queue(&cluster.https[task % 3], "push", json!({ "work": task.to_string() })).await;
         assert_eq!(pushed, json!({ "Pushed": task }));
     }
-    // Its file names no service: it takes part in all that there are.
+    // The new node's file names no service, so it takes part in all.
     let four = cluster.join();
     up(&cluster, four).await;
     members(&cluster, &["add", &cluster.clients[four - 1]]).await;
@@ -233,7 +234,7 @@ async fn the_queue_has_the_members_of_the_cluster_and_outlives_its_founders() {
     assert_eq!(left, [""; 0]);
 }
 
-/// Of those who founded the cluster one is left, which is no majority.
+/// Only one founding member is left, which is no majority.
 pub(crate) async fn a_service_that_comes_later_begins_with_the_members_of_that_time(
     engine: EngineName,
 ) {

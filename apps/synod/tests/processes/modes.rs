@@ -1,5 +1,5 @@
-//! What is off by default and may be switched on: leases, forwarding, hibernation. Histories stay
-//! linearizable while leaders are killed, and each does what it is for.
+//! Optional modes: leases, forwarding and hibernation. Each has its intended effect, and histories
+//! stay linearizable while leaders are killed.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -18,8 +18,8 @@ use crate::serving::counter_of;
 
 const CALL: Duration = Duration::from_secs(20);
 
-/// What the nodes of a cluster that rests say to each other in a second at most, all together, in bytes:
-/// that they are there. Heartbeats alone take three times as much.
+/// Maximum total peer traffic of a hibernating cluster in bytes per second, for keepalives.
+/// Heartbeats alone take three times as much.
 const SILENCE_BYTES: u64 = 1_000;
 
 async fn leases_let_nothing_stale_be_read(engine: EngineName) {
@@ -46,7 +46,8 @@ async fn with_leases_of_multi_paxos_nothing_stale_is_read_while_leaders_are_kill
     leases_let_nothing_stale_be_read(EngineName::Paxos).await;
 }
 
-/// What `node` answers to a client that speaks the oldest version and wants a session, whoever leads.
+/// The response of `node`, leader or not, when a client of the oldest protocol version opens a
+/// session.
 fn opens_a_session(cluster: &Cluster, node: usize) -> Outcome {
     let mut stream = TcpStream::connect(&cluster.clients[node - 1]).unwrap();
     let mut asks = Vec::new();
@@ -68,7 +69,8 @@ fn opens_a_session(cluster: &Cluster, node: usize) -> Outcome {
     }
 }
 
-/// What a follower answers to that; `None` if an election came in between, after which it may lead itself.
+/// A follower's response to opening a session; `None` if an election intervened, after which it may
+/// lead.
 async fn a_follower_answers(cluster: &mut Cluster) -> Option<Outcome> {
     let follower = cluster.ready().await % 3 + 1;
     let before = cluster.status(follower).await?.log;
@@ -94,7 +96,7 @@ pub(crate) async fn with_forwarding_a_follower_takes_writes_for_its_leader(engin
     assert!(matches!(outcome, Outcome::Refused { .. }), "{outcome:?}");
 }
 
-/// Waits until the nodes say next to nothing to each other for a second.
+/// Waits until there is almost no peer traffic for a second.
 async fn falls_silent(cluster: &Cluster, nodes: &[usize]) {
     let said = || {
         let of = |node: &usize| counter_of(cluster, *node, "synod_peer_out_bytes_total");

@@ -1,4 +1,4 @@
-//! What helps whoever runs nodes: `synod doctor`, `synod node --check`, and a word to systemd.
+//! Tools for operators: `synod doctor`, `synod node --check`, and notifications to systemd.
 
 use std::fs;
 use std::os::linux::net::SocketAddrExt;

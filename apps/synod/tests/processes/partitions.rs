@@ -14,8 +14,8 @@ use synod::network::Fate;
 
 const CALL: Duration = Duration::from_secs(20);
 
-/// How long nobody may be able to write after a cut: what it takes to notice it, and an election on slow disks. A
-/// client that stays with the old leader until its call ends takes longer.
+/// Maximum time without writes after a cut: detection plus an election on slow disks. A client that
+/// stays with the old leader until its call ends takes longer.
 const BOUND: Duration = Duration::from_secs(15);
 
 /// A load by clients of the whole cluster, and by clients who read at one node each.
@@ -42,7 +42,7 @@ async fn steps_down(cluster: &Cluster, node: usize) {
     .await;
 }
 
-/// Ends a story: the network is whole, all nodes are well, and what was answered was true.
+/// Ends a scenario: heals the network, waits for all nodes, and checks the history.
 pub(crate) async fn ends_well(cluster: &mut Cluster, load: Load) {
     cluster.network().heal();
     load.next_write().await;
@@ -105,8 +105,8 @@ pub(crate) async fn a_follower_that_is_cut_off_costs_neither_writes_nor_the_lead
     ends_well(&mut cluster, load).await;
 }
 
-/// Of three nodes in a chain the leader is at an end: it goes on, and the other end, who hears of no
-/// leader, disturbs nobody.
+/// The leader is at one end of a chain of three nodes. It stays leader, and the node at the other
+/// end, which cannot reach it, disrupts nothing.
 pub(crate) async fn a_chain_with_the_leader_at_its_end_keeps_its_leader(engine: EngineName) {
     let mut cluster = Cluster::start_in_network(engine, 3, steady(engine)).await;
     let load = load(&cluster).await;
@@ -177,7 +177,7 @@ pub(crate) async fn a_leader_that_is_suspended_while_it_is_cut_off_wakes_up_repl
         load.next_write().await;
         until("the old leader knows that its term is over", async || {
             let log = cluster.status(leader).await?.log;
-            // Who is heard again may have been elected again.
+            // A reconnected node may have been elected again.
             (log.role != Role::Leader || heals_first && log.epoch.0 > term).then_some(())
         })
         .await;

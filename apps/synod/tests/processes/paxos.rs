@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::cluster::{AMPLE, Ran, run, synod, three_ports, until};
 
-/// Three nodes at these ports, as commands are told of them.
+/// The `--peers` value for three nodes at consecutive ports.
 fn peers(first: u16) -> String {
     let peers = (1..=3).map(|id| format!("{id}=127.0.0.1:{}", first + id - 1));
     peers.collect::<Vec<_>>().join(",")
@@ -145,7 +145,7 @@ async fn without_a_majority_the_outcome_is_unknown_and_asking_again_finds_it() {
     let mut nodes = Nodes::start(&["--learning", "one"]).await;
     nodes.kill(2);
     nodes.kill(3);
-    // It prepares once its disk has the proposal, which may take longer than it is waited for.
+    // The node prepares once the proposal is on disk, which may take longer than the time limit.
     let mut limit_ms = 300_u64;
     until("it is seen to prepare", async || {
         let alone = nodes.synod(&["propose", "red", "--timeout-ms", &limit_ms.to_string()]);

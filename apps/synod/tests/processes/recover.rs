@@ -40,7 +40,7 @@ async fn a_survivor_becomes_the_cluster_and_the_old_members_are_fenced_off() {
     .await;
     assert_eq!(cluster.patiently(&["kv", "get", "k"]).out, "w\n");
 
-    // What the survivor was told to do with the others.
+    // Follows the instructions that `recover` printed for the other nodes.
     cluster.kill(1);
     let dir = cluster.path("node1");
     let repair = |flags: &[&str]| run(synod(Path::new(".")).arg("repair").arg(&dir).args(flags));

@@ -30,7 +30,7 @@ fn every_command_and_flag_has_its_place_in_the_reference() {
     assert!(lacking.is_empty(), "docs/reference/cli.md lacks {lacking:?}");
 }
 
-/// What may be set in a node's file is on the page on configuration.
+/// Every setting of a node's file is on the configuration page.
 #[test]
 fn every_knob_has_its_place_in_the_reference() {
     let page = fs::read_to_string(root().join("docs/reference/config.md")).unwrap();
@@ -50,7 +50,7 @@ fn every_knob_has_its_place_in_the_reference() {
     }
 }
 
-/// What the page on troubleshooting says that the program says.
+/// The messages quoted on the troubleshooting page occur in the sources.
 #[test]
 fn errors_are_quoted_as_they_are_printed() {
     let mut sources = String::new();

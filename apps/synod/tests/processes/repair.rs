@@ -1,5 +1,5 @@
-//! Nodes whose log or snapshots are damaged: told by exit code, file and place, and brought back as
-//! newcomers that nobody counts.
+//! Nodes with a damaged log or snapshots. The damage is reported by exit code, file and offset, and
+//! the node returns as a new incarnation that does not count yet.
 
 use std::path::{Path, PathBuf};
 
@@ -79,7 +79,8 @@ pub(crate) async fn a_node_with_a_damaged_log_comes_back_as_a_newcomer_that_nobo
     assert!(!cluster.path("node3/log").exists());
     assert_says(&repair(&cluster, 3, &[]), 1, &["Nothing is damaged"]);
 
-    // It runs, and the others neither let it in nor count it: without one of them nothing is decided.
+    // The node runs, but its peers neither admit nor count it, so both of them are needed for a
+    // quorum.
     cluster.run(3);
     let log = cluster.path("node3.log");
     until("it is refused", async || {
@@ -97,7 +98,8 @@ pub(crate) async fn a_node_with_a_damaged_log_comes_back_as_a_newcomer_that_nobo
     })
     .await;
 
-    // Told of its new incarnation, they let it in; then it may take the place of another.
+    // The peers admit the node once they know its new incarnation. It can then stand in for
+    // another.
     let address = cluster.clients[2].clone();
     let told = ["members", "--timeout-ms", "30000", "replace", "3", &address];
     assert_says(&cluster.synod(&told), 0, &[incarnation]);
@@ -111,8 +113,9 @@ pub(crate) async fn a_node_with_a_damaged_log_comes_back_as_a_newcomer_that_nobo
     assert_eq!(cluster.patiently(&["kv", "get", "k7"]).out, "v\n");
 }
 
-/// Node 1 lags behind what 2 and 3 acknowledged, 3 is down, and of 2 everything is gone: were it heard as the
-/// founder that it takes itself for, the two of them would begin anew.
+/// Node 1 lacks entries that 2 and 3 acknowledged, 3 is down, and 2 has lost all data. If 2 were
+/// accepted as the founding member that it claims to be, 1 and 2 would start over without those
+/// entries.
 pub(crate) async fn a_founder_whose_directory_was_removed_is_heard_by_nobody_until_it_is_repaired(
     engine: EngineName,
 ) {
@@ -220,7 +223,7 @@ async fn a_log_that_is_gone_is_damage_even_where_nobody_was_met() {
     assert!(matches!(put.code, Some(3..=5)), "{put:?}");
 }
 
-/// Starts one node after the other anew, with these services.
+/// Restarts the nodes one after the other with these services.
 async fn host(cluster: &mut Cluster, services: &str) {
     for node in 1..=3 {
         cluster.kill(node);

@@ -58,12 +58,12 @@ impl Secure {
         writeln!(file, "[tls]\nca = \"certs/ca.pem\"\ncert = \"certs/root.pem\"").unwrap();
     }
 
-    /// One that trusts the cluster, and shows nothing.
+    /// A connector that trusts the cluster and presents no credentials.
     fn stranger(&self) -> Connector {
         Connector::new(Tls::client(Files::trusting(self.0.path("certs/ca.pem"))).unwrap())
     }
 
-    /// One that shows the certificate of this name.
+    /// A connector that presents the certificate of this name.
     fn user(&self, name: &str) -> Connector {
         let own = ["pem", "key"].map(|ending| self.0.path(&format!("certs/{name}.{ending}")));
         let files = Files { own: Some(own.into()), ..Files::trusting(self.0.path("certs/ca.pem")) };
@@ -95,12 +95,12 @@ impl Secure {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
-        // It may have ended without reading.
+        // The command may have exited without reading.
         child.stdin.take().unwrap().write_all(input.as_bytes()).ok();
         Ran::of(child.wait_with_output().unwrap())
     }
 
-    /// What a command prints that must succeed.
+    /// Runs a command that must succeed, and returns its output.
     pub(crate) fn done(&self, words: &str) -> String {
         let mut ran = self.synod(words);
         // A change of rights that met an election is made again, as a person would. It may then be there already.
@@ -134,7 +134,7 @@ impl Secure {
         assert!(answer.ends_with("{\"Ok\":null}\n"), "{command}: {answer}");
     }
 
-    /// Waits until a node has said this.
+    /// Waits until a node has logged these words.
     async fn logs(&self, node: usize, words: &str) {
         let log = || std::fs::read_to_string(self.0.path(&format!("node{node}.log"))).unwrap();
         until(&format!("node {node} says {words:?}"), async || log().contains(words).then_some(()))

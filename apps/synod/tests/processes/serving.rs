@@ -1,4 +1,4 @@
-//! What a node serves and to whom: clients that take too much are bounded, without harm to others.
+//! The limits that a node puts on greedy clients, without harm to others.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -32,13 +32,13 @@ pub(crate) fn get(address: &str, path: &str) -> String {
     page
 }
 
-/// What a node answers to this.
+/// Posts to a node and returns the JSON response.
 pub(crate) fn post(address: &str, path: &str, body: &Value) -> Value {
     said(&posted(address, path, body))
 }
 
-/// What the queue answers at this node. The request has a number, so it is repeated where an election came in between,
-/// as workers do.
+/// Calls the queue at this node. The request has a number, so it is repeated after an election, as
+/// workers do.
 pub(crate) async fn queue(address: &str, call: &str, mut body: Value) -> Value {
     static NUMBER: AtomicU64 = AtomicU64::new(1);
     body["client"] = 1.into();
@@ -71,8 +71,8 @@ fn said(page: &str) -> Value {
     serde_json::from_str(said).unwrap()
 }
 
-/// Takes so many places for clients, and keeps them: who says no hello is soon sent away, and who rests gives way, but
-/// not who watches.
+/// Occupies `count` client slots with watches. Connections without a hello are soon closed and idle
+/// ones are evicted, but watchers stay.
 pub(crate) async fn take_places(address: &str, count: usize) -> Vec<TcpStream> {
     let mut asks = Vec::new();
     Hello { protocol: PROTOCOL, cluster: None }.write(&mut asks);
@@ -88,14 +88,15 @@ fn watch_all() -> Watch {
     Watch { keys: Span::all(), from: None, seen: 0, filter: Filter::All, prev: false }
 }
 
-/// A connection on which this was said, unless it is turned away.
+/// Connects and sends `asks`. Returns `None` if the node refuses the connection.
 fn welcomed(address: &str, asks: &[u8]) -> Option<TcpStream> {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.write_all(asks).ok()?;
     hears(&mut stream, |said| matches!(said, FromServer::Welcome(_))).then_some(stream)
 }
 
-/// Whether the node says something of this kind before it hangs up. Nothing beyond that is read.
+/// Whether the node sends a matching message before it disconnects. Reads nothing beyond that
+/// message.
 fn hears(stream: &mut TcpStream, is_it: fn(&FromServer) -> bool) -> bool {
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let (mut heard, mut byte) = (BytesMut::new(), [0]);

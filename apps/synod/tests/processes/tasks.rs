@@ -253,7 +253,7 @@ fn tasks_count_on_while_masters_agents_and_schedulers_are_killed() {
     script("kills", &["--seconds", "2", "--tasks", "6", "--pause", "0.5"]);
 }
 
-/// It says that it is skipped unless `PYTHON2` names a Python 2.7 with pymesos.
+/// Reports that it is skipped unless `PYTHON2` names a Python 2.7 with pymesos.
 #[test]
 fn pymesos_runs_subprocesses_across_kills() {
     script("clients", &[]);

@@ -47,7 +47,8 @@ pub(crate) async fn a_cluster_survives_torture_and_the_torture_goes_on_where_it_
     assert_eq!((&end["verdict"], &end["rounds"]), (&"ok".into(), &2.into()), "{ran:?}");
 }
 
-/// Tortures this service of a cluster, most of which loses its data once this is so; what is said of it.
+/// Tortures this service, and wipes the data of a majority once `written` holds. Checks the
+/// resulting report.
 async fn lose_a_majority(service: &str, cluster: &mut Cluster, written: impl AsyncFn() -> bool) {
     let dir = cluster.path("torture").display().to_string();
     let file = cluster.path("cluster.toml").display().to_string();

@@ -25,7 +25,7 @@ impl Up {
         Self::start_telling(dir, "info", arguments)
     }
 
-    /// The same, with nodes that tell so much.
+    /// Starts `synod up` with this log level for the nodes.
     fn start_telling(dir: &Path, level: &str, arguments: &[&str]) -> Self {
         let mut command = synod(dir);
         command.env("SYNOD_LOG", level);
@@ -63,7 +63,7 @@ impl Up {
         code
     }
 
-    /// They were its own while it ran, and it may be started again.
+    /// Reserves the cluster's ports, because it may be started again.
     fn keep_ports(&self) {
         let nodes = self.started["nodes"].as_array().into_iter().flatten();
         let addresses =

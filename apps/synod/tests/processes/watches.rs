@@ -20,7 +20,7 @@ fn judged(event: &Event) -> judge::Event {
     }
 }
 
-/// All that happened, linearizably.
+/// Reads all events, linearizably.
 async fn history(clerk: &Clerk) -> Vec<judge::Event> {
     let (mut events, mut after) = (Vec::new(), 0);
     loop {
@@ -35,7 +35,7 @@ async fn history(clerk: &Clerk) -> Vec<judge::Event> {
     }
 }
 
-/// Collects what a watcher is told up to a revision.
+/// Collects a watcher's events up to a revision.
 async fn told(mut watcher: Watcher, until: u64) -> Vec<Told> {
     let mut told = Vec::<Told>::new();
     while told.last().is_none_or(|last| last.through < until) {

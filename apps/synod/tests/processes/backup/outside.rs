@@ -87,7 +87,7 @@ impl Both {
         all
     }
 
-    /// Everything below the root: all that is said of it but its id, and the last bytes of a file.
+    /// Everything below the root: each status without its id, and the last bytes of each file.
     async fn tree(&self) -> BTreeMap<Path, (Status, Vec<u8>)> {
         let (mut tree, mut stack) = (BTreeMap::new(), vec![Path::root()]);
         let id = self.files.status(&Path::root()).await.unwrap().id;
@@ -135,7 +135,7 @@ async fn rows_and_files_are_copied_while_a_node_is_dead_and_written_to_another_c
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(new.cluster.path("bad"), bytes).unwrap();
     assert_eq!(new.synod("restore bad --into cluster.toml").await.code, Some(6));
-    // So the damaged one has left it empty.
+    // This succeeds only if the damaged backup has left the cluster empty.
     assert_eq!(told(&new.synod("restore saved --into cluster.toml --json").await), saved);
     assert!(new.rows().await == rows && new.tree().await == tree);
     let records = new.files.open(&path("/records")).await.unwrap();

@@ -15,7 +15,7 @@ use super::{ALL, QUICK, SMALL, configure, healthy, noise, path, put, read, start
 use crate::cluster::{Cluster, run, synod, until};
 use crate::serving::get;
 
-/// Where the contents begin in a chunk's file.
+/// The offset of the contents in a chunk's file.
 const HEADER_BYTES: usize = 24 << 10;
 const WRITERS: u64 = 4;
 
@@ -102,7 +102,7 @@ async fn no_acknowledged_byte_is_lost_when_the_leader_and_chunk_servers_are_kill
     stop.store(true, Relaxed);
     let done = writers.join_all().await;
 
-    // One stays away, and the others make up for it.
+    // One node stays down, and the others replace its copies.
     cluster.kill(1);
     healthy(&client, 4).await;
     let (mut records, mut seen) =
@@ -133,7 +133,7 @@ async fn a_flipped_bit_is_served_by_nobody_and_repaired() {
     for node in 1..=3 {
         on_disk(&cluster, node, &contents).await;
     }
-    // Nobody reads it but the scrub.
+    // Only the scrub reads this copy.
     flip_a_bit(&cluster, 2, &contents, 7);
     on_disk(&cluster, 2, &contents).await;
 

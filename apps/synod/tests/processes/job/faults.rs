@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{SPLIT, SUM, Site};
 
 fn signal(pid: u64, signal: Signal) {
-    // It may be gone already.
+    // The process may have exited already.
     kill_process(Pid::from_raw(pid as i32).unwrap(), signal).ok();
 }
 
@@ -76,7 +76,7 @@ fn a_killed_coordinator_is_followed_by_one_that_goes_on() {
 #[test]
 fn a_straggler_costs_no_more_than_another_task() {
     let site = Site::with_books();
-    // Whoever is first hangs.
+    // The first attempt hangs.
     site.program("map", &format!("mkdir first 2>/dev/null && sleep 120\nsleep 0.5\n{SPLIT}"));
     let run = ["run", "--map", "./map", "--reduce", SUM, "--whole-files", "--workers", "2"];
     let began = Instant::now();

@@ -1,4 +1,4 @@
-//! What cannot be done is refused at once, or fails with a reason; and what needs no code.
+//! Invalid jobs, which are refused at once or fail with a reason, and jobs that need no code.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Who is let in, and what both sides say of who is not.
+//! Authentication of connections, and the messages on both sides when it fails.
 
 use std::process::Command;
 
@@ -148,7 +148,7 @@ async fn a_peer_must_show_the_certificate_of_a_node() {
     secure.logs(3, "refused a peer: it speaks no TLS").await;
     let peer = std::fs::read_to_string(secure.0.config(3)).unwrap();
     let peer = peer.rsplit_once("peer = \"").unwrap().1.split('"').next().unwrap();
-    // Root is a client, however mighty: it is refused before it has said a word.
+    // Root is only a client, so the peer port refuses it before it has sent anything.
     let (mut stream, mut said) = (secure.user("root").connect(peer).await.unwrap(), Vec::new());
     tokio::io::AsyncReadExt::read_to_end(&mut stream, &mut said).await.unwrap();
     assert_eq!(synod_codec::frame::exactly(&said).map(|(kind, ..)| kind), Some(3), "a refusal");

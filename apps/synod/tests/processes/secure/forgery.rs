@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::{MINUTE, Secure};
 use crate::cluster::until;
 
-/// What the store answers to a command of a user who speaks the protocol by hand.
+/// Sends a raw command as this user, and returns the store's response.
 async fn command(secure: &Secure, user: &str, command: &Command) -> Response {
     let mut stream = secure.user(user).connect(&secure.0.clients[0]).await.unwrap();
     let (mut output, mut input) = (Vec::new(), BytesMut::new());

@@ -232,7 +232,8 @@ async fn nonsense_browsers_floods_and_hoarders_harm_nobody() {
     ] {
         assert_eq!(request(address, line, headers, body).0, code, "{line} {headers} {body:.80}");
     }
-    // It holds all that there is, never answers, reads no more, and calls as fast as it can.
+    // This scheduler holds all resources, never answers, stops reading, and calls as fast as it
+    // can.
     let mut hoarder = Scheduler::subscribe(address, "f", false);
     hoarder.next("OFFERS");
     assert_eq!(hoarder.call("ACCEPT", json!({ "offer_ids": 7 })), 400);
@@ -255,7 +256,7 @@ async fn an_update_that_found_no_room_comes_later() {
     let cluster = start(1, "").await;
     let mut f = Scheduler::subscribe(&cluster.https[0], "f", false);
     let (offer, file) = (f.next("OFFERS")["offers"][0].take(), cluster.path("checks"));
-    // Its health changes more often than an agent keeps updates, and then never again.
+    // The task's health changes more often than an agent keeps updates, and then never again.
     let check =
         format!("echo >>{0}; n=$(wc -l <{0}); [ $n -lt 64 ] && [ $((n % 2)) = 1 ]", file.display());
     let mut a = task("a", &offer, "sleep 600");
