@@ -1,7 +1,7 @@
-//! Tells the program its version and, if a release is built from a repository, the commit: a failure is looked
-//! for with the program that found it.
+//! Embeds the version in the program and, for a release built from a repository, the commit. A
+//! failure must be reproduced with the program that found it.
 //!
-//! Other builds are not told: each commit would make them anew.
+//! Other builds omit the commit, because every commit would then cause a rebuild.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -19,7 +19,7 @@ pub struct House {
 pub struct Package {
     /// The name in the manifest.
     pub name: String,
-    /// Its folder.
+    /// The package's folder.
     pub home: String,
     /// The dependencies in the manifest.
     pub dependencies: Vec<Dependency>,
@@ -33,7 +33,7 @@ pub struct Dependency {
     pub name: String,
     /// The name under which the crate uses the dependency.
     pub called: String,
-    /// Its folder, if it is a member of the workspace.
+    /// The dependency's folder, if it is a member of the workspace.
     pub home: Option<String>,
     /// Whether only tests, examples and benchmarks may use it.
     pub dev: bool,

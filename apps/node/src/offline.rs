@@ -10,7 +10,7 @@ use synod_runtime::Identity;
 
 use crate::{SERVICES, Service};
 
-/// Those functions as values, for the table of services.
+/// The offline lifecycle functions as values, for the table of services.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Offline {
     check: fn(&Setup<'_>) -> Result<(), String>,

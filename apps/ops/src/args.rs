@@ -26,7 +26,8 @@ pub enum Command {
     Backup(BackupArgs),
     /// Make a new cluster of a backup, with any number of nodes and on any engine
     Restore(RestoreArgs),
-    /// Look at a running cluster and its machines, and say what to do; exit code 1 if something is wrong
+    /// Examine a running cluster and its machines, and recommend fixes; exit code 1 if something is
+    /// wrong
     Doctor(NodesArgs),
 }
 
@@ -36,7 +37,7 @@ pub struct NodesArgs {
     /// A cluster.toml, or the HTTP addresses of nodes, `host:port,host:port`; else the cluster of the running `synod up`
     #[arg(long, value_name = "FILE|ADDRESSES", env = "SYNOD_CLUSTER")]
     cluster: Option<String>,
-    /// How long a node may be silent, and a backup may wait for a leader, in milliseconds
+    /// Timeout for a node's response, and for a backup's wait for a leader, in milliseconds
     #[arg(long, default_value_t = 15_000, value_parser = value_parser!(u32).range(1..))]
     timeout_ms: u32,
     /// Print JSON, for programs
@@ -48,9 +49,10 @@ pub struct NodesArgs {
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub struct BackupArgs {
-    /// Where it goes; - is standard output. An older backup there is replaced only by a complete one
+    /// The destination; - is standard output. An older backup there is replaced only by a complete
+    /// one
     pub(crate) file: PathBuf,
-    /// Take none: read FILE as a restore would, and say what it holds
+    /// Take no backup: read FILE as a restore would, and print its contents
     #[arg(long)]
     pub(crate) verify: bool,
     /// Leave out the data that this service keeps outside the log, such as rows or files
@@ -67,10 +69,10 @@ pub struct BackupArgs {
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub struct RestoreArgs {
-    /// What `synod backup` wrote; - is standard input
+    /// A file written by `synod backup`; - is standard input
     #[arg(required_unless_present = "abandon")]
     file: Option<PathBuf>,
-    /// Where the new cluster keeps its data: missing or empty
+    /// The new cluster's data directory, which must be missing or empty
     #[arg(long, required_unless_present_any = ["into", "abandon"])]
     pub(crate) dir: Option<PathBuf>,
     /// Make none: write the rows and files to a running cluster, named by its cluster.toml or HTTP addresses
@@ -85,10 +87,10 @@ pub struct RestoreArgs {
     /// With --into or --abandon: how long the cluster may be silent, in milliseconds
     #[arg(long, default_value_t = 30_000, value_parser = value_parser!(u32).range(1..))]
     timeout_ms: u32,
-    /// How many nodes [default: as many as voted in the old cluster]
+    /// Number of nodes [default: the number of voters in the old cluster]
     #[arg(long, value_parser = value_parser!(u64).range(1..=crate::restore::MAX_NODES))]
     pub(crate) nodes: Option<u64>,
-    /// Which replicated log [default: that of the old cluster]
+    /// The replicated log [default: that of the old cluster]
     #[arg(long, value_enum)]
     pub(crate) engine: Option<EngineName>,
     /// The first port [default: 7101]: clients from here on, peers 100 higher, HTTP 200 higher; 0 takes free ports

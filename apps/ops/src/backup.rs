@@ -194,7 +194,7 @@ fn candidates(survey: &Survey, wanted: Option<u64>) -> Result<Vec<&Node>> {
     Ok(nodes)
 }
 
-/// Which side of a transfer failed.
+/// The side of a transfer that failed.
 enum Broken {
     Node(String),
     /// The cluster must not be backed up now. Every node would refuse.

@@ -8,7 +8,7 @@ use synod_serve::{SERVICES, Service};
 use crate::args::patience;
 use crate::survey::Survey;
 
-/// One service's copy, and how much it holds.
+/// The copy of one service, with its item and byte counts.
 pub(crate) struct ServiceCopy {
     pub(crate) name: &'static str,
     data: ExternalData,

@@ -56,7 +56,7 @@ pub(crate) fn run(args: &RestoreArgs, dir: &Path) -> Result<Exit> {
         note!("{}", hint.replace("{synod}", program()));
     }
     if !saved.copies.is_empty() {
-        // That step reads no pipe.
+        // `restore --into` cannot read a pipe.
         let file = if args.file().is_file() { word(args.file()) } else { "FILE".into() };
         let cluster = word(&dir.join(CLUSTER_FILE));
         let names = saved.manifest.copied.join(" and ");

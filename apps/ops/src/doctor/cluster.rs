@@ -128,7 +128,7 @@ pub(super) fn versions(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     Vec::from_iter((versions.len() > 1).then(|| Finding::warning(what, "finish the upgrade")))
 }
 
-/// Where any node has TLS: all require it, no certificate is about to expire, and all know of every revocation.
+/// If any node has TLS: all require it, no certificate is about to expire, and all know of every revocation.
 pub(super) fn certificates(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     let Some(most) = statuses(survey).filter_map(|it| Some(it.tls.as_ref()?.revoked)).max() else {
         return Vec::new();

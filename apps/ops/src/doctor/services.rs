@@ -38,7 +38,7 @@ pub(super) fn connections(Examined { survey, unreachable, .. }: &Examined) -> Ve
     findings.collect()
 }
 
-/// One check for the cluster and for each service, with the problems that its nodes report.
+/// Builds a check for the cluster and for each service, from the problems that nodes report.
 pub(super) fn problems(Examined { healths, .. }: &Examined) -> BTreeMap<&str, Vec<Finding>> {
     let reported =
         NodeHealth::problems(healths.iter().filter_map(|(_, health)| health.as_ref().ok()));

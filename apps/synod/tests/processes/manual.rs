@@ -14,7 +14,8 @@ use std::process::{Command, Stdio};
 
 use crate::cluster::{Ran, run};
 
-/// These come first, and bring their own cluster; the others, by name, find one.
+/// Pages that run first and start their own cluster. The others run in order of name and find one
+/// running.
 const FIRST: [&str; 4] =
     ["README.md", "docs/guide/fs.md", "docs/guide/tasks.md", "docs/guide/first-hour.md"];
 const FOLDERS: [&str; 3] = ["docs", "docs/guide", "docs/reference"];
@@ -220,7 +221,7 @@ fn commands(text: &str) -> impl Iterator<Item = String> {
         let is_end = |word: &&str| {
             matches!(*word, "&" | "&&" | "||" | "--exec")
                 || word.starts_with('#')
-                // What follows a guest is the guest's, `--help` too.
+                // Arguments after a guest program belong to the guest, including `--help`.
                 || word.ends_with(".wasm")
                 || stands_for_another(word)
         };

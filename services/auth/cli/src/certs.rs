@@ -14,7 +14,7 @@ use synod_tls::authority::{Authority, CA, Issued, REVOKED, Subject, hexadecimal}
 /// The arguments of `synod certs`.
 #[derive(Args, Debug)]
 pub struct CertsArgs {
-    /// Where the authority and its certificates are
+    /// The directory of the authority and its certificates
     #[arg(long, global = true, default_value = "certs")]
     dir: PathBuf,
     /// Print JSON, for programs
@@ -34,7 +34,7 @@ enum What {
     },
     /// Issue or renew the certificate of a node: NAME.pem and NAME.key
     Node {
-        /// What its files are called
+        /// The base name of the certificate's files
         name: String,
         /// Every name and address by which clients reach it
         #[arg(required = true)]
@@ -45,7 +45,7 @@ enum What {
     },
     /// Issue or renew the certificate of a user: USER.pem and USER.key. That of root may do everything
     Client {
-        /// Whom it stands for
+        /// The user that the certificate authenticates
         user: String,
         /// For how long
         #[arg(long, default_value = "1year", value_parser = parse_duration)]

@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct At {
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
-    /// Act as the node of this configuration, which may do everything: for whoever can read its key
+    /// Act as the node of this configuration, which may do everything; needs read access to its key
     #[arg(long, global = true, value_name = "FILE")]
     as_node: Option<PathBuf>,
 }

@@ -28,14 +28,14 @@ enum What {
     Revoke(Right),
     /// Remove a role, also from its users
     Remove {
-        /// Its name
+        /// The role's name
         role: String,
     },
 }
 
 #[derive(Args, Debug)]
 struct Right {
-    /// Its name
+    /// The role's name
     role: String,
     /// read, write, watch or admin; several with commas between them
     #[arg(value_parser = kinds)]

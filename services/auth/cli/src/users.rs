@@ -61,7 +61,7 @@ enum What {
     /// Make a token that stands for a user, and print it, this once
     Token {
         user: String,
-        /// What it is called, such as where it is used
+        /// The token's name, such as where it is used
         name: String,
         /// For how long, such as 90days [default: until it is revoked]
         #[arg(long, value_parser = parse_duration)]

@@ -36,7 +36,7 @@ pub struct Seat {
     pub masters: Vec<String>,
     /// The node that runs the agent, if any.
     pub node: Option<u64>,
-    /// That node's host.
+    /// The host of the node that runs the agent.
     pub host: Option<String>,
     /// The incarnation of that node's directory.
     pub incarnation: Option<u64>,

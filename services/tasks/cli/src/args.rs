@@ -14,7 +14,7 @@ pub struct TasksArgs {
     /// A cluster.toml, or HTTP addresses `host:port,host:port`; else the cluster of the running `synod up`
     #[arg(long, value_name = "FILE|ADDRESSES", env = "SYNOD_CLUSTER", global = true)]
     pub(crate) cluster: Option<String>,
-    /// How long to wait for the master, and for tasks to start or end, in milliseconds
+    /// Maximum wait for the master, and for tasks to start or end, in milliseconds
     #[arg(long, global = true, default_value_t = 15_000, value_parser = clap::value_parser!(u64).range(1..=86_400_000))]
     pub(crate) timeout_ms: u64,
     /// Print JSON, for programs
@@ -53,7 +53,7 @@ pub(crate) enum Command {
     Scale {
         /// The app
         name: String,
-        /// How many
+        /// The new number of instances
         instances: u32,
     },
     /// Print `host:port` of each healthy task of an app
@@ -63,14 +63,14 @@ pub(crate) enum Command {
     },
     /// Show the machines that run tasks, and what they have free
     Agents,
-    /// Say why an app or a framework gets nothing, or why a task has ended
+    /// Explain why an app or a framework gets no resources, or why a task has ended
     Explain {
         /// An app, a framework or a task
         name: String,
     },
     /// Run tasks on this machine, which need not be a node of the cluster
     Agent {
-        /// Where it keeps its tasks, and finds tasks.toml
+        /// The agent's directory, with its tasks and tasks.toml
         #[arg(long, default_value = "synod-agent")]
         dir: PathBuf,
     },
@@ -81,7 +81,7 @@ pub(crate) enum Command {
 
 #[derive(Args, Debug)]
 pub(crate) struct Run {
-    /// What the app is called: letters, digits, - and _
+    /// The app's name: letters, digits, - and _
     #[arg(long)]
     pub(crate) name: String,
     /// Cores for each instance
@@ -93,16 +93,16 @@ pub(crate) struct Run {
     /// Room for the sandbox of each instance, with its logs [default: the agent's limit, 1G]
     #[arg(long, value_parser = mebibytes)]
     disk: Option<u64>,
-    /// How many ports each instance gets, as $PORT or $PORT0, $PORT1 and so on
+    /// Number of ports per instance, passed as $PORT or $PORT0, $PORT1 and so on
     #[arg(long, default_value_t = 0)]
     ports: u32,
-    /// How many instances
+    /// Number of instances
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     instances: u32,
     /// When an instance that has ended is started again [default: on-failure; with --wait, never]
     #[arg(long, value_parser = ["always", "on-failure", "never"])]
     restart: Option<String>,
-    /// Whose share and quota it counts for
+    /// The role whose share and quota the app counts against
     #[arg(long, default_value = "*")]
     role: String,
     /// Only on agents with this attribute; may be repeated
@@ -117,10 +117,11 @@ pub(crate) struct Run {
     /// From TERM to KILL
     #[arg(long, default_value = "5s", value_parser = humantime::parse_duration)]
     grace: Duration,
-    /// It is healthy while this command of the shell ends with 0; after three failures in a row it is killed
+    /// A shell command that exits with 0 while the instance is healthy; three failures in a row
+    /// kill the instance
     #[arg(long, value_name = "COMMAND")]
     health_command: Option<String>,
-    /// The same, while this path at its first port answers with 200 to 399
+    /// Like --health-command, with a path at the first port that must answer with 200 to 399
     #[arg(long, value_name = "PATH", conflicts_with = "health_command")]
     health_http: Option<String>,
     /// Between two health checks. A new instance has thirty times as long to pass its first
