@@ -164,8 +164,7 @@ impl Rights {
             }
             Command::Revoke(role, permissions) => {
                 let granted = self.role(&role)?;
-                // A mistyped prefix must fail, or the administrator would believe that the right is
-                // gone.
+                // A mistyped prefix must fail, or the right would only seem to be revoked.
                 let revoke = |it: Permission| {
                     require(granted.remove(&it), || format!("role {role:?} was not granted {it}"))
                 };
