@@ -1,8 +1,8 @@
-//! Whom this node knows: its peers by their incarnations, written down in `identity.toml`, so that one
-//! that lost its data does not pass for the one that promised.
+//! The known peers and their incarnations, stored in `identity.toml`. A peer that lost its data
+//! cannot pass for its earlier incarnation, which made promises.
 //!
-//! Writing waits for the disk. So it is done on threads that may wait, and holds up neither the core
-//! nor the handshake of a peer that is known already.
+//! Writes block on the disk, so they run on threads that may block. They delay neither the core nor
+//! the handshake of a known peer.
 
 use std::io;
 use std::path::PathBuf;
@@ -16,32 +16,32 @@ use crate::Identity;
 #[derive(Debug)]
 pub(crate) struct Acquaintances {
     dir: PathBuf,
-    /// What the file says. Never held while the disk is waited for.
+    /// The contents of the file. Never locked during disk I/O.
     known: Mutex<Identity>,
-    /// Whoever writes the file holds this. True once the directory is no longer ours.
+    /// Locked while the file is written. True once the directory is released.
     writing: Mutex<bool>,
 }
 
-/// What [`Acquaintances::meet`] says of a peer.
+/// The result of [`Acquaintances::meet`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Acquaintance {
-    /// It is who it was, or was met for the first time and is now remembered.
+    /// The peer has its recorded incarnation, or is new and was just recorded.
     Known,
-    /// It once had this incarnation and has another now: its directory was replaced.
+    /// The peer's incarnation changed: its directory was replaced.
     Replaced {
-        /// What it was.
+        /// The recorded incarnation.
         known: Incarnation,
     },
 }
 
 impl Acquaintances {
-    /// Those that `identity` knows, which was read from `dir`.
+    /// Starts with the peers in `identity`, which was read from `dir`.
     pub(crate) fn new(dir: PathBuf, identity: Identity) -> Self {
         Self { dir, known: Mutex::new(identity), writing: Mutex::new(false) }
     }
 
-    /// Whether `peer` is who it was. A peer met for the first time is remembered durably: may wait for
-    /// the disk.
+    /// Compares `peer` with its recorded incarnation. A new peer is recorded durably, which may
+    /// block.
     pub(crate) fn meet(&self, peer: NodeId, incarnation: Incarnation) -> io::Result<Acquaintance> {
         if let Some(acquaintance) = self.recall(peer, incarnation) {
             return Ok(acquaintance);
@@ -59,12 +59,12 @@ impl Acquaintances {
         Ok(Acquaintance::Known)
     }
 
-    /// The life of `peer` that was met first. Does not wait.
+    /// The first incarnation of `peer` that this node saw. Does not block.
     pub(crate) fn first(&self, peer: NodeId) -> Option<Incarnation> {
         self.known().peer(peer)
     }
 
-    /// The directory is about to be unlocked: waits for who writes, and lets nobody write again.
+    /// Waits for a running write and forbids further ones. Called before the directory is unlocked.
     pub(crate) fn close(&self) {
         *self.writing.lock().unwrap_or_else(PoisonError::into_inner) = true;
     }

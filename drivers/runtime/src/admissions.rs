@@ -1,20 +1,20 @@
-//! Which life of each peer counts: the one that the members of a group name.
+//! Decides which incarnation ("life") of each peer counts in quorums.
 //!
-//! A node whose directory was repaired or emptied comes back under a new incarnation, and may have
-//! forgotten what the old one promised. Where a group's members name an incarnation, only that one
-//! counts, from the moment the group knows of it, and for as long as it does. Where they name none (a
-//! member of the first hour), the life that was met first counts: [`crate::acquaintances`].
+//! A node whose directory was repaired or emptied returns with a new incarnation, and may have lost
+//! the old one's promises. If a group's membership names an incarnation, only that one counts while
+//! the group has that membership. For a founding member it names none, and the first incarnation
+//! seen counts: [`crate::acquaintances`].
 //!
-//! Another life is refused, as is whoever is no member, by a node that knows who leads: so it hears why.
-//! A node that knows no leader lets both in, since the members may have changed while it was away: of what
-//! they say, only that is dropped which its receiver would count in a quorum
-//! ([`Message::counts`](synod_engine::Message::counts)). A leader is followed whoever it was before. Refused
-//! always is another life that takes itself for a founder: it is over, or its directory was emptied, and with
-//! one vote it would lead with an empty log. So only a
-//! [newcomer](synod_engine::Incarnation::is_newcomer) is made a member.
+//! A node that knows the leader refuses other incarnations and non-members, and sends them the
+//! reason. A node without a leader accepts both, because the membership may have changed while it
+//! was away. It drops only those of their messages that would count in a quorum
+//! ([`Message::counts`](synod_engine::Message::counts)). A leader is followed whatever its
+//! incarnation. Another incarnation that claims to be a founding member is always refused: it is
+//! obsolete or its directory was emptied, and with one vote it would lead with an empty log.
+//! Therefore only a [newcomer](synod_engine::Incarnation::is_newcomer) can be added as a member.
 //!
-//! A link is shared by all groups, and they may name different lives: so it is judged twice, for the node
-//! when it is made, and for each group by [`Lives::count`].
+//! All groups share a link but may name different incarnations. A link is therefore checked twice:
+//! for the node when it opens, and for each group by [`Lives::count`].
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -24,19 +24,21 @@ use synod_engine::{Incarnation, NodeId};
 
 use crate::groups::Place;
 
-/// The lives that the members of one group name. A member without one is known by first acquaintance.
+/// The incarnations in one group's membership. For a member without one, the first incarnation seen
+/// counts.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Lives(BTreeMap<NodeId, Option<Incarnation>>);
 
 impl Lives {
-    /// Those that these members name.
+    /// Collects the incarnations that `members` names.
     pub(crate) fn of(members: &Membership) -> Self {
         let life = |contact: &synod_consensus::Contact| contact.incarnation;
         let lives = members.iter();
         Self(lives.map(|member| (member.node, member.contact.as_ref().map(life))).collect())
     }
 
-    /// Whether `life` of `peer` counts, whose life `first` was met first.
+    /// Whether incarnation `life` of `peer` counts. `first` is the first incarnation of it that was
+    /// seen.
     pub(crate) fn count(
         &self,
         peer: NodeId,
@@ -45,43 +47,43 @@ impl Lives {
     ) -> bool {
         match self.0.get(&peer) {
             Some(Some(named)) => *named == life,
-            // Whoever never met the life before this one must not count it either.
+            // A node that never saw the previous incarnation must not count this one either.
             Some(None) => !life.is_newcomer() && first.is_none_or(|first| first == life),
             None => true,
         }
     }
 }
 
-/// What the members of all groups name, for those who answer the door.
+/// The incarnations that all groups name, for use in handshakes.
 #[derive(Debug)]
 pub(crate) struct Admissions(Mutex<Vec<Lives>>);
 
-/// How a peer is judged at the door.
+/// The verdict on a connecting peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Admission {
-    /// The members of a group name this life.
+    /// A group's membership names this incarnation.
     Named,
-    /// Where it is a member, another life is named.
+    /// The groups that have the peer as a member name another incarnation.
     Replaced {
-        /// Which one; 0 if it is not known, and was the first.
+        /// The incarnation that counts; 0 for an unknown founding incarnation.
         by: Incarnation,
     },
-    /// Nothing is said: it depends on who was met first.
+    /// No group decides: the first incarnation seen counts.
     Open,
 }
 
 impl Admissions {
-    /// The groups know these lives, place by place.
+    /// Starts with the incarnations of each group, in group order.
     pub(crate) fn new(groups: Vec<Lives>) -> Self {
         Self(Mutex::new(groups))
     }
 
-    /// The members of the group at `place` name these lives now.
+    /// Replaces the incarnations of the group at `place`.
     pub(crate) fn learn(&self, place: Place, lives: Lives) {
         self.lock()[place.0] = lives;
     }
 
-    /// Whether this life of `peer` is let in.
+    /// Decides whether this incarnation of `peer` may connect.
     pub(crate) fn judge(&self, peer: NodeId, life: Incarnation) -> Admission {
         let groups = self.lock();
         let mut admission = Admission::Open;
@@ -101,7 +103,7 @@ impl Admissions {
         if founder { Admission::Open } else { admission }
     }
 
-    /// Whether this life of `peer` counts in the group at `place`.
+    /// Whether this incarnation of `peer` counts in the group at `place`.
     pub(crate) fn counts(
         &self,
         place: Place,
@@ -112,7 +114,7 @@ impl Admissions {
         self.lock()[place.0].count(peer, life, first)
     }
 
-    /// Held for a moment only.
+    /// The lock is held only briefly.
     fn lock(&self) -> MutexGuard<'_, Vec<Lives>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -154,8 +156,9 @@ mod tests {
         assert!(lives.count(PEER, OLD, None));
     }
 
-    /// Founders 1, 2 and 3; 2 and 3 commit, 3 is repaired, 2 stops, and 1 starts for the first time: it must
-    /// not make a majority with the new life of 3, the first that it meets.
+    /// Nodes 1, 2 and 3 are founding members. 2 and 3 commit, 3 is repaired, 2 stops, and 1 starts
+    /// for the first time. Node 1 must not form a majority with the new incarnation of 3, although
+    /// it saw no other.
     #[test]
     fn a_founder_that_was_repaired_counts_for_nobody_not_even_who_never_met_it_before() {
         let lives = members(&[None]);

@@ -1,10 +1,10 @@
-//! Who applies: a few threads that share the state machines of all groups.
+//! The apply pool: a few threads that share the state machines of all groups.
 //!
-//! Each group has a lane of work, done in order. A thread takes a group that has work, does a bounded
-//! piece of it, and puts the group at the end of the row. No two threads work for the same group, and
-//! one that is stuck in a slow state machine leaves the row to the others: with `apply_threads` threads,
-//! one fewer groups may be stuck at a time before others wait. Only what the state machine calls brief may
-//! the core do by itself, and only a little of it at a time: a thread that sleeps takes longer to wake.
+//! Each group has a lane, an ordered queue of work. A thread takes a ready group, does a bounded
+//! amount of its work, and puts the group at the end of the ready queue. At most one thread works
+//! for a group. With `apply_threads` threads, one fewer groups can be stuck in a slow state machine
+//! before others wait. The core applies small amounts of work itself if the state machine marks it
+//! as brief, because waking a thread takes longer.
 //!
 //! Next: [`crate::work`], the lane of one group, and [`crate::replica`], its state machine.
 
@@ -16,34 +16,34 @@ use crate::budget::Budget;
 use crate::groups::Place;
 use crate::inbox::{Inbox, Stop};
 
-/// Entries and reads of one group after which another has its turn.
+/// Maximum number of entries and reads of one group before another group runs.
 pub(crate) const PIECE: usize = 4096;
 
-/// Entries and reads that the core does by itself, if they are brief and the group has no other work.
+/// Maximum number of brief entries and reads that the core applies itself for an idle group.
 pub(crate) const BRIEF: usize = 32;
 
-/// The lane of a group: its work, and the state machine that does it, of whatever kind.
+/// A group's work queue and its state machine, with the type erased.
 pub(crate) trait Lane: Send + Sync {
-    /// Takes a piece of what waits in hand, or all; returns how many entries and reads that is.
+    /// Takes a batch of the queued work, or all of it. Returns the number of entries and reads.
     fn take(&self, all: bool) -> usize;
-    /// Does what is in hand, in order, and answers. What is left when it fails was not done.
+    /// Runs the taken work in order and replies. After a failure, the remaining work was not done.
     fn serve(&self) -> Result<(), Stop>;
-    /// Whether anything waits.
+    /// Whether work is queued.
     fn has_more(&self) -> bool;
-    /// Answers whoever waits for what is in hand, which will not be done.
+    /// Discards the taken work and replies to its callers.
     fn drop_in_hand(&self);
-    /// The same of what waits.
+    /// Discards the queued work and replies to its callers.
     fn drop_waiting(&self);
-    /// Waits until nothing is written any more: the directory will be unlocked.
+    /// Waits until all writes have ended, so that the directory can be unlocked.
     fn finish(&self);
 }
 
-/// The row of groups that have work, and their lanes.
+/// The queue of ready groups, and all lanes.
 pub(crate) struct Pool {
     row: Mutex<Row>,
     changed: Condvar,
     lanes: Vec<Arc<dyn Lane>>,
-    /// Entries and reads that wait, of each group.
+    /// Number of pending entries and reads per group.
     unapplied: Vec<AtomicUsize>,
     budget: Budget,
     inbox: Arc<Inbox>,
@@ -51,23 +51,24 @@ pub(crate) struct Pool {
 
 struct Row {
     lanes: Vec<State>,
-    /// Groups that have work and that nobody works for.
+    /// Groups that have work and no thread.
     ready: VecDeque<Place>,
     closed: bool,
     lost: bool,
 }
 
-/// How a lane is. Its work waits only while this is not idle.
+/// The state of a lane. An idle lane has no queued work.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Idle,
     Ready,
-    /// Somebody works for it.
+    /// A thread is running the lane.
     Served,
 }
 
 impl Pool {
-    /// A pool for these lanes, place by place, that is full at `max_unapplied` entries and reads.
+    /// Creates a pool for `lanes`, in group order. The pool is full at `max_unapplied` entries and
+    /// reads.
     pub(crate) fn new(lanes: Vec<Arc<dyn Lane>>, max_unapplied: usize, inbox: Arc<Inbox>) -> Self {
         let groups = lanes.len();
         let states = vec![State::Idle; groups];
@@ -86,7 +87,7 @@ impl Pool {
         self.row.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How many entries and reads of all groups wait.
+    /// Number of pending entries and reads of all groups.
     pub(crate) fn unapplied(&self) -> usize {
         self.budget.used()
     }
@@ -96,8 +97,8 @@ impl Pool {
         self.budget.has_room(self.unapplied[place.0].load(Ordering::Relaxed), 1)
     }
 
-    /// A little work for a group that has no other, if `take` takes it in hand, is done at once on this thread,
-    /// which costs less than to wake another; true if so.
+    /// Runs an idle group's work on this thread if `take` accepts it, which is cheaper than waking
+    /// another thread. Returns whether the work ran.
     pub(crate) fn serve_at_once(&self, place: Place, take: impl FnOnce() -> bool) -> bool {
         let mut row = self.lock();
         let is_taken = row.lanes[place.0] == State::Idle && !row.closed && take();
@@ -109,7 +110,7 @@ impl Pool {
         is_taken
     }
 
-    /// Has `fill` add work for many groups at once.
+    /// Lets `fill` add work for several groups under one lock.
     pub(crate) fn append(&self, fill: impl FnOnce(&mut Filling<'_>)) {
         let mut filling = Filling { pool: self, row: self.lock() };
         fill(&mut filling);
@@ -120,7 +121,7 @@ impl Pool {
         }
     }
 
-    /// No more will come; what waits is still done, unless it is `lost`.
+    /// Closes the pool. Queued work still runs unless `lost` is set.
     pub(crate) fn close(&self, lost: bool) {
         let mut row = self.lock();
         row.closed = true;
@@ -135,7 +136,7 @@ impl Pool {
         }
     }
 
-    /// One of the threads.
+    /// The main loop of an apply thread.
     pub(crate) fn run(&self) {
         while let Some(place) = self.next() {
             let counted = self.lanes[place.0].take(self.lanes.len() == 1);
@@ -145,8 +146,8 @@ impl Pool {
         }
     }
 
-    /// Does what the lane has in hand, of which so many entries and reads are counted as waiting. A state
-    /// machine that panics stops the node; false if it did, or cannot go on.
+    /// Runs the lane's taken work, of which `counted` items count as pending. Returns false and
+    /// stops the node if the state machine panics or cannot continue.
     fn serve(&self, place: Place, counted: usize) -> bool {
         let lane = &self.lanes[place.0];
         let served = lane.serve();
@@ -162,8 +163,8 @@ impl Pool {
         false
     }
 
-    /// Waits for a group that has work, and is from then on in the hands of whoever asked. `None` when the pool
-    /// is closed and nothing waits.
+    /// Waits for a ready group and assigns it to the calling thread. `None` when the pool is closed
+    /// and empty.
     fn next(&self) -> Option<Place> {
         let mut row = self.lock();
         loop {
@@ -183,14 +184,14 @@ impl Pool {
         }
     }
 
-    /// Waits until nothing is written for any group any more. All threads have ended.
+    /// Waits until the writes of all groups have ended. Call it after all threads have exited.
     pub(crate) fn finish(&self) {
         self.lanes.iter().for_each(|lane| lane.finish());
     }
 }
 
 impl Row {
-    /// Nobody works for the group any more, which may have more work.
+    /// Releases a group, and queues it again if it has more work.
     fn let_go(&mut self, place: Place, has_more: bool) {
         self.lanes[place.0] = State::Idle;
         if has_more && !self.lost {
@@ -200,14 +201,15 @@ impl Row {
     }
 }
 
-/// Work on its way to the lanes; the threads wait for it.
+/// Adds work to lanes while holding the pool's lock.
 pub(crate) struct Filling<'a> {
     pool: &'a Pool,
     row: MutexGuard<'a, Row>,
 }
 
 impl Filling<'_> {
-    /// Has `append` add so many entries and reads to the lane at `place`; false if nothing is done any more.
+    /// Calls `append` to add `size` entries and reads to the lane at `place`. Returns false if the
+    /// pool discards all work.
     pub(crate) fn add(&mut self, place: Place, size: usize, append: impl FnOnce()) -> bool {
         if self.row.lost {
             return false;

@@ -1,11 +1,12 @@
-//! A group whose engine is no log: gossip, elections. It runs beside the logs of its node, over the same identity,
-//! connections, disk and timers.
+//! A group whose engine is not a log, such as gossip or elections. It shares the node's identity,
+//! connections, disk and timers with the logs.
 //!
-//! It has no members of its own, no leader and no snapshots. Its peers are the members of the group that it
-//! [follows](crate::AnySeed::follows), or those whom the configuration names if it follows none. Datagrams travel by the
-//! connections that all groups share. Its [`User`] is told on the core's thread, and sees to its tasks.
+//! Such a group has no membership of its own, no leader and no snapshots. Its peers are the members
+//! of the group that it [follows](crate::AnySeed::follows), or else the configured peers. Datagrams
+//! use the shared connections. Its [`User`] receives events on the core's thread and runs its
+//! tasks.
 //!
-//! Next: [`crate::solo`], where such an engine has a node to itself.
+//! Next: [`crate::solo`], which runs such an engine as a node of its own.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -29,12 +30,12 @@ use crate::solo::{Busy, Sight, User};
 use crate::user::Taken;
 use crate::{AnySeed, NodeStatus};
 
-/// Requests that the core has not taken in yet; beyond it they are refused.
+/// Maximum number of requests that wait for the core. Further ones are refused.
 const MAX_QUEUED_REQUESTS: usize = 8_192;
 
 impl AnySeed {
-    /// A group whose engine is no log, and tells `user`. What else a group may have (members, a leader, snapshots) it has
-    /// not: see [`follows`](Self::follows) for who its peers are.
+    /// Creates a group whose engine is not a log and reports to `user`. The group has no
+    /// membership, leader or snapshots. See [`follows`](Self::follows) for its peers.
     pub fn engine<E: HostedWorker, U: User<E>>(group: GroupId, config: E::Config, user: U) -> Self {
         let mail = Arc::new(Mail::<E>::new(MAX_QUEUED_REQUESTS));
         let engine = Replaying { engine: E::new(config), user, mail: mail.clone() };
@@ -43,7 +44,7 @@ impl AnySeed {
     }
 }
 
-/// Takes requests to an engine that is no log; clones are for the same one.
+/// Sends requests to an engine that is not a log. Clones refer to the same engine.
 pub struct EngineHandle<E: Engine> {
     mail: Arc<Mail<E>>,
     bell: Arc<Bell>,
@@ -57,7 +58,7 @@ impl<E: Engine> Clone for EngineHandle<E> {
 }
 
 impl<E: Engine> EngineHandle<E> {
-    /// Asks the engine for something. Whatever comes of it, the user is told under this token.
+    /// Sends a request to the engine. The user receives the result under `token`.
     ///
     /// # Errors
     /// [`Busy`], if too many requests wait; nothing was changed.
@@ -65,7 +66,7 @@ impl<E: Engine> EngineHandle<E> {
         self.ask(Asked::Request(token, request))
     }
 
-    /// Nobody waits for this request any more.
+    /// Cancels the request with this token.
     ///
     /// # Errors
     /// [`Busy`], if too many requests wait; nothing was changed.
@@ -73,7 +74,8 @@ impl<E: Engine> EngineHandle<E> {
         self.ask(Asked::Cancel(token))
     }
 
-    /// A task that the user was told to [start](User::start_task) is done. There is always room for that.
+    /// Reports the output of a task that the user was asked to [start](User::start_task). Never
+    /// refused.
     pub fn done(&self, id: TaskId, output: E::Output)
     where
         E::Output: Send + 'static,
@@ -89,7 +91,7 @@ impl<E: Engine> EngineHandle<E> {
     }
 }
 
-/// Where requests to an engine wait, before its node runs.
+/// The request queue of an engine, before its node runs.
 struct Requests<E: Engine>(Arc<Mail<E>>);
 
 impl<E: HostedWorker> Service for Requests<E> {
@@ -100,7 +102,7 @@ impl<E: HostedWorker> Service for Requests<E> {
     }
 }
 
-/// There is no state machine.
+/// The lane of a group without a state machine.
 struct Idle;
 
 impl Lane for Idle {
@@ -118,7 +120,7 @@ impl Lane for Idle {
     fn finish(&self) {}
 }
 
-/// An engine that does not run yet, and takes in what its earlier lives have persisted.
+/// An engine that is still replaying the records of earlier runs.
 pub(crate) struct Replaying<E: Engine, U> {
     pub(crate) engine: E,
     pub(crate) user: U,
@@ -154,11 +156,11 @@ struct Running<E: Engine, U> {
     host: Host<E>,
     user: U,
     mail: Arc<Mail<E>>,
-    /// What was taken out of the mail.
+    /// Requests taken from `mail` and not yet handled.
     waiting: Waiting<E>,
 }
 
-/// Where its effects go.
+/// The destination of the engine's effects.
 struct Out<'a, 'b, U> {
     node: NodeId,
     group: &'a mut GroupOutlets<'b>,
@@ -175,14 +177,15 @@ impl<E: HostedWorker, U: User<E>> GroupLog for Running<E, U> {
                 Input::Message { from, message }
             }
             LogInput::Linked(peer) => Input::Link { peer, state: LinkState::Opened },
-            // Of a log's tasks and of its state machine nothing is told to others.
+            // These inputs exist only for logs.
             LogInput::TaskDone { .. } | LogInput::Applied(_) => return,
         };
         self.host.step(now, input);
     }
 
     fn take_requests(&mut self, now: Instant, most: usize) -> Taken {
-        // The mail is taken only once nothing is left of the last: the bell that rang for it must not be forgotten.
+        // New mail is taken only after the previous batch is done. Remember to come back for it,
+        // since its wake-up is used.
         let is_behind = !self.waiting.requests.is_empty();
         self.mail.take(&mut self.waiting);
         let mut taken = Taken::default();

@@ -1,12 +1,13 @@
-//! Bulk bytes (snapshots): files that engines know by handles only.
+//! Blobs (snapshots): large files that engines refer to only by handle.
 //!
-//! `DIR/blobs/ID` is a whole, durable blob; `ID.part` is one being written or received, and becomes
-//! `ID` by a rename after its bytes are synced. Whoever needs a blob holds a [`Claim`] on it; what
-//! nobody claims is swept away, while the node runs and at a start.
+//! `DIR/blobs/ID` is a complete, durable blob. `ID.part` is being written or received, and is
+//! renamed to `ID` after a sync. Each user of a blob holds a [`Claim`] on it. Unclaimed blobs are
+//! removed at startup and while the node runs.
 //!
-//! Next: [`store`] (files and claims), [`file`] (the bytes of a snapshot), [`ledger`] (what the engine
-//! needs), [`send`] and [`receive`] (from node to node, on connections of their own, so that no
-//! heartbeat waits for bulk), [`call`] (who makes these), [`transfers`] (how many at a time, and how they end).
+//! Next: [`store`] (files and claims), [`file`] (the snapshot format), [`ledger`] (the blobs that
+//! the engine needs), [`send`] and [`receive`] (transfers, on separate connections so that they
+//! never delay a heartbeat), [`call`] (opening these connections), [`transfers`] (concurrency
+//! limits and shutdown).
 
 mod call;
 pub(crate) mod file;
@@ -17,8 +18,8 @@ mod store;
 mod stream;
 mod transfers;
 
-/// After so many bytes a file is synced: were all of it synced at the end, the log, whose syncs wait on the
-/// same disk, would wait for all of it.
+/// Bytes written between syncs of a blob. One large sync at the end would delay the log's syncs on
+/// the same disk.
 const SYNC_EVERY_BYTES: usize = 4 << 20;
 
 pub(crate) use store::{Claim, Store};

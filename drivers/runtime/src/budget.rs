@@ -1,11 +1,11 @@
-//! One bound that all groups of a node share.
+//! A limit shared by all groups of a node.
 //!
-//! A group may hold as much as is left for the others: one that is stuck soon holds half of the whole
-//! and no more, and the others go on. A group that is alone may hold all.
+//! A group may hold as much as it leaves free for the others. A stuck group therefore holds at most
+//! half, and the others continue. A node's only group may hold everything.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// How much there is, and how much of it is in use.
+/// A capacity and its current use.
 pub(crate) struct Budget {
     max: usize,
     is_shared: bool,
@@ -18,24 +18,24 @@ impl Budget {
         Self { max, is_shared: groups > 1, used: AtomicUsize::new(0) }
     }
 
-    /// Whether a group that holds `own` may hold `more`. Callers at the same moment may each be told
-    /// yes: the bound is exceeded by what they bring at most.
+    /// Whether a group that holds `own` may take `more`. Concurrent callers may all succeed, and
+    /// exceed the limit by at most their amounts.
     pub(crate) fn has_room(&self, own: usize, more: usize) -> bool {
         let left = self.max.saturating_sub(self.used());
         if self.is_shared { own.saturating_add(more) <= left } else { more <= left }
     }
 
-    /// How much is in use.
+    /// The amount in use.
     pub(crate) fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// Takes some into use.
+    /// Adds to the amount in use.
     pub(crate) fn take(&self, some: usize) {
         self.used.fetch_add(some, Ordering::Relaxed);
     }
 
-    /// Gives some back that was taken.
+    /// Subtracts from the amount in use.
     pub(crate) fn give_back(&self, some: usize) {
         self.used.fetch_sub(some, Ordering::Relaxed);
     }

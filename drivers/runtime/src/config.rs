@@ -1,5 +1,4 @@
-//! What a node is told when it starts: who it is, where its directory and its peers are, and every
-//! bound.
+//! A node's startup configuration: identity, directory, peers and limits.
 //!
 //! Next: [`start`](crate::start).
 
@@ -11,34 +10,34 @@ use synod_engine::{ClusterId, NodeId};
 
 use crate::{FreeSpace, LogDisk, PeerVersion};
 
-/// Who a node is, and where everything is.
+/// A node's identity, directory, addresses and limits.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     /// This node.
     pub node: NodeId,
-    /// Its cluster. Written into a new directory; a directory of another cluster is refused.
+    /// The cluster id. Stored in a new directory; a directory of another cluster is refused.
     pub cluster: ClusterId,
-    /// Which engine its groups run, by its name. Written into a new directory; a directory of another
-    /// engine is refused, and so is a peer. `None`: the engine of directories and peers that name none.
+    /// The name of the engine that the groups run. Stored in a new directory. Directories and peers
+    /// with another engine are refused. `None` matches those that name no engine.
     pub engine: Option<&'static str>,
-    /// Where everything durable is. Made if it is missing.
+    /// The data directory. Created if missing.
     pub dir: PathBuf,
-    /// Where peers connect to. Port 0 takes any free port.
+    /// The listen address for peers. Port 0 takes any free port.
     pub listen: SocketAddr,
-    /// Where the members of the first hour listen, and whom a new node may ask to be let in. An entry
-    /// for this node itself is ignored. Who is a member is said by the log, not here.
+    /// Addresses of the founding members, which a new node also contacts to join. An entry for this
+    /// node is ignored. The log, not this map, defines the membership.
     pub peers: BTreeMap<NodeId, SocketAddr>,
-    /// Whether a new directory is to join groups that others founded, rather than found them with its
-    /// peers: its incarnation shows it.
+    /// Whether a new directory joins existing groups instead of founding them with its peers. The
+    /// choice is encoded in its incarnation.
     pub joins: bool,
-    /// Every bound.
+    /// Queue limits and timeouts.
     pub limits: Limits,
-    /// How the free space is found out.
+    /// Measures free disk space.
     pub free_space: FreeSpace,
-    /// Where the log is written.
+    /// The disk that the log is written to.
     pub log_disk: LogDisk,
-    /// The newest version of the protocol between nodes that is spoken; an older one than
-    /// [`PeerVersion::NEWEST`] while nodes of an older program may have to be put back.
+    /// The newest peer protocol version to use. Set it below [`PeerVersion::NEWEST`] while a
+    /// rollback to an older release must remain possible.
     pub peer_version: PeerVersion,
 }
 
@@ -67,20 +66,20 @@ impl NodeConfig {
     }
 }
 
-/// Bounds of all queues, with what happens beyond them. Where groups share a queue, one of them may
-/// take as much of it as it leaves to the others.
+/// The limits of all queues, and the behaviour beyond them. In a shared queue, a group may take as
+/// much as it leaves free for the others.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// A longer command is refused as too large.
     pub max_command_bytes: usize,
-    /// Requests that the core has not taken in yet; beyond it they are refused as busy.
+    /// Maximum number of requests that wait for the core. Further ones are refused as busy.
     pub max_queued_requests: usize,
-    /// The same in bytes of commands.
+    /// Maximum bytes of commands that wait for the core. Further ones are refused as busy.
     pub max_queued_request_bytes: usize,
     /// Requests without an answer yet; beyond it they are refused as busy.
     pub max_unanswered_requests: usize,
-    /// Bytes of records on their way to the disk; beyond it proposals are refused as busy, and beyond
-    /// twice of it so are the entries of a leader, who will send them again.
+    /// Maximum bytes of records not yet durable. Beyond it, proposals are refused as busy. Beyond
+    /// twice this size, a leader's entries are dropped too, and the leader resends them.
     pub max_undurable_bytes: usize,
     /// Entries and reads that the state machine has not taken in yet; beyond it requests are refused
     /// as busy.
@@ -88,51 +87,52 @@ pub struct Limits {
     /// Threads that apply commands, for all groups together. One fewer groups may be stuck in a slow
     /// state machine before others wait.
     pub apply_threads: usize,
-    /// A longer message between peers ends the connection. Above the engine's longest.
+    /// Maximum size of a peer message. A longer one closes the connection. Must exceed the engine's
+    /// longest message.
     pub max_message_bytes: usize,
-    /// Bytes waiting to be sent to one peer; beyond it the session ends and begins anew.
+    /// Maximum bytes queued for one peer. Beyond it, the session is closed and reopened.
     pub max_outbox_bytes: usize,
     /// Bytes received from peers that the core has not taken in yet; beyond it nothing is read.
     pub max_inbox_bytes: usize,
-    /// Longer bulk bytes (a snapshot) are refused.
+    /// Maximum size of a received blob (a snapshot).
     pub max_blob_bytes: u64,
     /// Inputs of one kind taken in at a time, so that none waits long for another kind.
     pub max_inputs_per_turn: usize,
-    /// Bytes of commands taken in at a time: what a leader's engine makes one record of.
+    /// Maximum bytes of commands per turn. A leader's engine writes them as one record.
     pub max_command_bytes_per_turn: usize,
-    /// Connections of peers that have not introduced themselves yet; beyond it new ones wait.
+    /// Maximum number of concurrent peer handshakes. Further connections wait.
     pub max_handshakes: usize,
-    /// How long a peer has to connect and introduce itself, in milliseconds.
+    /// Timeout for connecting and completing the handshake, in milliseconds.
     pub handshake_timeout_ms: u64,
     /// The first pause before a peer is dialled again, in milliseconds; it doubles, with jitter.
     pub redial_min_ms: u64,
     /// The longest pause before a peer is dialled again, in milliseconds.
     pub redial_max_ms: u64,
-    /// A peer of whom nothing was heard for so long is taken for gone and the session ends, in
-    /// milliseconds: it died, it is paused, or the network is cut in either direction. Either side says
-    /// something four times as often.
+    /// Time without data from a peer after which its session ends, in milliseconds. The peer may be
+    /// dead, paused, or cut off in either direction. Each side sends at least four times per
+    /// timeout.
     pub link_timeout_ms: u64,
-    /// How long the link to a node lives on that was removed from the members, so that it hears of it,
-    /// in milliseconds.
+    /// Time for which the link to a removed member stays open so that it learns of its removal, in
+    /// milliseconds.
     pub departure_ms: u64,
-    /// A transfer of bulk bytes in which nothing moves for so long ends, in milliseconds. The receiver
-    /// syncs what it got in the meantime.
+    /// Time without progress after which a blob transfer fails, in milliseconds. Includes the
+    /// receiver's syncs.
     pub bulk_timeout_ms: u64,
     /// Free space of the directory's file system below which proposals are refused, in bytes. What is
     /// left is kept for votes and for the log's own upkeep.
     pub disk_reserve_bytes: u64,
-    /// How often the free space is looked at, in milliseconds.
+    /// Interval between checks of free disk space, in milliseconds.
     pub disk_watch_ms: u64,
-    /// A record that is not durable after so long is a disk that stalls: whoever leads hands over, in
-    /// milliseconds. Shorter stalls cost nothing but memory; handing over costs an election.
+    /// Time a record may wait for the disk before a leader transfers leadership, in milliseconds.
+    /// Shorter stalls cost only memory; a transfer costs an election.
     pub stall_handover_ms: u64,
     /// The size of a file of the log, in bytes.
     pub log_segment_bytes: u64,
-    /// While the log takes more, live records are copied out of its oldest file, or, if most of it is
-    /// live, the groups that hold most of it are asked for snapshots, in bytes.
+    /// Log size above which the log is trimmed, in bytes. Live records are copied out of the oldest
+    /// file. If most of that file is live, the groups that hold most of it are asked for snapshots.
     pub log_trim_above_bytes: u64,
-    /// Files of the log that are kept for reuse when their records are dead. What a snapshot makes
-    /// free at once is written again before the next: making new files costs as much as writing them.
+    /// Number of obsolete log files kept for reuse. The files that one snapshot frees are rewritten
+    /// before the next. Creating a file costs as much as writing it.
     pub log_spare_segments: usize,
 }
 
@@ -175,12 +175,13 @@ impl Limits {
         self.log_segment_bytes.saturating_sub(128 << 10)
     }
 
-    /// Free space at which a disk that was low is no more: the log's next files do not make it low again.
+    /// Free space at which a low disk counts as ample again. The margin keeps the next log files
+    /// from making it low at once.
     pub(crate) fn ample_bytes(&self) -> u64 {
         self.disk_reserve_bytes.saturating_add(2 * self.log_segment_bytes)
     }
 
-    /// Checks the bounds against each other: whatever is let in must fit in a record.
+    /// Checks the limits against each other: any accepted input must fit in a record.
     pub(crate) fn check(&self) -> Result<(), String> {
         let max = usize::try_from(self.max_record_bytes()).unwrap_or(usize::MAX);
         let turn = self.max_command_bytes_per_turn.saturating_add(self.max_command_bytes);

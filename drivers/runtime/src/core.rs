@@ -1,12 +1,12 @@
-//! The core of a node: turns in which everything that arrived is taken in, the engines that it concerns
-//! are stepped, and their effects are given away.
+//! The core of a node. In each turn it takes the pending input, steps the affected engines, and
+//! dispatches their effects.
 //!
-//! It is one task on a current-thread runtime, together with the connections; nothing in it blocks.
-//! Control traffic goes first, and each kind of input is bounded per turn. A turn costs what it has
-//! input for: a group without any is not looked at. All records of a turn go to the disk together.
+//! The core is one task on a current-thread runtime, shared with the connections, and never blocks.
+//! Control traffic goes first, and each kind of input is limited per turn. Groups without input
+//! cost nothing. All records of a turn go to the disk together.
 //!
-//! Next: [`crate::group`], what the core keeps of each group; [`crate::links`], who its peers are;
-//! [`crate::outlets`], where effects go; [`crate::publish`], what it tells of itself.
+//! Next: [`crate::group`], the state per group; [`crate::links`], the peers; [`crate::outlets`],
+//! the effects; [`crate::publish`], the published status.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -34,17 +34,17 @@ use crate::timers::Wheel;
 use crate::user::{Portion, Taken};
 use crate::{Disk, Limits, StopReason};
 
-/// How often the status of a group is published at most. Also how late the core may learn of what was
-/// applied.
+/// Minimum interval between publications of a group's status. Also the longest delay before the
+/// core sees apply progress.
 pub(crate) const PUBLISH_EVERY: Duration = Duration::from_millis(20);
 
-/// How long a graceful stop waits for the disk, and for the last messages to leave.
+/// Timeout of a graceful stop for syncing the disk and sending the last messages.
 const FAREWELL: Duration = Duration::from_secs(5);
 
-/// How long a node that is of no use any more waits for somebody else to lead.
+/// Time for which a failed node waits for another node to take over leadership.
 const HANDOVER: Duration = Duration::from_secs(2);
 
-/// How long a node sleeps that has no timer set.
+/// Sleep time when no timer is set.
 const IDLE: Duration = Duration::from_secs(3600);
 
 /// The core.
@@ -61,31 +61,32 @@ pub(crate) struct Core {
     pub(crate) log_full: bool,
     pub(crate) clock: Clock,
     pub(crate) taken: Arrivals,
-    /// Groups that may have requests at their doors. One may be here twice.
+    /// Groups that may have queued requests. A group may appear twice.
     pub(crate) calling: VecDeque<Place>,
     /// Groups that had input in this turn.
     pub(crate) dirty: Vec<Place>,
-    /// Groups that have something to be given away at the end of this turn.
+    /// Groups with output to deliver at the end of this turn.
     pub(crate) with_output: Vec<Place>,
     /// Requests on their way from callers to a log; empty between groups.
     pub(crate) asked: Vec<(Token, Request)>,
     pub(crate) wheel: Wheel,
     pub(crate) stall: Stall,
-    /// Once the disk has come so far in the records of all groups, this group has come so far in its own.
+    /// Pending syncs: a position among the records of all groups, a group, and the matching
+    /// position in its own records.
     pub(crate) awaited: VecDeque<(Position, Place, Position)>,
-    /// How far the disk has come in the records of all groups.
+    /// The durable position among the records of all groups.
     pub(crate) durable: Position,
     /// Whether anything was being applied when the last turn began, or was applied in it.
     pub(crate) was_applying: bool,
-    /// Groups to be published, in the order of when.
+    /// Groups whose publication is deferred, ordered by due time.
     pub(crate) unpublished: VecDeque<(Instant, Place)>,
-    /// Peers that are members of no group any more, and when their links go.
+    /// Peers that left all groups, with the time at which their links close.
     pub(crate) departing: VecDeque<(Instant, NodeId)>,
     pub(crate) dial: Dial,
     pub(crate) followers: Followers,
 }
 
-/// Monotonic time of this node; clocks on the wall may jump as they like.
+/// The node's monotonic clock, unaffected by wall-clock jumps.
 #[derive(Clone, Copy)]
 pub(crate) struct Clock(std::time::Instant);
 
@@ -104,14 +105,14 @@ impl Clock {
 }
 
 impl Core {
-    /// Runs until the node stops; says why.
+    /// Runs until the node stops, and returns the reason.
     pub(crate) async fn run(mut self) -> Stop {
         let mut sleep = std::pin::pin!(sleep_until(self.clock.at(self.clock.now())));
         let now = self.clock.now();
         for place in (0..self.groups.len()).map(Place) {
             self.input(place).log.take(now, LogInput::Start);
         }
-        // What the state machines begin with comes before anybody who asks them.
+        // Queue the state machines' initial work before any request.
         self.flush(now);
         let stop = loop {
             let more = self.turn();
@@ -157,7 +158,7 @@ impl Core {
         }
     }
 
-    /// Takes in what arrived and performs what follows; whether more is at hand.
+    /// Handles pending input and performs its effects. Returns whether more input may be pending.
     fn turn(&mut self) -> bool {
         let is_behind = self.is_behind();
         self.was_applying = self.shared.pool.unapplied() > 0;
@@ -187,7 +188,7 @@ impl Core {
         is_behind || self.is_behind()
     }
 
-    /// Whether more was taken than a turn works off; then more may wait where it came from.
+    /// Whether taken input is left over from a turn. If so, its source may hold more.
     fn is_behind(&self) -> bool {
         !(self.taken.control.is_empty()
             && self.taken.messages.is_empty()
@@ -220,7 +221,7 @@ impl Core {
         }
     }
 
-    /// Whoever leads here hands over, if there is anybody to lead instead: the disk is no good.
+    /// Transfers leadership of all groups that this node leads, because its disk is unusable.
     fn hand_over_leadership(&mut self, now: Instant, why: &str) {
         for place in (0..self.groups.len()).map(Place) {
             let group = &self.groups[place.0];
@@ -232,15 +233,16 @@ impl Core {
         }
     }
 
-    /// The core itself asks something of a group's log.
+    /// Sends a request of the core's own to a group's log.
     pub(crate) fn ask(&mut self, now: Instant, place: Place, request: Request) {
         self.asked.push((NOBODY, request));
         self.input(place);
         self.groups[place.0].log.ask(now, &mut self.asked);
     }
 
-    /// A disk that gets low costs proposals, and leadership once: of several nodes with low disks one leads.
-    /// As long as it is low, the log looks at each word of it for what it can give back.
+    /// Handles changes of disk space. A low disk refuses proposals and transfers leadership only
+    /// once, so that some node leads even if all disks are low. Each report of low space makes the
+    /// log try to free some.
     fn watch_disk(&mut self, now: Instant) {
         let (free, full) = (self.taken.disk.take(), self.taken.log_full.take());
         if free.is_none() && full.is_none() {
@@ -321,7 +323,7 @@ impl Core {
         }
     }
 
-    /// A message of a session that is over is lost, as is one that there is no room for.
+    /// Passes a message to its group. Drops it if its session has ended or there is no room.
     fn take_message(&mut self, now: Instant, arrived: Arrived) {
         let Arrived { place, from, session, message, claim } = arrived;
         let current = self.shared.links.get(&from).and_then(|link| link.session);
@@ -333,7 +335,7 @@ impl Core {
             return;
         }
         let flooded = self.shared.journal.undurable_bytes() > 2 * self.limits.max_undurable_bytes;
-        // What it brings along is there already, and may let go of more.
+        // A message with a blob is kept: the blob is already on disk, and may free space.
         if (self.disk == Disk::Low || flooded) && message.fills_disk && claim.is_none() {
             self.metrics.dropped.inc();
             return;
@@ -343,7 +345,7 @@ impl Core {
         group.log.take(now, LogInput::Message { from, message });
     }
 
-    /// Every group that has callers takes in its share of what a turn takes in.
+    /// Takes requests from each group that has some, sharing the turn's limit equally.
     fn take_calls(&mut self, now: Instant) {
         let calling = self.calling.len();
         let portion = Portion {
@@ -388,7 +390,7 @@ impl Core {
         self.dirty = dirty;
     }
 
-    /// Takes note of a group that has something to be given away.
+    /// Adds the group to `with_output` if it has output.
     fn note_output(&mut self, place: Place) {
         let group = &mut self.groups[place.0];
         if !group.has_output && group.user.has_output() {
@@ -397,7 +399,8 @@ impl Core {
         }
     }
 
-    /// Answers, and has state machines do what follows from this turn; true if one did it at once.
+    /// Sends replies and passes this turn's work to the state machines. Returns true if the work
+    /// ran on this thread.
     fn deliver(&mut self) -> bool {
         let Self { with_output, groups, shared, .. } = self;
         with_output.retain(|place| {
@@ -414,7 +417,7 @@ impl Core {
             shared.pool.append(|row| {
                 with_output.iter().for_each(|place| groups[place.0].user.append(row));
             });
-            // What will not be done is answered, too.
+            // Reply to work that the pool discarded, too.
             for place in &*with_output {
                 groups[place.0].user.answer();
             }
@@ -423,7 +426,8 @@ impl Core {
         is_done
     }
 
-    /// Hands over what this node leads, and is gone as soon as others lead. What it writes meanwhile does not count.
+    /// Transfers all leaderships and returns once others lead. Records written meanwhile are
+    /// discarded.
     async fn leave(&mut self, why: Stop) -> Stop {
         self.groups.iter().for_each(|group| group.user.close());
         self.shared.journal.refuse();
@@ -438,7 +442,7 @@ impl Core {
         let leave = async {
             while self.groups.iter().any(is_missed) && self.taken.stop.is_none() {
                 self.turn();
-                // Woken or not, there is another turn.
+                // Run another turn after a wake-up or the timeout.
                 drop(timeout(Duration::from_millis(5), self.wake.notified()).await);
             }
         };
@@ -466,7 +470,7 @@ impl Core {
                     return Stop::Gracefully;
                 }
                 let nap = Duration::from_millis(5);
-                // Woken or not, there is another turn.
+                // Run another turn after a wake-up or the timeout.
                 drop(timeout(nap, self.wake.notified()).await);
             }
         };

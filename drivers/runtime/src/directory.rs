@@ -1,14 +1,14 @@
-//! Files that are there whole or not at all, and directories that must stay where they are.
+//! Atomic file writes, and detection of directories that were moved or removed.
 
 use std::fs::{File, Metadata};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Replaces `path` by `bytes`; durable when it returns.
+/// Replaces the contents of `path` by `bytes`, durably.
 ///
 /// # Errors
-/// What the system says; then `path` is as it was.
+/// Any I/O error. The file is never left partly written.
 pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let part = path.with_extension("part");
     let mut file = File::create(&part)?;
@@ -35,12 +35,12 @@ pub(crate) fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Directories that must stay where they are: who writes into one that was removed, or moved, or that another now
-/// covers, writes for nobody.
+/// Open handles of a node's directories. Writes are lost if a directory is removed, moved or
+/// mounted over.
 pub(crate) struct Home(Vec<(PathBuf, File)>);
 
 impl Home {
-    /// What there is now in the directory of a node.
+    /// Opens the node's directory and its existing subdirectories for data.
     pub(crate) fn of(dir: &Path) -> io::Result<Self> {
         let places = [dir.to_owned(), dir.join("log"), dir.join("blobs")].into_iter();
         let places = places.filter(|place| place.exists());
@@ -50,7 +50,7 @@ impl Home {
             .map(Self)
     }
 
-    /// Which of them is not there any more, in words.
+    /// Describes the first directory that was removed or replaced, if any.
     pub(crate) fn lacks(&self) -> Option<String> {
         let id = |it: &Metadata| (it.dev(), it.ino());
         self.0.iter().find_map(|(place, file)| {
@@ -61,14 +61,14 @@ impl Home {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     Some(format!("{} was removed", place.display()))
                 }
-                // Nobody knows; whether it can be written is found out by writing.
+                // Inconclusive. A real fault will show at the next write.
                 Err(_) => None,
             }
         })
     }
 }
 
-/// 64 bits that nobody drew before.
+/// Returns 64 random bits from the operating system.
 pub(crate) fn random_u64() -> io::Result<u64> {
     let mut bytes = [0; 8];
     let mut filled = 0;

@@ -1,9 +1,9 @@
-//! Watches the free space of the directory's file system, and that the directory is there, sweeps blobs that nobody
-//! needs, and writes down what is committed, off the core thread.
+//! The disk monitor thread. Checks free space and that the directory exists, removes unclaimed
+//! blobs, and saves commit marks.
 //!
-//! Below the reserve the node refuses proposals and takes no entries from a leader, and writes snapshots if they
-//! shorten its log; half of the reserve stays for votes ([`Room`]). It is [`Disk::Ample`] again a little above
-//! the reserve.
+//! Below the reserve, the node refuses proposals and a leader's entries, and writes snapshots if
+//! they shorten its log. Half of the reserve is kept for votes ([`Room`]). The disk is
+//! [`Disk::Ample`] again a little above the reserve.
 
 use std::fmt;
 use std::io;
@@ -22,17 +22,17 @@ use crate::marks::Marks;
 use crate::metrics::Metrics;
 use crate::{Disk, Limits};
 
-/// How often a disk that stays low is told again: the last snapshots may have failed.
+/// Interval between repeated reports of a low disk. The last snapshots may have failed.
 const REMIND_EVERY: Duration = Duration::from_secs(60);
 
-/// How free space is found out: of the real file system, or of one that a test makes up.
+/// Measures free space, on the real file system or on a test's fake one.
 #[derive(Clone)]
 pub struct FreeSpace(Arc<Measure>);
 
 type Measure = dyn Fn(&Path) -> io::Result<u64> + Send + Sync;
 
 impl FreeSpace {
-    /// What `bytes` says is free.
+    /// Uses `bytes` to measure free space.
     pub fn of(bytes: impl Fn(&Path) -> io::Result<u64> + Send + Sync + 'static) -> Self {
         Self(Arc::new(bytes))
     }
@@ -63,7 +63,7 @@ impl fmt::Debug for FreeSpace {
     }
 }
 
-/// Room for bulk bytes: they may take half of the reserve, and no more.
+/// The space check for blobs, which may use at most half of the reserve.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Room {
     free: FreeSpace,
@@ -71,7 +71,7 @@ pub(crate) struct Room {
 }
 
 impl Room {
-    /// What bulk bytes leave of the free space, given the reserve of these limits.
+    /// Keeps half of the reserve in `limits` free of blobs.
     pub(crate) fn new(free: FreeSpace, limits: &Limits) -> Self {
         Self { free, kept_bytes: limits.disk_reserve_bytes / 2 }
     }
@@ -92,7 +92,7 @@ impl Room {
     }
 }
 
-/// Where the log is written: a real directory, or a disk that a test makes fail or stall.
+/// The disk of the log: a real directory, or a test's disk that fails or stalls.
 #[derive(Clone)]
 pub struct LogDisk(Arc<Open>);
 
@@ -123,7 +123,7 @@ impl fmt::Debug for LogDisk {
     }
 }
 
-/// What the watch needs.
+/// The state of the disk monitor.
 pub(crate) struct Watch {
     pub(crate) dir: PathBuf,
     pub(crate) home: Home,
@@ -135,7 +135,7 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// The state now, judged from what it was.
+    /// Measures the disk. The threshold depends on the previous state.
     pub(crate) fn look(&self, before: Disk) -> Disk {
         let free = match self.free.measure(&self.dir) {
             Ok(free) => free,
@@ -162,7 +162,8 @@ impl Watch {
         self.inbox.put(|arrivals| arrivals.leave = Some(why));
     }
 
-    /// The thread; it ends by a word through `stop`, or without anything more if the other end is dropped.
+    /// The thread's main loop. A message on `stop` ends it after saving the marks. A closed channel
+    /// ends it at once.
     pub(crate) fn run(self, mut marks: Marks, mut disk: Disk, stop: &Receiver<()>) {
         let pause = Duration::from_millis(self.limits.disk_watch_ms.max(1));
         let mut told: Option<Instant> = None;
@@ -171,7 +172,7 @@ impl Watch {
                 return;
             }
             if let Some(why) = self.home.lacks() {
-                // Nor may anything be changed in what is there instead.
+                // Do not write to a directory that has taken its place.
                 return self.leave(Stop::Damaged(format!("{why} while the node ran")));
             }
             self.store.sweep(Instant::now(), disk == Disk::Low);

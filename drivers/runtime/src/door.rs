@@ -1,7 +1,7 @@
-//! The bounded queue between all handles of a group and the core, and the bell that tells the core
-//! which groups have callers.
+//! The bounded request queue (`Door`) between a group's handles and the core, and the signal
+//! (`Bell`) that lists the groups with requests.
 //!
-//! Next: [`crate::core`], which answers the bell.
+//! Next: [`crate::core`], which takes the requests.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,7 +13,7 @@ use crate::budget::Budget;
 use crate::groups::Place;
 use crate::{Answer, Call, Leadership, Limits, NodeStatus};
 
-/// Rung by the doors of all groups when somebody comes to an empty one.
+/// Wakes the core when a request enters an empty queue of any group.
 pub(crate) struct Bell {
     rung: Mutex<Vec<Place>>,
     wake: Arc<Notify>,
@@ -34,7 +34,7 @@ impl Bell {
         }
     }
 
-    /// The group at `place` has callers.
+    /// Reports that the group at `place` has requests.
     pub(crate) fn ring(&self, place: Place) {
         self.rung.lock().unwrap_or_else(PoisonError::into_inner).push(place);
         self.wake.notify_one();
@@ -47,7 +47,7 @@ impl Bell {
     }
 }
 
-/// Where requests to one group wait for the core.
+/// The queue of one group's requests for the core.
 pub(crate) struct Door<S: StateMachine, R> {
     waiting: Mutex<Waiting<S, R>>,
     place: Place,
@@ -55,7 +55,7 @@ pub(crate) struct Door<S: StateMachine, R> {
     face: Arc<Face>,
 }
 
-/// What a group shows.
+/// The published status and leadership of a group.
 pub(crate) struct Face {
     status: watch::Sender<NodeStatus>,
     leadership: watch::Sender<Leadership>,
@@ -68,13 +68,13 @@ struct Waiting<S: StateMachine, R> {
 }
 
 impl<S: StateMachine, R> Door<S, R> {
-    /// The door of the group at `place`, with `status` published.
+    /// Creates the queue of the group at `place` and publishes `status`.
     pub(crate) fn new(place: Place, bell: Arc<Bell>, status: NodeStatus) -> Self {
         let waiting = Waiting { calls: VecDeque::new(), bytes: 0, closed: false };
         Self { waiting: Mutex::new(waiting), place, bell, face: Arc::new(Face::new(status)) }
     }
 
-    /// What the group shows to whoever comes.
+    /// The group's published state.
     pub(crate) fn face(&self) -> &Arc<Face> {
         &self.face
     }
@@ -116,8 +116,8 @@ impl<S: StateMachine, R> Door<S, R> {
         refused
     }
 
-    /// Moves all that wait to `calls`, which is empty: what is there waits here, and is counted and
-    /// bounded here.
+    /// Moves all requests to `calls`, which must be empty. A backlog thus stays in this queue,
+    /// where it is bounded.
     pub(crate) fn take(&self, calls: &mut VecDeque<Call<S, R>>) {
         let mut waiting = self.lock();
         self.bell.requests.give_back(waiting.calls.len());
@@ -138,27 +138,27 @@ impl Face {
         Self { status: watch::Sender::new(status), leadership }
     }
 
-    /// How the group was when it was last published.
+    /// The last published status.
     pub(crate) fn status(&self) -> NodeStatus {
         self.status.borrow().clone()
     }
 
-    /// Follows how the group is.
+    /// Subscribes to the status.
     pub(crate) fn changes(&self) -> watch::Receiver<NodeStatus> {
         self.status.subscribe()
     }
 
-    /// Publishes how the group is.
+    /// Publishes the status.
     pub(crate) fn publish(&self, status: NodeStatus) {
         self.status.send_replace(status);
     }
 
-    /// Follows who leads.
+    /// Subscribes to leadership changes.
     pub(crate) fn leader_changes(&self) -> watch::Receiver<Leadership> {
         self.leadership.subscribe()
     }
 
-    /// Publishes who leads.
+    /// Publishes a leadership change.
     pub(crate) fn publish_leadership(&self, leadership: Leadership) {
         self.leadership.send_replace(leadership);
     }

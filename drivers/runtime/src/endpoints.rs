@@ -1,5 +1,5 @@
-//! What a node is told of the network besides the numbers of its [`NodeConfig`](crate::NodeConfig): the
-//! names of its peers, where it says that it is itself, and addresses that were taken before it starts.
+//! Network settings beyond the numeric addresses in [`NodeConfig`](crate::NodeConfig): peer host
+//! names, advertised addresses, and addresses reserved before startup.
 //!
 //! Next: [`start_at`](crate::start_at).
 
@@ -17,7 +17,7 @@ use synod_tls::Connector;
 /// Connections that the system accepts before the node does.
 const BACKLOG: i32 = 1_024;
 
-/// Where a node is found, and where it finds others, by name.
+/// A node's listen addresses, advertised addresses and peer host names.
 #[derive(Default)]
 pub struct Endpoints {
     pub(crate) listen: Vec<Reserved>,
@@ -29,28 +29,29 @@ pub struct Endpoints {
     pub(crate) round_trip: Option<Box<RoundTrip>>,
 }
 
-/// Hears how long a round trip to a peer takes.
+/// A callback that receives the round-trip time to a peer.
 pub(crate) type RoundTrip = dyn Fn(NodeId, Duration) + Send + Sync;
 
 impl Endpoints {
-    /// Peers connect to one more address, which is taken already. Without any,
-    /// [`NodeConfig::listen`](crate::NodeConfig::listen) is taken.
+    /// Adds a reserved listen address for peers. Without any, the node uses
+    /// [`NodeConfig::listen`](crate::NodeConfig::listen).
     #[must_use]
     pub fn listen(mut self, at: Reserved) -> Self {
         self.listen.push(at);
         self
     }
 
-    /// Where peers are besides [`NodeConfig::peers`](crate::NodeConfig::peers), `host:port`. A name is
-    /// looked up whenever the peer is dialled, and all of its addresses are tried.
+    /// Sets peer addresses as `host:port`, in addition to
+    /// [`NodeConfig::peers`](crate::NodeConfig::peers). A name is resolved at every dial, and all
+    /// its addresses are tried.
     #[must_use]
     pub fn peers(mut self, peers: BTreeMap<NodeId, String>) -> Self {
         self.peers = peers;
         self
     }
 
-    /// Where this node tells its peers that it is: `host:port` for them, and for clients. Without it,
-    /// where it listens, and nothing.
+    /// Sets the `host:port` addresses advertised to peers: one for peers and one for clients. The
+    /// defaults are the listen address and no client address.
     #[must_use]
     pub fn advertise(
         mut self,
@@ -61,29 +62,30 @@ impl Endpoints {
         self
     }
 
-    /// Where this node tells its peers that it serves HTTP, `host:port`: see [`Handle::http_address`](crate::Handle::http_address).
+    /// Sets the HTTP address advertised to peers, as `host:port`. See
+    /// [`Handle::http_address`](crate::Handle::http_address).
     #[must_use]
     pub fn advertise_http(mut self, address: impl Into<String>) -> Self {
         self.http = address.into();
         self
     }
 
-    /// How peers are dialled. If it has [the TLS of a node](synod_tls::Tls::node), peers that call must show the
-    /// certificate of a node too, before anything that they say is read.
+    /// Sets the connector for dialling peers. If it has [the TLS of a node](synod_tls::Tls::node),
+    /// incoming peers must also present a node certificate before their data is read.
     #[must_use]
     pub fn connector(mut self, connector: Connector) -> Self {
         self.connector = connector;
         self
     }
 
-    /// How names are looked up.
+    /// Sets the name resolver.
     #[must_use]
     pub fn resolver(mut self, resolver: Resolver) -> Self {
         self.resolver = resolver;
         self
     }
 
-    /// `hears` is told how long a round trip to a peer takes, whenever this node has dialled one.
+    /// Calls `hears` with the round-trip time whenever this node has dialled a peer.
     #[must_use]
     pub fn on_round_trip(
         mut self,
@@ -105,24 +107,24 @@ impl fmt::Debug for Endpoints {
     }
 }
 
-/// How the addresses of `host:port` are found out: by the system, or as a test says.
+/// Resolves `host:port`, through the system or a test's function.
 #[derive(Clone)]
 pub struct Resolver(Arc<Lookup>);
 
 type Lookup = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
 
 impl Resolver {
-    /// What `lookup` says. It may wait.
+    /// Resolves names with `lookup`, which may block.
     pub fn of(
         lookup: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static,
     ) -> Self {
         Self(Arc::new(lookup))
     }
 
-    /// All addresses of a place, each once. May wait.
+    /// Returns the distinct addresses of `place`. May block.
     ///
     /// # Errors
-    /// What the system says, or that there are none.
+    /// If the lookup fails or finds no address.
     pub fn find(&self, place: &str) -> io::Result<Vec<SocketAddr>> {
         let mut found = Vec::new();
         for address in (self.0)(place)? {
@@ -149,12 +151,12 @@ impl fmt::Debug for Resolver {
     }
 }
 
-/// An address that is taken, and at which nobody is served yet: whoever connects is refused at once.
+/// A reserved address that does not accept yet: connections are refused at once.
 ///
-/// A node takes its addresses before it touches its directory, and listens when it can serve. Binding alone
-/// takes nothing where a stopped node's connections may still hold the address (Linux lets two such
-/// sockets have it until one listens). So this one has listened for a moment, and lets nobody share the
-/// address since.
+/// A node reserves its addresses before it touches its directory, and listens once it can serve.
+/// Binding is not enough: a stopped node's connections may still hold the address, and Linux lets
+/// two reusing sockets bind it until one listens. This socket therefore listens briefly and then
+/// disables address reuse.
 #[derive(Debug)]
 pub struct Reserved {
     socket: Socket,
@@ -162,16 +164,18 @@ pub struct Reserved {
 }
 
 impl Reserved {
-    /// Takes `address`. Port 0 takes any free port, where whoever connects waits.
+    /// Reserves `address`. Port 0 takes any free port; connections to it wait instead of being
+    /// refused.
     ///
     /// # Errors
-    /// What the system says: somebody has it, or it is none of this host's.
+    /// If the address is in use or does not belong to this host.
     pub fn take(address: SocketAddr) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
         socket.set_reuse_address(true)?;
         socket.bind(&address.into())?;
         socket.listen(BACKLOG)?;
-        // A port that the system chose would be given back. Systems that cannot pause a listener say so.
+        // Pausing would release a port that the system chose. Systems that cannot pause a listener
+        // return an error.
         if address.port() != 0 && socket.shutdown(Shutdown::Read).is_ok() {
             socket.set_reuse_address(false)?;
         }
@@ -179,16 +183,16 @@ impl Reserved {
         Ok(Self { socket, address })
     }
 
-    /// Which one.
+    /// The reserved address.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Listens from now on.
+    /// Starts listening.
     ///
     /// # Errors
-    /// What the system says.
+    /// Any error from the socket.
     pub fn listen(self) -> io::Result<TcpListener> {
         // Connections inherit it, and must not hold the address when the node is started again.
         self.socket.set_reuse_address(true)?;

@@ -1,10 +1,12 @@
-//! Groups that have the members of another: those of the whole cluster.
+//! Groups that copy the membership of another group, the cluster's.
 //!
-//! Who belongs to a cluster is changed in one group. The leader of each other one that
-//! [follows](crate::AnySeed::follows) it sees how that is at its own node, asks whether it still is, and takes the next
-//! step there. So whatever was interrupted goes on by itself, at the next leader if need be.
+//! Cluster membership is changed in one group. The leader of each group that
+//! [follows](crate::AnySeed::follows) it looks at the local copy of that membership, confirms it
+//! with a read, and makes the next change. An interrupted change thus resumes by itself, under the
+//! next leader if necessary.
 //!
-//! Next: [`Membership::follow`](synod_consensus::Membership::follow), which says what the next step is.
+//! Next: [`Membership::follow`](synod_consensus::Membership::follow), which computes the next
+//! change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,30 +19,30 @@ use crate::admissions::Lives;
 use crate::core::Core;
 use crate::groups::Place;
 
-/// How soon it is looked again while there is something to do.
+/// Interval between checks while changes are pending.
 const SOON: Duration = Duration::from_millis(50);
 
-/// How soon while there is nothing. Also how old an answer may be, and how long one is waited for.
+/// Interval between checks when idle. Also the timeout of a read and the maximum age of its result.
 const LATER: Duration = Duration::from_secs(1);
 
-/// The groups that follow others, and when to look after them.
+/// The groups that follow others, and the time of their next check.
 pub(crate) struct Followers {
-    /// Each with the group whose members it has.
+    /// Pairs of a following group and the group that it follows.
     all: Vec<(Place, Place)>,
     look_at: Option<Instant>,
 }
 
-/// What a group answers that others follow: whether this node knows its members as they are.
+/// Tracks the reads which confirm that this node's copy of a followed membership is current.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Bearings {
-    /// When it was asked, if it has not answered.
+    /// Start time of the pending read, if any.
     pub(crate) asked: Option<Instant>,
-    /// When the question was asked that it answered last: this node knows the members as they were then, or later.
+    /// Start time of the last completed read. The local membership is at least that recent.
     as_of: Option<Instant>,
 }
 
 impl Bearings {
-    /// The question is answered.
+    /// Records that the pending read completed.
     pub(crate) fn take(&mut self) {
         self.as_of = self.asked.take();
     }
@@ -60,7 +62,7 @@ impl Followers {
         Self { all, look_at }
     }
 
-    /// When to look after them.
+    /// The time of the next check.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.look_at
     }
@@ -72,7 +74,7 @@ impl Followers {
 }
 
 impl Core {
-    /// Has groups that this node leads take the next step towards the members of those that they follow.
+    /// Makes the next membership change in each following group that this node leads.
     pub(crate) fn look_after_followers(&mut self, now: Instant) {
         if self.followers.look_at.is_none_or(|at| at > now) {
             return;
@@ -88,7 +90,7 @@ impl Core {
         }
     }
 
-    /// Groups that are no logs have the members of those that they follow, at once.
+    /// Copies the followed membership directly to groups that are not logs.
     pub(crate) fn lend_members(&mut self) {
         let Self { groups, followers, shared, .. } = self;
         for (group, cluster) in &followers.all {
@@ -103,7 +105,8 @@ impl Core {
         }
     }
 
-    /// Whether there is something to do for `group` here, so that it has the members of `cluster`.
+    /// Moves the membership of `group` towards that of `cluster`. Returns whether changes were
+    /// pending.
     fn follow(&mut self, now: Instant, group: Place, cluster: Place) -> bool {
         let changes = self.next_changes(group, cluster);
         if changes.is_empty() {
@@ -112,7 +115,7 @@ impl Core {
         let me = self.shared.net.me;
         let Self { groups, .. } = self;
         let own = &mut groups[cluster.0].own;
-        // Who was removed is told no more, and knows enough to go.
+        // A removed node gets no more answers, and already knows enough to leave.
         if own.members.contains(me) && !own.bearings.are_fresh(now) {
             if !own.bearings.are_awaited(now) {
                 own.bearings.asked = Some(now);
@@ -126,7 +129,7 @@ impl Core {
         true
     }
 
-    /// What this node, if it leads `group`, is to change there next.
+    /// The next membership changes for `group`. Empty unless this node leads it.
     fn next_changes(&self, group: Place, cluster: Place) -> Vec<Change> {
         let (Some(own), Some(cluster)) =
             (self.groups[group.0].log.status(), self.groups[cluster.0].log.status())

@@ -1,8 +1,8 @@
-//! Makes one survivor of a lost majority a cluster of its own, between two of its lives.
+//! Turns a stopped survivor of a lost majority into a cluster of its own.
 //!
-//! What the engine does about it is the caller's to say; here it is made durable, and the old members are
-//! fenced off: the directory gets a new cluster id *first*, so that whatever happens then, nobody who
-//! knows the old one talks to this node again.
+//! The caller supplies the engine's action. This module makes it durable and fences off the old
+//! members. The directory gets a new cluster id *first*, so that no node of the old cluster can
+//! talk to this one, even after a crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -20,10 +20,10 @@ use crate::log::{Replay, Replaying};
 use crate::recovery::Recovery;
 use crate::{Identity, IdentityError, Lock, NodeConfig, directory};
 
-/// Why nothing could be forced.
+/// An error from `force`.
 #[derive(Debug, thiserror::Error)]
 pub enum ForceError {
-    /// Who the directory belongs to is not known, or another process uses it. Nothing was changed.
+    /// The directory's identity is unreadable, or another process uses it. Nothing was changed.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// The log cannot be read. Nothing was changed.
@@ -38,15 +38,15 @@ pub enum ForceError {
     /// Something else failed. The cluster id may be new already; try again.
     #[error("{path}: {error}; try again")]
     Io {
-        /// What was being read or written.
+        /// The path being read or written.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         error: io::Error,
     },
 }
 
-/// Has every group's engine do `act`, makes what it persists durable, and gives the directory a new
-/// cluster id. Returns who the directory belongs to now.
+/// Runs `act` on every group's engine, makes the resulting records durable, and gives the directory
+/// a new cluster id. Returns the new identity.
 ///
 /// # Errors
 /// [`ForceError`]

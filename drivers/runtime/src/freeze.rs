@@ -1,9 +1,9 @@
-//! A copy of a group's state, whatever its type, taken while the group serves: what a backup is made of.
+//! Copies the state of a running group, whatever its type, for backups.
 //!
-//! The log is asked for a read, as any client's would ask it, and the state is frozen where that read would be
-//! answered. So the copy holds every write that was acknowledged before, on a follower too.
+//! The state is frozen at the point where a linearizable read would be answered. The copy therefore
+//! holds every write acknowledged earlier, even on a follower.
 //!
-//! Next: [`crate::restore`], which begins a cluster with such copies.
+//! Next: [`crate::restore`], which starts a cluster from such copies.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -18,14 +18,15 @@ use crate::groups::Place;
 use crate::inbox::{Control, Inbox};
 use crate::{AnyNode, HostedState};
 
-/// The tokens of callers count from 1, and never come so far.
+/// Base of the tokens for freezes. Callers' tokens count from 1 and never reach it.
 const FIRST_TOKEN: u64 = 1 << 63;
 
 /// The state of a group after some entry.
 pub struct Frozen {
     /// The last entry that it holds.
     pub index: Index,
-    /// No duties that it obeys are of a later epoch; 0 if the service has no duties.
+    /// Upper bound on the epoch of the leader duties that the state accepts; 0 if the service has
+    /// no duties.
     pub epoch: Epoch,
     state: Box<dyn Any + Send>,
     chunks: for<'a> fn(&'a dyn Any) -> Box<dyn Iterator<Item = Bytes> + 'a>,
@@ -40,12 +41,12 @@ impl Frozen {
         Self { index, epoch, state: Box::new(state.freeze()), chunks: chunks::<S> }
     }
 
-    /// What [`StateMachine::chunks`](synod_consensus::StateMachine::chunks) makes of it.
+    /// The state as encoded by [`StateMachine::chunks`](synod_consensus::StateMachine::chunks).
     pub fn chunks(&self) -> impl Iterator<Item = Bytes> {
         (self.chunks)(&*self.state)
     }
 
-    /// What the state machine froze, if that is a `T`.
+    /// The frozen state, if its type is `T`.
     #[must_use]
     pub fn state<T: 'static>(&self) -> Option<&T> {
         self.state.downcast_ref()
@@ -59,7 +60,7 @@ pub struct Freezer {
     inbox: Arc<Inbox>,
 }
 
-/// Who waits for a copy.
+/// The reply channel for a copy.
 pub(crate) type Copier = oneshot::Sender<Result<Option<Frozen>, Refusal>>;
 
 impl AnyNode {
@@ -72,12 +73,11 @@ impl AnyNode {
 }
 
 impl Freezer {
-    /// The state with every write that was acknowledged before this call. `None` if the group is no log, has no
-    /// members here, or this node is its arbiter.
-    /// A node that has stopped never answers.
+    /// Returns the state with every write acknowledged before this call. `None` if the group is not
+    /// a log, has no members here, or this node is its arbiter. Never completes on a stopped node.
     ///
     /// # Errors
-    /// As a read is refused: mostly, no leader is known.
+    /// The refusal of the read, usually because no leader is known.
     pub async fn freeze(&self) -> Result<Option<Frozen>, Refusal> {
         let (place, (copier, copy)) = (self.place, oneshot::channel());
         self.inbox.put(|arrivals| arrivals.control.push_back(Control::Freeze { place, copier }));
@@ -93,7 +93,7 @@ pub(crate) struct Freezes {
 }
 
 impl Freezes {
-    /// Keeps who asked; the request is for the log.
+    /// Stores the reply channel and returns the read request for the log.
     pub(crate) fn ask(&mut self, copier: Copier) -> (Token, Request) {
         self.asked += 1;
         let token = Token(FIRST_TOKEN + self.asked);
@@ -101,7 +101,8 @@ impl Freezes {
         (token, Request::Read)
     }
 
-    /// Those whose reads are ready by this event. Their tokens in it become [`NOBODY`]'s, since no caller knows them.
+    /// Returns the reply channels whose reads this event completes. Replaces their tokens in the
+    /// event by [`NOBODY`], since no caller knows them.
     pub(crate) fn hear(&mut self, event: &mut Event) -> Vec<Copier> {
         if self.waiting.is_empty() {
             return Vec::new();
@@ -122,7 +123,7 @@ impl Freezes {
     }
 }
 
-/// Answers whoever waits, unless it has given up.
+/// Sends the copy, unless the receiver is gone.
 pub(crate) fn answer(copier: Copier, copy: Result<Option<Frozen>, Refusal>) {
     drop(copier.send(copy));
 }

@@ -1,6 +1,6 @@
-//! One group, as the core keeps it: its log, who uses that, and how it was when it was last published.
+//! The core's state for one group: its log, the log's user, and its last published status.
 //!
-//! Next: [`crate::core`], which gives it its turns.
+//! Next: [`crate::core`], which drives it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,25 +22,25 @@ pub(crate) struct Group {
     pub(crate) log: Box<dyn GroupLog>,
     pub(crate) user: Box<dyn GroupUser>,
     pub(crate) own: Own,
-    /// What is known to be committed, for the next life; and the position of the last record of the one before.
+    /// The commit mark for the next run, and the position of the previous run's last record.
     pub(crate) mark: (Arc<Mark>, u64),
     /// Whether it had input in this turn, and is to be flushed.
     pub(crate) is_dirty: bool,
-    /// Whether there is something to be given away at the end of this turn.
+    /// Whether there is output to deliver at the end of this turn.
     pub(crate) has_output: bool,
-    /// How many of its records the core waits for the disk to take.
+    /// The last record position for which the core awaits a sync.
     pub(crate) awaited: Position,
-    /// When the duties that it has on this node are to be looked after.
+    /// The time at which the group's duties run next.
     attend_at: Option<Instant>,
-    /// As it was published, if it is a log.
+    /// The last published status, if the group is a log.
     pub(crate) status: Option<NodeStatus>,
     pub(crate) published: Option<Instant>,
-    /// Whether it is to be published a little later.
+    /// Whether a deferred publication is scheduled.
     pub(crate) is_unpublished: bool,
 }
 
 impl Group {
-    /// A group that was published as `status`, and whose log came to position `before`.
+    /// Creates a group with published `status`, whose log ends at position `before`.
     pub(crate) fn new(
         log: Box<dyn GroupLog>,
         user: Box<dyn GroupUser>,
@@ -63,12 +63,12 @@ impl Group {
         }
     }
 
-    /// Whether `peer` is a member, or may be: a group that has no members yet hears of every link.
+    /// Whether `peer` is or may be a member. A group without members is notified of every link.
     pub(crate) fn has(&self, peer: NodeId) -> bool {
         self.own.members.is_empty() || self.log.others().contains(&peer)
     }
 
-    /// Its log, and where the effects of that go.
+    /// Borrows the log and the outlets for its effects.
     fn outlets<'a>(
         &'a mut self,
         shared: &'a mut Shared,
@@ -77,14 +77,14 @@ impl Group {
         (&mut **log, GroupOutlets { shared, own, user: &mut **user })
     }
 
-    /// Everything up to `durable` is.
+    /// Reports that all records up to `durable` are durable.
     pub(crate) fn durable(&mut self, now: Instant, durable: Position, shared: &mut Shared) {
         let (log, mut outlets) = self.outlets(shared);
         log.durable(now, durable, &mut outlets);
         self.own.blobs.durable(durable);
     }
 
-    /// When something is due.
+    /// The next deadline of a timer or of the duties.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.log.deadline().into_iter().chain(self.attend_at).min()
     }
@@ -122,8 +122,8 @@ impl Group {
         std::mem::replace(&mut self.awaited, persisted) < persisted
     }
 
-    /// The duties that it has on this node propose these, and want to be looked after again after this time. `asked`
-    /// is empty before and after.
+    /// Proposes the commands from the group's duties and schedules their next run. `asked` is empty
+    /// before and after.
     pub(crate) fn attended(
         &mut self,
         now: Instant,
@@ -137,7 +137,7 @@ impl Group {
         }
     }
 
-    /// Somebody wants a copy of its state.
+    /// Starts a copy of the group's state.
     pub(crate) fn freeze(&mut self, now: Instant, copier: Copier) {
         let has_state = |log: Status| !log.members.is_empty() && !log.members.is_arbiter(log.node);
         if !self.log.status().is_some_and(has_state) {
@@ -147,7 +147,8 @@ impl Group {
         }
     }
 
-    /// Works off a portion of the requests. What is too much now is refused. `asked` is empty before and after.
+    /// Handles a portion of the queued requests, and refuses those over a limit. `asked` is empty
+    /// before and after.
     pub(crate) fn take_calls(
         &mut self,
         now: Instant,

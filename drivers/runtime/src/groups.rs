@@ -1,10 +1,9 @@
-//! The groups that a node hosts, and the places that stand for them inside it.
+//! The groups that a node hosts, and their indexes (`Place`).
 //!
-//! Which groups a node hosts is known when it starts. From then on each has a place in every list of
-//! the node, so that nothing is looked up by name but what comes from outside: a frame, a record, a
-//! caller.
+//! The set of groups is fixed at startup. Each has the same index in every per-group list. A group
+//! is looked up by id only for outside input: a frame, a record or a request.
 //!
-//! Next: [`crate::group`], what the core keeps of each.
+//! Next: [`crate::group`], the core's state for each group.
 
 use synod_engine::{Engine, GroupId, Sound};
 
@@ -13,15 +12,15 @@ use crate::hosted::{HostedDuties, HostedLog, HostedState};
 use crate::log::{Replay, Replaying};
 use crate::service::{Empty, Service};
 
-/// A group's place in the lists of a node.
+/// A group's index in the per-group lists of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Place(pub(crate) usize);
 
 /// One of the groups that a node is to host.
 pub struct Seed<L: Engine, S> {
-    /// Its name, the same on all nodes that host it.
+    /// The group's id, equal on all nodes that host it.
     pub group: GroupId,
-    /// How its engine behaves.
+    /// The engine's configuration.
     pub engine: L::Config,
     /// Its state machine before the first command.
     pub empty: S,
@@ -34,12 +33,12 @@ pub struct AnySeed {
     pub(crate) service: Box<dyn Service>,
     /// The names of the service and of its log.
     pub(crate) names: Option<(String, String)>,
-    /// The group whose members it has.
+    /// The group whose membership this one copies.
     pub(crate) follows: Option<GroupId>,
 }
 
 impl AnySeed {
-    /// Hides what kind of group this is. Its answers go to `R`.
+    /// Erases the group's types. Replies go to `R`.
     pub fn new<L, S, R>(seed: Seed<L, S>) -> Self
     where
         L: HostedLog + Engine<Rules = Sound>,
@@ -49,7 +48,7 @@ impl AnySeed {
         Self::with_duties::<L, S, R, ()>(seed)
     }
 
-    /// The same of a service whose leader has [duties](synod_replica::Duties).
+    /// Like `new`, for a service whose leader has [duties](synod_replica::Duties).
     pub fn with_duties<L, S, R, D>(seed: Seed<L, S>) -> Self
     where
         L: HostedLog + Engine<Rules = Sound>,
@@ -63,19 +62,19 @@ impl AnySeed {
         Self { group, log, service, names: None, follows: None }
     }
 
-    /// Names the `service` that it is, and the `log` that the service runs on. The directory takes durable note, and
-    /// refuses another service or log under this group. A node may be started without a group that has a name: what
-    /// there is of it stays, and goes on when it is started with it again.
+    /// Names the group's `service` and the `log` that it runs on. The directory stores both and
+    /// refuses others for this group. A node may start without a named group. The group's data is
+    /// kept until the node starts with it again.
     #[must_use]
     pub fn named(self, service: &str, log: &str) -> Self {
         Self { names: Some((service.to_owned(), log.to_owned())), ..self }
     }
 
-    /// Has it have the members of another group of this node, from the moment when it has a leader: who is taken in there,
-    /// goes, or takes the seat of another, does so here too, and nobody need ask for it.
+    /// Makes the group copy the membership of another group of this node, as soon as it has a
+    /// leader. Additions, removals and replacements are repeated here automatically.
     ///
-    /// If the group is new in a directory that is not, this node founds nothing here: it waits until it is taken in, or
-    /// [told](crate::AnyNode::found) with whom the group begins.
+    /// If the group is new in an existing directory, this node does not found it. The node waits
+    /// until it is added, or is [given](crate::AnyNode::found) the founding members.
     #[must_use]
     pub fn follows(self, other: GroupId) -> Self {
         Self { follows: Some(other), ..self }
@@ -88,12 +87,12 @@ impl AnySeed {
     }
 }
 
-/// All groups of a node, in the order of their names.
+/// All groups of a node, sorted by id.
 #[derive(Clone, Debug)]
 pub(crate) struct Groups(Vec<GroupId>);
 
 impl Groups {
-    /// These groups; `None` if one is named twice, or there is none.
+    /// Sorts the groups. `None` if there are none or an id is repeated.
     pub(crate) fn new(mut groups: Vec<GroupId>) -> Option<Self> {
         groups.sort_unstable();
         let names = groups.len();
@@ -101,22 +100,22 @@ impl Groups {
         (names > 0 && groups.len() == names).then_some(Self(groups))
     }
 
-    /// The place of `group`.
+    /// The index of `group`.
     pub(crate) fn place(&self, group: GroupId) -> Option<Place> {
         self.0.binary_search(&group).ok().map(Place)
     }
 
-    /// The name of the group at `place`.
+    /// The id of the group at `place`.
     pub(crate) fn name(&self, place: Place) -> GroupId {
         self.0[place.0]
     }
 
-    /// All groups, place by place.
+    /// All groups, in index order.
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = GroupId> + '_ {
         self.0.iter().copied()
     }
 
-    /// How many there are.
+    /// The number of groups.
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }

@@ -1,7 +1,6 @@
-//! What programs hold to ask a group of a node: requests go in through its bounded door, and its state
-//! is published for whoever wants to look.
+//! The handle through which programs send requests to a group and read its published status.
 //!
-//! Next: [`Reply`], through which answers come; [`Node`](crate::Node), which hands out handles.
+//! Next: [`Reply`], which receives answers; [`Node`](crate::Node), which creates handles.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -17,61 +16,61 @@ use crate::transport::contacts::Contacts;
 use crate::twins::Twins;
 use crate::{Answer, Leadership, Oneshot, PeerVersion, Reply};
 
-/// One request.
+/// A request to a group.
 pub enum Call<S: StateMachine, R> {
     /// Append this command to the log and apply it everywhere.
     Propose {
         /// The command. Kept in memory as long as the log keeps it: copy it out of a larger buffer.
         command: Bytes,
-        /// Where the answer goes.
+        /// Receives the answer.
         reply: R,
     },
-    /// Read what is linearizable now.
+    /// Read the state linearizably.
     Read {
-        /// The question.
+        /// The query.
         query: S::Query,
-        /// Where the answer goes.
+        /// Receives the answer.
         reply: R,
     },
-    /// Read what this node has applied, whoever leads. It may be old, and never goes back; after a restart it may
-    /// be what was applied up to a second before. A node that does not know how far it had come answers once a
-    /// leader has said so.
+    /// Read this node's applied state without the leader. The state may be stale but never goes
+    /// back, except by up to a second after a restart. A node that does not know its earlier
+    /// progress answers only after a leader has confirmed the commit index.
     Local {
-        /// The question.
+        /// The query.
         query: S::Query,
-        /// Where the answer goes.
+        /// Receives the answer.
         reply: R,
     },
-    /// Look at what this node has applied before it is decided what to do: a question that no query asks.
+    /// Run a function on this node's applied state, for inspections that no query offers.
     Consult {
-        /// What looks. It has the reply's answer, or hands it on, to a proposal for instance. It runs on the
-        /// thread that applies commands and holds up everything behind it.
+        /// The function. It must answer the reply or pass it on, for example to a proposal. It runs
+        /// on the apply thread and delays all later work.
         look: Look<S, R>,
-        /// Where the answer goes.
+        /// Receives the answer.
         reply: R,
     },
     /// Operate on the group.
     Operate {
-        /// What to do.
+        /// The operation.
         operation: Operation,
-        /// Where the answer goes.
+        /// Receives the answer.
         reply: R,
     },
 }
 
-/// What looks at a state machine and sees to the answer.
+/// A function that inspects a state machine and is responsible for the reply.
 pub type Look<S, R> = Box<dyn FnOnce(&S, R) + Send>;
 
-/// What an operator may ask of a group.
+/// An administrative operation on a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Operation {
-    /// Change who belongs to it; these wishes together are one change.
+    /// Change the membership. The listed changes are made as one.
     Change(Vec<Change>),
     /// Hand leadership to this voter, or to the best one.
     Transfer(Option<NodeId>),
 }
 
-/// Takes requests to one group of a node and tells how it is; clones share the same group.
+/// Sends requests to one group of a node and reports its status. Clones refer to the same group.
 pub struct Handle<S: StateMachine, R> {
     door: Arc<Door<S, R>>,
     twins: Arc<Twins>,
@@ -90,8 +89,8 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
         Self { door, twins, contacts }
     }
 
-    /// Proposes `command`. Returns at once; the outcome goes to `reply`, at once if it is refused at
-    /// the door: the queue is full, the command too large, the node stopping.
+    /// Proposes `command` without waiting. The outcome goes to `reply`. The command is refused
+    /// immediately if the queue is full, it is too large, or the node is stopping.
     pub fn propose(&self, command: Bytes, reply: R) {
         self.call(Call::Propose { command, reply });
     }
@@ -114,38 +113,39 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
         }
     }
 
-    /// How the node was when it was last published, a few milliseconds ago.
+    /// The last published status, which may be a few milliseconds old.
     #[must_use]
     pub fn status(&self) -> NodeStatus {
         self.door.face().status()
     }
 
-    /// Peers that are two processes each, with one identity: a directory was copied. Neither can be relied on.
+    /// Peers whose identity is used by two processes, because a directory was copied. Neither
+    /// process can be relied on.
     #[must_use]
     pub fn twins(&self) -> Vec<NodeId> {
         self.twins.now()
     }
 
-    /// Where clients reach `node`, if it said so itself since this node started. It may have moved since the
-    /// log, or a configuration, took note of it.
+    /// The client address that `node` has advertised since this node started. May be newer than the
+    /// address in the log or the configuration.
     #[must_use]
     pub fn client_address(&self, node: NodeId) -> Option<String> {
         self.contacts.client_address(node)
     }
 
-    /// Where `node` serves HTTP, if it said so itself since this node started.
+    /// The HTTP address that `node` has advertised since this node started.
     #[must_use]
     pub fn http_address(&self, node: NodeId) -> Option<String> {
         self.contacts.http_address(node)
     }
 
-    /// Follows how the node is, as it is published.
+    /// Subscribes to the published status.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<NodeStatus> {
         self.door.face().changes()
     }
 
-    /// Follows who leads.
+    /// Subscribes to leadership changes.
     #[must_use]
     pub fn leader_changes(&self) -> watch::Receiver<Leadership> {
         self.door.face().leader_changes()
@@ -192,32 +192,34 @@ where
         }
     }
 
-    /// Looks at what this node has applied, whoever leads: see [`Call::Consult`]. `None` if it is too busy, or stops.
+    /// Runs `look` on this node's applied state: see [`Call::Consult`]. `None` if the node is busy
+    /// or stopping.
     pub async fn look<T: Send + 'static>(
         &self,
         look: impl FnOnce(&S) -> T + Send + 'static,
     ) -> Option<T> {
         let (tell, told) = tokio::sync::oneshot::channel();
         let (reply, _refused) = Oneshot::new();
-        // Whoever asked may have given up.
+        // The caller may have given up.
         let look = Box::new(move |state: &S, _| drop(tell.send(look(state))));
         self.call(Call::Consult { look, reply });
         told.await.ok()
     }
 }
 
-/// How a node is.
+/// The status of a group on this node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeStatus {
-    /// What its log says.
+    /// The status of the replicated log.
     pub log: Status,
-    /// The life of its directory.
+    /// The incarnation of the node's directory.
     pub incarnation: Incarnation,
     /// Whether there is room on its disk.
     pub disk: Disk,
     /// The state of its links.
     pub peers: Vec<PeerStatus>,
-    /// Until when nobody else can be elected, if it leads and its group uses leases. It may be past.
+    /// The end of this leader's lease, if the group uses leases. No other node can be elected
+    /// before it. May be in the past.
     pub lease: Option<Instant>,
 }
 
@@ -230,10 +232,10 @@ pub enum Disk {
     Low,
 }
 
-/// How the link to a peer is.
+/// The status of the link to a peer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerStatus {
-    /// Which peer.
+    /// The peer.
     pub node: NodeId,
     /// The version of the protocol that its session speaks; `None` while there is no session.
     pub version: Option<PeerVersion>,
@@ -251,7 +253,7 @@ impl<S: StateMachine, R> Call<S, R> {
         }
     }
 
-    /// What it asks for, as far as it is judged before it reaches the log.
+    /// Classifies the request for the checks made before it reaches the log.
     pub(crate) fn asks(&self) -> Asks<'_> {
         match self {
             Self::Propose { .. } => Asks::Write,
@@ -263,7 +265,7 @@ impl<S: StateMachine, R> Call<S, R> {
         }
     }
 
-    /// The same call, refused.
+    /// Returns the reply with the refusal that matches this kind of call.
     pub(crate) fn refuse(self, refusal: Refusal) -> (R, Answer<S>) {
         match self {
             Self::Propose { reply, .. } | Self::Consult { reply, .. } => {

@@ -1,10 +1,9 @@
-//! One engine with its held effects and timers: the core of every node, which knows no thread, socket,
-//! file or async runtime.
+//! An engine with its held effects and timers. Uses no thread, socket, file or async runtime.
 //!
-//! Whoever drives a host steps it through a batch of inputs, ends the batch with [`Host::flush`], and
-//! tells it with [`Host::durable`] how far the disk has come. Effects go to [`Outlets`].
+//! A driver steps the host through a batch of inputs, ends the batch with [`Host::flush`], and
+//! reports disk progress with [`Host::durable`]. Effects go to [`Outlets`].
 //!
-//! Next: `core`, which drives a host for real; `steps`, which tells the log what it saw here.
+//! Next: `core`, which drives hosts in a real node; `steps`, which logs each step.
 
 use std::collections::VecDeque;
 
@@ -16,13 +15,14 @@ use synod_engine::{
 use crate::steps;
 use crate::timers::Timers;
 
-/// Where the effects of an engine go. Calls come in the order in which the effects must take place.
+/// Performs an engine's effects. Calls come in the order in which the effects must happen.
 pub trait Outlets<E: Engine> {
-    /// Append the record that is the `position`-th of this life to the log.
+    /// Append a record to the log. `position` counts the records of this run.
     fn persist(&mut self, position: Position, record: E::Record);
     /// Send to a peer, never to oneself.
     fn send(&mut self, to: NodeId, message: E::Message);
-    /// Send to all `others`. Whoever has a way to all of them at once needs no copies.
+    /// Send to all `others`. An implementation that can broadcast may override this to avoid
+    /// copies.
     fn send_others(&mut self, others: &[NodeId], message: E::Message) {
         others.iter().for_each(|other| self.send(*other, message.clone()));
     }
@@ -30,18 +30,18 @@ pub trait Outlets<E: Engine> {
     fn start(&mut self, id: TaskId, task: E::Task);
     /// Abort a task, if it was started and still runs.
     fn abort(&mut self, id: TaskId);
-    /// Tell the local user.
+    /// Deliver an event to the local user.
     fn emit(&mut self, event: E::Event);
-    /// The engine is about to hear this from itself. Nothing is to be done.
+    /// Observe a message that the engine is about to receive from itself. No action is required.
     fn to_self(&mut self, message: &E::Message) {
         let _ = message;
     }
 }
 
-/// An engine, what it holds back, and its timers.
+/// An engine with its held effects and timers.
 pub struct Host<E: Engine> {
     node: NodeId,
-    /// Told in logs, if there are others.
+    /// The group's id for log output, if the node has several groups.
     group: Option<GroupId>,
     others: Vec<NodeId>,
     engine: E,
@@ -54,7 +54,7 @@ pub struct Host<E: Engine> {
     to_self: VecDeque<E::Message>,
 }
 
-/// What may have to wait for the disk.
+/// An effect that may have to wait for the disk.
 enum Held<E: Engine> {
     Send(NodeId, E::Message),
     Start(TaskId, E::Task),
@@ -79,7 +79,7 @@ impl<E: Engine> Host<E> {
         }
     }
 
-    /// Names the group in what it tells of each step: one of several on this node.
+    /// Includes `group` in the log output of each step, for nodes with several groups.
     #[must_use]
     pub fn one_of_many(self, group: GroupId) -> Self {
         Self { group: Some(group), ..self }
@@ -95,29 +95,29 @@ impl<E: Engine> Host<E> {
         &self.others
     }
 
-    /// The group has these other members from here on; returns those that it had not before.
+    /// Replaces the other members, and returns the new ones.
     pub fn regroup(&mut self, others: Vec<NodeId>) -> Vec<NodeId> {
         let before = std::mem::replace(&mut self.others, others);
         let is_new = |node: &NodeId| !before.contains(node);
         self.others.iter().copied().filter(is_new).collect()
     }
 
-    /// How many records were persisted in this life.
+    /// The number of records persisted in this run.
     pub fn persisted(&self) -> Position {
         self.persisted
     }
 
-    /// When the next timer is due.
+    /// The deadline of the next timer.
     pub fn deadline(&self) -> Option<Instant> {
         self.timers.next()
     }
 
-    /// When `timer` is due, if it is set.
+    /// The deadline of `timer`, if it is set.
     pub fn due(&self, timer: E::Timer) -> Option<Instant> {
         self.timers.deadline(timer)
     }
 
-    /// How many effects wait for the disk.
+    /// The number of effects that wait for the disk.
     pub fn held(&self) -> usize {
         self.held.len()
     }
@@ -132,14 +132,15 @@ impl<E: Engine> Host<E> {
         steps::answers(self.group, &self.effects[gathered..]);
     }
 
-    /// Has the engine do what is no input: as with [`step`](Self::step), the next flush performs what follows.
+    /// Runs `act` on the engine outside any input. As with [`step`](Self::step), the next flush
+    /// performs the effects.
     pub fn act(&mut self, now: Instant, act: impl FnOnce(&mut E, &mut Context<'_, E>)) {
         let mut context = Context::new(now, &mut self.random, &mut self.effects);
         act(&mut self.engine, &mut context);
     }
 
-    /// A link's session began or ended. Ordered messages that are held for the peer die either way: they
-    /// were said in the last session, or while there was none.
+    /// Reports that a link's session began or ended. Held ordered messages for the peer are dropped
+    /// in both cases, since they belong to an earlier session or to none.
     pub fn link(
         &mut self,
         now: Instant,
@@ -168,7 +169,7 @@ impl<E: Engine> Host<E> {
         fired
     }
 
-    /// Everything up to `durable` is: releases what waited for it. A batch continues.
+    /// Releases the effects that waited for records up to `durable`. Does not end the batch.
     pub fn durable(&mut self, now: Instant, durable: Position, outlets: &mut impl Outlets<E>) {
         if durable > self.durable {
             self.durable = durable;
@@ -184,7 +185,7 @@ impl<E: Engine> Host<E> {
         self.release(now, outlets);
     }
 
-    /// Performs what is held and no longer waits; what the engine says to itself may lead to more.
+    /// Performs held effects that are ready. Messages from the engine to itself may cause more.
     fn release(&mut self, now: Instant, outlets: &mut impl Outlets<E>) {
         loop {
             while let Some(held) = self.held.release(self.durable) {
@@ -207,7 +208,7 @@ impl<E: Engine> Host<E> {
         }
     }
 
-    /// The one match on effects.
+    /// Dispatches the gathered effects.
     fn perform(&mut self, now: Instant, outlets: &mut impl Outlets<E>) {
         let mut effects = std::mem::take(&mut self.effects);
         for effect in effects.drain(..) {
@@ -246,7 +247,7 @@ impl<E: Engine> Host<E> {
         self.effects = effects;
     }
 
-    /// To oneself is always held.
+    /// Sends or holds a message. A message to this node is always held.
     fn send(&mut self, to: NodeId, message: E::Message, when: When, outlets: &mut impl Outlets<E>) {
         if when == When::Held || to == self.node {
             self.held.hold(self.persisted, Held::Send(to, message));

@@ -1,5 +1,5 @@
-//! What this driver can host: a replicated log whose messages and records can be written as bytes, with a
-//! state machine whose answers cross threads; or such an engine of any other kind, by itself.
+//! Trait bounds for what this driver can host: serializable logs and other engines, and state
+//! machines whose answers can cross threads.
 
 use std::convert::Infallible;
 
@@ -9,7 +9,8 @@ use synod_consensus::{ReplicatedLog, StateMachine};
 use synod_engine::{Engine, Sound};
 use synod_replica::Duties;
 
-/// A replicated log that runs on sockets and disks. Every one does whose parts are data.
+/// A replicated log that can run on sockets and disks. Implemented for every log with serializable
+/// messages and records.
 pub trait HostedLog:
     ReplicatedLog<
         Timer: Send,
@@ -75,7 +76,7 @@ impl<S> HostedState for S where
 {
 }
 
-/// What only a leader does, by the threads that apply.
+/// Leader-only duties that can run on the apply threads.
 pub trait HostedDuties<S: StateMachine>: Duties<S, Timer: Send> + Send + 'static {}
 
 impl<S: StateMachine, D: Duties<S, Timer: Send> + Send + 'static> HostedDuties<S> for D {}

@@ -1,10 +1,10 @@
-//! Whose directory this is: the lock that keeps a second process out, and the file that says which
-//! node of which cluster wrote it.
+//! The ownership of a data directory: the lock that keeps a second process out, and the file that
+//! names its node and cluster.
 //!
-//! `DIR/lock` is locked for as long as the node lives and holds its pid. `DIR/identity.toml` is written
-//! with the directory, when its log is begun, and when a peer is met for the first time.
+//! `DIR/lock` is locked while the node runs and holds its pid. `DIR/identity.toml` is written when
+//! the directory is created, when its log begins, and when a peer is first seen.
 //!
-//! Next: [`crate::acquaintances`], which writes down the peers.
+//! Next: [`crate::acquaintances`], which records the peers.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -23,14 +23,14 @@ pub const FORMAT: u32 = 1;
 
 const FILE: &str = "identity.toml";
 
-/// Who wrote a directory, and whom it knows.
+/// The owner of a directory, and its known peers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Identity {
     /// The cluster.
     pub cluster: ClusterId,
     /// The node.
     pub node: NodeId,
-    /// The life of this directory.
+    /// The incarnation of this directory.
     pub incarnation: Incarnation,
     /// The name of the engine that wrote it, if that has one.
     pub engine: Option<String>,
@@ -47,7 +47,7 @@ pub struct Lock {
     _file: File,
 }
 
-/// Why a directory cannot be used. Nothing in it was changed.
+/// The reason why a directory cannot be used. Nothing in it was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// Another process runs on it.
@@ -57,41 +57,41 @@ pub enum IdentityError {
     Locked {
         /// The directory.
         dir: PathBuf,
-        /// The process, as it wrote itself down; `?` if it has not yet.
+        /// The pid in the lock file; `?` if it is not written yet.
         pid: String,
     },
-    /// It holds the data of another cluster.
+    /// The directory belongs to another cluster.
     #[error("{dir} belongs to cluster {found:016x}, not {expected:016x}; nothing was changed")]
     Cluster {
         /// The directory.
         dir: PathBuf,
-        /// Whose it is.
+        /// The directory's cluster id.
         found: u64,
-        /// Who asked.
+        /// The configured cluster id.
         expected: u64,
     },
-    /// It holds the data of another node.
+    /// The directory belongs to another node.
     #[error("{dir} belongs to node {found}, not {expected}; nothing was changed")]
     Node {
         /// The directory.
         dir: PathBuf,
-        /// Whose it is.
+        /// The directory's node id.
         found: NodeId,
-        /// Who asked.
+        /// The configured node id.
         expected: NodeId,
     },
-    /// It holds the data of another engine, whose records mean something else.
+    /// The directory belongs to another engine, whose records are incompatible.
     #[error("{dir} was written by {}, and {} cannot read it; nothing was changed; start the node with the \
              engine that the directory has, or with an empty directory", called(.found), called(.expected))]
     Engine {
         /// The directory.
         dir: PathBuf,
-        /// Whose it is.
+        /// The directory's engine.
         found: Option<String>,
-        /// Who asked.
+        /// The configured engine.
         expected: Option<String>,
     },
-    /// It was written by a version with another layout.
+    /// The directory was written by a version with another layout.
     #[error(
         "{dir} has format {found} and this version reads format {FORMAT}; nothing was changed; run \
          the version that wrote it"
@@ -109,7 +109,7 @@ pub enum IdentityError {
     Damaged {
         /// The file.
         file: PathBuf,
-        /// What is wrong.
+        /// A description of the damage.
         why: String,
     },
     /// There was a log, and it is gone: this node has lost what it promised.
@@ -118,7 +118,7 @@ pub enum IdentityError {
          `synod repair` so that the node joins anew"
     )]
     LogGone {
-        /// Where the log was.
+        /// The missing log directory.
         dir: PathBuf,
     },
     /// The directory cannot be written.
@@ -126,15 +126,15 @@ pub enum IdentityError {
     NotWritable {
         /// The directory.
         dir: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         error: io::Error,
     },
     /// Something else failed.
     #[error("{path}: {error}; nothing was changed")]
     Io {
-        /// What was being read or written.
+        /// The path being read or written.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         error: io::Error,
     },
 }
@@ -192,7 +192,7 @@ impl Lock {
         }
     }
 
-    /// Which directory this is.
+    /// The locked directory.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
@@ -218,7 +218,8 @@ impl Lock {
         Ok(identity)
     }
 
-    /// The identity that the directory has, if that is who asks.
+    /// Returns `identity` if it matches the configured cluster, node and engine, and its log is
+    /// present.
     fn accept(
         &self,
         identity: Identity,
@@ -244,7 +245,8 @@ impl Lock {
         Ok(identity)
     }
 
-    /// The identity of the locked directory, whosever it is; `None` if it has none.
+    /// Reads the identity of the locked directory without checking its owner. `None` if it has
+    /// none.
     ///
     /// # Errors
     /// [`IdentityError`]; nothing in the directory was changed.
@@ -338,8 +340,8 @@ impl Identity {
         }
     }
 
-    /// Whether the directory was repaired: what it had promised is lost, so that this node is a member
-    /// of nothing until it is admitted under its new incarnation. It must not found a group.
+    /// Whether the directory was repaired. Its promises are then lost, so the node belongs to no
+    /// group until it is added under its new incarnation. It must not found a group.
     #[must_use]
     pub fn is_repaired(&self) -> bool {
         self.is_repaired
@@ -354,17 +356,18 @@ impl Identity {
         !self.is_repaired && !self.peers.is_empty()
     }
 
-    /// The same node of the same cluster, which knows its peers and has lost everything else.
+    /// The identity after a repair: a new incarnation without a log, with the same node, cluster
+    /// and peers.
     pub(crate) fn reborn(&self, incarnation: Incarnation) -> Self {
         Self { incarnation, log_begun: false, is_repaired: true, ..self.clone() }
     }
 
-    /// The same node, of another cluster, knowing nobody.
+    /// The identity of this node in a new cluster, with no known peers.
     pub(crate) fn refounded(&self, cluster: ClusterId) -> Self {
         Self { cluster, peers: BTreeMap::new(), ..self.clone() }
     }
 
-    /// Makes it durable in `dir`.
+    /// Writes the identity durably to `dir`.
     pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
         let text = toml::to_string(&Written::of(self)).map_err(io::Error::other)?;
         directory::write_durably(&dir.join(FILE), text.as_bytes())
@@ -375,7 +378,7 @@ impl Identity {
         self.peers.get(&peer).copied()
     }
 
-    /// The same, knowing `peer` by this incarnation.
+    /// Returns a copy that records this incarnation of `peer`.
     pub(crate) fn with_peer(&self, peer: NodeId, incarnation: Incarnation) -> Self {
         let mut next = self.clone();
         next.peers.insert(peer, incarnation);
@@ -383,7 +386,7 @@ impl Identity {
     }
 }
 
-/// An engine by its name.
+/// An engine's name for error messages.
 fn called(engine: &Option<String>) -> &str {
     engine.as_deref().unwrap_or("the engine that has no name")
 }

@@ -1,5 +1,5 @@
-//! What other threads and tasks have for the core: how far the disk came, what peers said, what tasks
-//! reported. The core takes all of it at once, at the start of a turn.
+//! The core's input from other threads and tasks: disk progress, peer messages and task results.
+//! The core takes all of it at the start of a turn.
 //!
 //! Next: [`crate::core`].
 
@@ -18,7 +18,7 @@ use crate::groups::Place;
 use crate::log::AnyMessage;
 use crate::{Disk, StopReason};
 
-/// Waiting for the core.
+/// Input that waits for the core.
 pub(crate) struct Inbox {
     arrivals: Mutex<Arrivals>,
     wake: Arc<Notify>,
@@ -26,12 +26,12 @@ pub(crate) struct Inbox {
     max_bytes: usize,
 }
 
-/// All that waits. What may be overwritten by a later value is a field, the rest is in queues.
+/// The pending input. Values that a later one may overwrite are fields; the rest is queued.
 #[derive(Default)]
 pub(crate) struct Arrivals {
-    /// How far the disk has come, in records of all groups.
+    /// The durable position among the records of all groups.
     pub(crate) durable: Position,
-    /// How far state machines have come: at most one entry for each run of work they were given.
+    /// Applied indexes, at most one for each batch of work given to a state machine.
     pub(crate) applied: Vec<(Place, u64)>,
     /// Taken in first: links, finished tasks, messages of the lowest lane.
     pub(crate) control: VecDeque<Control>,
@@ -45,15 +45,15 @@ pub(crate) struct Arrivals {
     pub(crate) log_full: Option<bool>,
     /// Groups whose snapshots would make the log shorter, which is too long.
     pub(crate) crowding: Vec<GroupId>,
-    /// The node is of no use any more: it shall hand over what it leads and stop, for this reason.
+    /// A failure after which the node must transfer its leaderships and stop.
     pub(crate) leave: Option<Stop>,
     /// The node shall stop.
     pub(crate) stop: Option<Stop>,
 }
 
-/// What is taken in first.
+/// Input that the core handles first.
 pub(crate) enum Control {
-    /// A session began, with the peer in this life of its directory.
+    /// A session began with this incarnation of the peer.
     Opened {
         peer: NodeId,
         session: u64,
@@ -65,27 +65,26 @@ pub(crate) enum Control {
         session: u64,
     },
     Message(Arrived),
-    /// A peer said where nodes are.
+    /// A peer sent node addresses.
     Told,
-    /// With a claim on the blob that the output names, if it names one.
+    /// A task finished. `claim` is on the blob that the output names, if any.
     TaskDone {
         place: Place,
         id: TaskId,
         output: Output,
         claim: Option<Claim>,
     },
-    /// These found a group, unless it has members already.
+    /// Found a group with these members, unless it already has members.
     Found {
         place: Place,
         members: Membership,
     },
-    /// Somebody wants a copy of a group's state.
+    /// A request for a copy of a group's state.
     Freeze {
         place: Place,
         copier: Copier,
     },
-    /// The duties that a group has on this node propose these commands, and are to be looked after again after this
-    /// time.
+    /// Commands proposed by a group's duties, and the delay until the duties run again.
     Duties {
         place: Place,
         commands: Vec<Bytes>,
@@ -101,11 +100,11 @@ pub(crate) struct Arrived {
     /// The session of the link that it came by; `None` if it came with an attachment.
     pub(crate) session: Option<u64>,
     pub(crate) message: AnyMessage,
-    /// On its attachment, if it has one.
+    /// The claim on the message's attachment, if any.
     pub(crate) claim: Option<Claim>,
 }
 
-/// How the node shall stop.
+/// The way in which the node stops.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Stop {
     /// Finish what was begun.
@@ -138,14 +137,14 @@ impl Inbox {
         self.arrivals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Leaves something and wakes the core.
+    /// Adds input and wakes the core.
     pub(crate) fn put(&self, leave: impl FnOnce(&mut Arrivals)) {
         leave(&mut self.lock());
         self.wake.notify_one();
     }
 
-    /// Takes note of what a group has applied. The core learns of it when it wakes for another reason,
-    /// which it does soon while anything is being applied: nobody waits for this.
+    /// Records a group's applied index without waking the core. Nothing waits for it, and the core
+    /// wakes regularly while work is being applied.
     pub(crate) fn applied(&self, place: Place, index: u64) {
         self.lock().applied.push((place, index));
     }
@@ -158,8 +157,8 @@ impl Inbox {
         });
     }
 
-    /// Moves everything into `taken`; links, tasks and messages only once those taken before are worked
-    /// off, so that what waits is counted and bounded here.
+    /// Moves all input into `taken`. Control input and messages move only after the previous ones
+    /// are handled, so that a backlog stays here, where it is bounded.
     pub(crate) fn take(&self, taken: &mut Arrivals) {
         let mut arrivals = self.lock();
         taken.durable = taken.durable.max(arrivals.durable);

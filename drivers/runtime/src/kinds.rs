@@ -1,16 +1,16 @@
-//! Which group is which service on which log, as a directory says.
+//! The directory's record of each group's service and log.
 //!
 //! ```text
 //!   groups.toml    the format, and of each group that has a name its number, its service and its log; of one that is
 //!                  switched off also the snapshots that were there when it was
 //! ```
 //!
-//! Written at a start, before anything of a new group is durable. A directory without the file is that of a program
-//! that knew one kind of group, or hosts groups that have no names. Of a group that the file names, a node may be
-//! started without it: its records stay where they are, and so do its snapshots. Nothing reads the records then, so
-//! nobody knows which snapshots they need, and all are kept that no other group needs.
+//! The file is written at startup, before any data of a new group is durable. It is absent if the
+//! directory comes from a release with one kind of group, or has only unnamed groups. A node may
+//! start without a listed group, whose records and snapshots then stay. Its records are not read,
+//! so all snapshots that no other group needs are kept for it.
 //!
-//! Next: [`crate::recovery`], which asks.
+//! Next: [`crate::recovery`], which uses it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -27,7 +27,7 @@ const FORMAT: u32 = 1;
 
 pub(crate) const FILE: &str = "groups.toml";
 
-/// What a group of a directory is.
+/// The service and log of a group in a directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct GroupKind {
@@ -40,7 +40,7 @@ pub struct GroupKind {
 }
 
 impl Lock {
-    /// What the groups of the locked directory are, as far as they have names.
+    /// Lists the named groups of the locked directory.
     ///
     /// # Errors
     /// [`IdentityError`]; nothing in the directory was changed.
@@ -53,7 +53,7 @@ impl Lock {
     }
 }
 
-/// The file.
+/// The contents of `groups.toml`.
 #[derive(Debug)]
 pub(crate) struct Kinds {
     file: PathBuf,
@@ -86,7 +86,7 @@ struct Row {
 }
 
 impl Kinds {
-    /// What the directory says.
+    /// Reads the file in `dir`. A missing file lists no groups.
     pub(crate) fn read(dir: &Path) -> Result<Self, IdentityError> {
         let file = dir.join(FILE);
         let text = match std::fs::read_to_string(&file) {
@@ -110,10 +110,10 @@ impl Kinds {
         Ok(Self { file, groups, is_changed: false })
     }
 
-    /// The node is to host `group` as this service on this log.
+    /// Registers `group` as this service on this log.
     ///
     /// # Errors
-    /// If the directory says otherwise.
+    /// If that contradicts the file.
     pub(crate) fn name(&mut self, group: GroupId, service: &str, log: &str) -> Result<(), String> {
         let is_it = |row: &Row| row.service == service && row.log == log;
         if let Some(row) = self.groups.get(&group) {
@@ -135,8 +135,8 @@ impl Kinds {
         self.groups.get(&group).map(|row| &*row.service)
     }
 
-    /// The node is started with these groups, which do not need these `spare` blobs. What this changes is durable when
-    /// it returns.
+    /// Durably records which groups are hosted. A group that was just switched off keeps the
+    /// `spare` blobs, which no hosted group needs.
     pub(crate) fn settle(&mut self, hosted: &Groups, spare: &BTreeSet<u64>) -> io::Result<()> {
         for (group, row) in &mut self.groups {
             let is_on = hosted.place(*group).is_some();

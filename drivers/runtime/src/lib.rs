@@ -1,8 +1,8 @@
 //! Runs engines on real sockets, disks and clocks.
 //!
-//! [`start`] makes a [`Node`] of a directory, a replicated log and a state machine, [`start_groups`] of
-//! many logs and state machines, [`start_mixed`] of different ones; a [`Handle`] takes requests to one of them,
-//! and each ends in one [`Outcome`].
+//! [`start`] creates a [`Node`] from a directory, a replicated log and a state machine.
+//! [`start_groups`] hosts many such groups, and [`start_mixed`] groups of different types. A
+//! [`Handle`] sends requests to one group, and each request ends in one [`Outcome`].
 //!
 //! ```text
 //!   handles ──▶ doors ─┐                        ┌──▶ journal ──▶ sync thread ──▶ the log
@@ -10,23 +10,23 @@
 //!   disk    ──▶ inbox ─┘     (one task)         └──▶ pool ──▶ apply threads ──▶ replies
 //! ```
 //!
-//! * The **core** ([`host`], `group`, `core`) takes in all that has arrived, steps the engines that it
-//!   is for, and gives away their effects. It shares a current-thread runtime with the connections and
-//!   never blocks.
+//! * The **core** ([`host`], `group`, `core`) takes pending input, steps the engines, and
+//!   dispatches their effects. It shares a current-thread runtime with the connections and never
+//!   blocks.
 //! * The **sync thread** (`sync`) makes one batch of records, of all groups, durable while the core
-//!   gathers the next; what is held is released when it reports.
-//! * The **apply threads** (`apply`, `replica`) own the state machines and answer.
-//! * **Bulk bytes** (`blobs`) have connections and threads of their own.
+//!   gathers the next. Held effects are released when the batch is durable.
+//! * The **apply threads** (`apply`, `replica`) own the state machines and send replies.
+//! * **Blobs** (`blobs`) have their own connections and threads.
 //!
-//! An engine that is no replicated log runs beside others as a group of its own ([`AnySeed::engine`]), or has a node to
-//! itself, over UDP: see [`solo`].
+//! An engine that is not a replicated log runs as a group beside others ([`AnySeed::engine`]), or
+//! as a node of its own over UDP: see [`solo`].
 //!
-//! Every queue is bounded: see [`Limits`] for the bounds and for what happens beyond them. Only the
+//! Every queue is bounded: see [`Limits`] for the limits and the behaviour beyond them. Only the
 //! monotonic clock is read.
 //!
 //! # What is left out
 //!
-//! Groups are added at a start only; no TLS; datagrams of replicated logs travel by TCP.
+//! Groups can be added only at startup. Datagrams of replicated logs travel by TCP.
 
 mod acquaintances;
 mod admissions;

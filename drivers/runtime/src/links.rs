@@ -1,7 +1,7 @@
-//! The core's side of the links: sessions begin and end, and so do peers, as the members of groups come
-//! and go.
+//! The core's side of the links: opens and closes sessions, and adds and removes peers as
+//! memberships change.
 //!
-//! Next: [`crate::transport::peers`], the table that everybody else looks at.
+//! Next: [`crate::transport::peers`], the peer table that other tasks read.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,12 +19,12 @@ use crate::transport::peers::Peer;
 pub(crate) type Dial = Box<dyn FnMut(Arc<Peer>) + Send>;
 
 impl Core {
-    /// A session of the link that all groups share began: every group with this peer is told, whether or
-    /// not this life of it counts there.
+    /// Reports a new session to every group that has this peer, whether or not its incarnation
+    /// counts there.
     pub(crate) fn link_opened(&mut self, now: Instant, peer: NodeId, session: Session) {
-        // What was said before is not said in this session.
+        // Flush first, so that earlier messages are not sent in the new session.
         self.flush(now);
-        // A stranger that was let in is met here for the first time.
+        // An accepted unknown peer gets its link here.
         let Some(met) = self.shared.net.peers.get(peer) else { return };
         let link = self.shared.links.entry(peer).or_insert_with(|| Link::new(met.outbox.clone()));
         link.session = Some(session);
@@ -39,7 +39,7 @@ impl Core {
         }
     }
 
-    /// The session ended: every group with this peer is told.
+    /// Reports the end of a session to every group that has this peer.
     pub(crate) fn link_closed(&mut self, now: Instant, peer: NodeId, session: u64) {
         let Some(link) = self.shared.links.get_mut(&peer) else { return };
         if link.session.take_if(|current| current.number == session).is_none() {
@@ -53,7 +53,7 @@ impl Core {
         }
     }
 
-    /// Sees to it that there are links with all members of all groups, and with nobody else.
+    /// Keeps links to exactly the members of all groups.
     pub(crate) fn regroup(&mut self, now: Instant) {
         while let Some((_, peer)) = self.departing.pop_front_if(|(when, _)| *when <= now) {
             self.depart(peer);
@@ -84,19 +84,20 @@ impl Core {
         for peer in changes.departing {
             self.depart_later(now, peer);
         }
-        // What the engines were told may make them say something.
+        // The link events may have made the engines send messages.
         self.flush(now);
     }
 
-    /// A peer told this node of others. Who waits to be taken in by a group may have to call them: its leader
-    /// may be among them, and unable to call.
+    /// Handles node addresses from a peer. A joining group may have to dial them, since its leader
+    /// may be among them and unable to dial.
     pub(crate) fn told_of_nodes(&mut self) {
         let groups = self.groups.iter().filter(|group| group.own.is_joining());
         self.shared.regrouped.extend(groups.map(|group| group.own.place));
     }
 
-    /// While a group has no leader, strangers are let in: one of them may lead. Once all have one, those
-    /// who did not come to be known are let go, so that they hear why.
+    /// Accepts unknown peers while any group has no leader, since one of them may be the leader.
+    /// Once all groups have one, disconnects the remaining unknown peers, so that they get the
+    /// reason when they reconnect.
     fn take_bearings(&mut self, now: Instant) {
         let is_astray = self.groups.iter().any(|group| !group.own.is_led());
         self.shared.net.peers.astray(is_astray);
@@ -107,7 +108,8 @@ impl Core {
         }
     }
 
-    /// Whether no group has this life of `peer` as a member, or follows it, or might come to.
+    /// Whether no group counts this incarnation of `peer` as a member, has it as leader, or is
+    /// still joining.
     fn is_strange(&self, peer: NodeId) -> bool {
         !self.groups.iter().any(|group| {
             let own = &group.own;
@@ -123,8 +125,8 @@ impl Core {
         }
     }
 
-    /// A peer that is a member of no group, unless it has become one again, is a peer no more. Of one that
-    /// is a member in another life the session ends.
+    /// Removes a peer that is still in no group. If it is a member under another incarnation, only
+    /// closes the session.
     fn depart(&mut self, peer: NodeId) {
         if !self.is_strange(peer) {
             return;
@@ -145,7 +147,8 @@ impl Core {
         self.shared.links.remove(&peer);
     }
 
-    /// The members of a group changed: it hears of the links to the new ones that are open already.
+    /// Updates a group's peers after a membership change, and reports the open links to new
+    /// members.
     fn tell_of_links(&mut self, now: Instant, place: Place) {
         let group = &mut self.groups[place.0];
         if group.own.members.is_empty() {

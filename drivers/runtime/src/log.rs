@@ -1,10 +1,10 @@
-//! The replicated log of a group, whatever its kind.
+//! The replicated log of a group, with its type erased.
 //!
-//! Groups of one node may run different logs. What knows the type of one is behind [`Replay`] before it runs
-//! and [`GroupLog`] while it does, and its bytes are read by a [`Decoder`]; everything else in a node is the
-//! same for all. Their methods are called for a message, a batch or a turn, never for an entry.
+//! Groups of one node may run different logs. Code that depends on the log's type is behind
+//! [`Replay`] during recovery, [`GroupLog`] while running, and [`Decoder`] for its bytes. The rest
+//! of a node is shared. These methods are called per message, batch or turn, never per entry.
 //!
-//! Next: [`crate::user`], the other half of a group; [`crate::outlets`], where effects go.
+//! Next: [`crate::user`], the other half of a group; [`crate::outlets`], which performs effects.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -22,10 +22,10 @@ use crate::hosted::{HostedLog, HostedWorker};
 use crate::outlets::GroupOutlets;
 use crate::user::Taken;
 
-/// A peer's message to the log of a group: what a node must know of it, and what only the log understands.
+/// A peer's message with its type erased, and the properties that the node needs.
 pub(crate) struct AnyMessage {
     message: Box<dyn Any + Send>,
-    /// As [`Message`](synod_engine::Message) says of it, and so are the others.
+    /// This field and the next ones are copied from [`Message`](synod_engine::Message).
     pub(crate) class: Class,
     pub(crate) attachment: Option<Blob>,
     pub(crate) counts: bool,
@@ -33,13 +33,13 @@ pub(crate) struct AnyMessage {
 }
 
 impl AnyMessage {
-    /// What its group understands.
+    /// Downcasts to the group's message type.
     pub(crate) fn read<M: 'static>(self) -> M {
         *self.message.downcast().expect("a group reads its own messages")
     }
 }
 
-/// How to read what logs of one kind have written.
+/// Decodes the messages and records of one type of log.
 #[derive(Clone, Copy)]
 pub(crate) struct Decoder {
     message: fn(&[u8]) -> Result<AnyMessage, Malformed>,
@@ -47,17 +47,17 @@ pub(crate) struct Decoder {
 }
 
 impl Decoder {
-    /// That of `L`.
+    /// The decoder for log `L`.
     pub(crate) fn of<L: HostedLog>() -> Self {
         Self { message: message::<L::Message>, entries: entries::<L> }
     }
 
-    /// That of an engine that is no log.
+    /// The decoder for an engine that is not a log.
     pub(crate) fn of_engine<E: HostedWorker>() -> Self {
         Self { message: message::<E::Message>, entries: |_| Ok(None) }
     }
 
-    /// What a peer says.
+    /// Decodes a peer's message.
     pub(crate) fn message(self, bytes: &[u8]) -> Result<AnyMessage, Malformed> {
         (self.message)(bytes)
     }
@@ -86,28 +86,29 @@ fn entries<L: HostedLog>(record: &[u8]) -> Result<Option<Batch>, Malformed> {
     synod_codec::decode(record).map(|record: L::Record| record.entries().cloned())
 }
 
-/// The engine of a group that does not run yet, and takes in what its earlier lives have persisted. Most are logs.
+/// A group's engine while it replays the records of earlier runs. Most such engines are logs.
 pub(crate) trait Replay: Send {
     /// Takes in the next record.
     fn replay(&mut self, record: &[u8]) -> Result<Replayed, String>;
 
-    /// So much was committed when the last life ended.
+    /// Restores the commit index saved by the previous run.
     fn recall(&mut self, committed: synod_consensus::Index) {
         let _ = committed;
     }
 
-    /// It founds nothing when it starts.
+    /// Prevents the engine from founding a group when it starts.
     fn founds_nothing(&mut self) {}
 
-    /// How it looks, if it is a log.
+    /// The status, if the engine is a log.
     fn status(&self) -> Option<Status> {
         None
     }
 
-    /// How to read what logs of its kind write.
+    /// The decoder for this engine's messages and records.
     fn decoder(&self) -> Decoder;
 
-    /// Has it run on `node`, in a group with these `others`. The group has a name if it is one of many there.
+    /// Hosts the engine on `node`, with peers `others`. `name` is set if the node has several
+    /// groups.
     fn host(
         self: Box<Self>,
         node: NodeId,
@@ -117,16 +118,16 @@ pub(crate) trait Replay: Send {
     ) -> Box<dyn GroupLog>;
 }
 
-/// What must be known of a record that was replayed.
+/// The properties of a replayed record that recovery needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Replayed {
     /// Whether it replaces what was there before.
     pub(crate) is_checkpoint: bool,
-    /// The bulk bytes that it names.
+    /// The blob that the record names.
     pub(crate) blob: Option<Blob>,
 }
 
-/// Has an engine take in a record of an earlier life.
+/// Decodes a record of an earlier run and replays it into `engine`.
 pub(crate) fn take_in<E: Engine<Record: DeserializeOwned>>(
     engine: &mut E,
     record: &[u8],
@@ -174,22 +175,22 @@ impl<L: HostedLog> Replay for Replaying<L> {
     }
 }
 
-/// What happens to the log of a group, besides requests and timers.
+/// Input to a group's log, other than requests and timers.
 pub(crate) enum LogInput {
-    /// It begins to run.
+    /// The log starts running.
     Start,
-    /// A peer says something.
+    /// A message from a peer.
     Message { from: NodeId, message: AnyMessage },
-    /// It hears of a session that is not new: what is held for it stays.
+    /// A session that was already open. Messages held for it are kept.
     Linked(NodeId),
-    /// One of its tasks ended.
+    /// A task finished.
     TaskDone { id: TaskId, output: Output },
-    /// The state machine has come so far.
+    /// The state machine has applied up to this index.
     Applied(u64),
 }
 
-/// The engine of a group that runs: [`Host`] says what the methods do. What has a default is of logs alone, but for
-/// [`take_requests`](Self::take_requests).
+/// The engine of a running group. See [`Host`] for the methods. Methods with a default apply only
+/// to logs, except [`take_requests`](Self::take_requests).
 pub(crate) trait GroupLog: Send {
     /// Takes one input.
     fn take(&mut self, now: Instant, input: LogInput);
@@ -198,7 +199,8 @@ pub(crate) trait GroupLog: Send {
         let _ = now;
         requests.clear();
     }
-    /// Takes up to so many requests that wait for it: those to logs come by their users.
+    /// Handles up to `most` requests from the engine's own queue. Logs get theirs through their
+    /// users instead.
     fn take_requests(&mut self, now: Instant, most: usize) -> Taken {
         let _ = (now, most);
         Taken::default()
@@ -207,27 +209,27 @@ pub(crate) trait GroupLog: Send {
     fn link(&mut self, now: Instant, peer: NodeId, state: LinkState, out: &mut GroupOutlets<'_>);
     /// Fires the timers that are due.
     fn fire(&mut self, now: Instant, out: &mut GroupOutlets<'_>);
-    /// Everything up to `durable` is.
+    /// Reports that all records up to `durable` are durable.
     fn durable(&mut self, now: Instant, durable: Position, out: &mut GroupOutlets<'_>);
     /// Ends a batch.
     fn flush(&mut self, now: Instant, out: &mut GroupOutlets<'_>);
-    /// The group has these other members; returns those that it had not before.
+    /// Replaces the other members, and returns the new ones.
     fn regroup(&mut self, others: Vec<NodeId>) -> Vec<NodeId>;
     /// The other members.
     fn others(&self) -> &[NodeId];
-    /// How many records were persisted in this life.
+    /// The number of records persisted in this run.
     fn persisted(&self) -> Position;
-    /// When the next timer is due.
+    /// The deadline of the next timer.
     fn deadline(&self) -> Option<Instant>;
-    /// How it looks from outside.
+    /// The log's status.
     fn status(&self) -> Option<Status> {
         None
     }
-    /// Until when nobody else can be elected.
+    /// The end of the lease, before which no other node can be elected.
     fn lease(&self) -> Option<Instant> {
         None
     }
-    /// These found it, unless it has members already.
+    /// Founds the group with `members`, unless it already has members.
     fn found(&mut self, now: Instant, members: Arc<Membership>) {
         let _ = (now, members);
     }

@@ -1,14 +1,14 @@
-//! What a node knows to be committed, written down now and then beside its log, so that it begins with it: a
-//! node that finds no leader after a restart has what it had before.
+//! Commit indexes, saved periodically beside the log. A restarted node can then restore its state
+//! without a leader.
 //!
 //! ```text
 //!   committed    one frame of kind 1: the incarnation of the directory, and of each group its name, the index up to which everything is
 //!                committed, and the position of the last record that was persisted when that was known
 //! ```
 //!
-//! It is a hint: older than what was known last by up to [`WRITE_EVERY`], and not synced. A mark counts only if
-//! the log still reaches the position: then the node replays all that it had when it knew. One that is missing or
-//! damaged is as good as none.
+//! The file is only a hint: it is up to [`WRITE_EVERY`] old and is not synced. A mark is valid only
+//! if the log still reaches its position, so that the node replays every record it had then. A
+//! missing or damaged file is ignored.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,7 +24,7 @@ use synod_consensus::Index;
 use synod_engine::{GroupId, Incarnation};
 use tracing::debug;
 
-/// How often marks are written that have changed.
+/// Minimum interval between writes of changed marks.
 const WRITE_EVERY: Duration = Duration::from_secs(1);
 
 /// The kind of the frame.
@@ -32,7 +32,7 @@ const MARKS: u8 = 1;
 /// Longest file: a million groups.
 const MAX_BYTES: usize = 32 << 20;
 
-/// How far one group has come. The core moves it on, another thread writes it down.
+/// The commit progress of one group. The core updates it and another thread saves it.
 #[derive(Debug, Default)]
 pub(crate) struct Mark {
     committed: AtomicU64,
@@ -40,14 +40,14 @@ pub(crate) struct Mark {
 }
 
 impl Mark {
-    /// One that does not move.
+    /// Creates a mark with these values, for a group that is not running.
     pub(crate) fn new(committed: Index, position: u64) -> Self {
         Self { committed: committed.0.into(), position: position.into() }
     }
 
-    /// Everything up to `committed` is, and was when the log had come to `position`.
+    /// Records that `committed` was the commit index when the log was at `position`.
     pub(crate) fn set(&self, committed: Index, position: u64) {
-        // In this order: who reads finds a position that is no older than the index.
+        // This order ensures that a reader sees a position no older than the index.
         self.position.store(position, Ordering::Relaxed);
         self.committed.store(committed.0, Ordering::Release);
     }
@@ -76,7 +76,8 @@ impl Marks {
         Self { file: file(dir), incarnation, groups, written: (Instant::now(), Vec::new()) }
     }
 
-    /// Writes them if that was not done lately, or if there `is_no_later` time, and something has changed.
+    /// Writes the marks if they changed and the interval has passed. `is_no_later` skips the wait,
+    /// for the final write.
     pub(crate) fn write(&mut self, is_no_later: bool) {
         if !is_no_later && self.written.0.elapsed() < WRITE_EVERY {
             return;
@@ -102,8 +103,8 @@ impl Marks {
     }
 }
 
-/// What the last life wrote down: of each group the index and the position. Nothing if that cannot be read, or is
-/// of a directory that was given up.
+/// Reads the index and position of each group saved by the previous run. Empty if the file is
+/// unreadable or from another incarnation.
 pub(crate) fn read(dir: &Path, incarnation: Incarnation) -> BTreeMap<GroupId, (Index, u64)> {
     let Ok(bytes) = fs::read(file(dir)) else { return BTreeMap::new() };
     let marks = match frame::read(&mut BytesMut::from(&bytes[..]), MAX_BYTES) {

@@ -1,4 +1,4 @@
-//! What a node counts and measures, in Prometheus's terms. Hot paths count once per batch.
+//! The Prometheus metrics of a node. Hot paths count once per batch.
 
 use std::time::Duration;
 
@@ -42,13 +42,13 @@ pub(crate) struct Metrics {
     pub(crate) unanswered: Gauge,
     pub(crate) disk_free_bytes: Gauge,
     totals: Looks,
-    /// Of each group, if there are few.
+    /// Gauges per group, if there are few groups.
     groups: Vec<Looks>,
 }
 
 impl Metrics {
-    /// All metrics, registered in `registry` under `synod_`. What is told of a log is summed up over all
-    /// groups; of a few groups it is also told of each, with its name as a label.
+    /// Registers all metrics under `synod_`. Log gauges are summed over all groups. With few
+    /// groups, each also gets labelled gauges.
     pub(crate) fn new(registry: &mut Registry, groups: &Groups) -> Self {
         let mut metrics = Self {
             proposals: Counter::default(),
@@ -152,7 +152,7 @@ impl Metrics {
         self.sync_records.observe(records as f64);
     }
 
-    /// The log of the group at `place` looked one way, or nothing was known of it, and looks another now.
+    /// Updates the gauges after the status of the group at `place` changed from `before` to `now`.
     pub(crate) fn looks(&self, place: Place, before: Option<&Status>, now: &Status) {
         let own = self.groups.get(place.0);
         for gauges in own.into_iter().chain([&self.totals]) {
@@ -161,10 +161,10 @@ impl Metrics {
     }
 }
 
-/// A gauge's name, what it says, and how it is read off a log.
+/// A gauge's name, its help text, and the function that reads its value.
 type Look = (&'static str, &'static str, fn(&Status) -> u64);
 
-/// What is shown of a log.
+/// The gauges of a log.
 const LOOKS: [Look; 6] = [
     ("is_leader", "1 on the leader", |log| u64::from(log.role == Role::Leader)),
     ("epoch", "The term, ballot or epoch", |log| log.epoch.0),
@@ -174,7 +174,7 @@ const LOOKS: [Look; 6] = [
     ("snapshot_index", "Last entry in the newest snapshot", |log| log.snapshot.0),
 ];
 
-/// How the log of a group looks, or the sum over all groups.
+/// The gauges of one group's log, or their sum over all groups.
 #[derive(Default)]
 struct Looks([Gauge; LOOKS.len()]);
 
@@ -185,7 +185,8 @@ impl Looks {
         }
     }
 
-    /// One for each of `groups`. A name is described once, so all groups share a family.
+    /// Creates gauges for each group. A name can be registered only once, so all groups share a
+    /// family.
     fn of_each(groups: &Groups, registry: &mut Registry) -> Vec<Self> {
         let families = LOOKS.map(|(name, help, _)| {
             let family = Family::<[(&str, u32); 1], Gauge>::default();

@@ -1,5 +1,5 @@
-//! A node: what [`start`] makes of a configuration, an engine and an empty state machine, [`start_groups`]
-//! of many, and [`start_mixed`] of different ones.
+//! A running node, and the functions that start one: [`start`] for one group, [`start_groups`] for
+//! many, and [`start_mixed`] for groups of different types.
 //!
 //! Next: [`crate::plant`], which builds and starts its parts.
 
@@ -31,7 +31,7 @@ use crate::{
 /// A running node whose groups are of one kind. Dropped without [`shutdown`](Self::shutdown) it stops as if it
 /// were killed.
 pub struct Node<S: StateMachine, R> {
-    /// What the node counts and measures; take it (`std::mem::take`) or add to it, and serve it.
+    /// The node's metrics. Take the registry (`std::mem::take`) or add to it, and serve it.
     pub metrics: Registry,
     handles: BTreeMap<GroupId, Handle<S, R>>,
     node: AnyNode,
@@ -40,7 +40,7 @@ pub struct Node<S: StateMachine, R> {
 /// A running node whose groups may be of different kinds. Dropped without [`shutdown`](Self::shutdown) it stops
 /// as if it were killed.
 pub struct AnyNode {
-    /// What the node counts and measures; take it (`std::mem::take`) or add to it, and serve it.
+    /// The node's metrics. Take the registry (`std::mem::take`) or add to it, and serve it.
     pub metrics: Registry,
     /// [`Handle`]s.
     pub(crate) handles: BTreeMap<GroupId, Box<dyn Any + Send + Sync>>,
@@ -53,18 +53,18 @@ pub struct AnyNode {
     pub(crate) thread: Option<JoinHandle<()>>,
 }
 
-/// Why a node stopped.
+/// The reason why a node stopped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StopReason {
-    /// It was asked to.
+    /// A shutdown was requested.
     Shutdown,
-    /// What it had written is not there any more: a snapshot cannot be read. Nothing was changed.
+    /// Stored data is lost, for example a snapshot is unreadable. Nothing was changed.
     Damaged(String),
-    /// It could not go on: a failed sync, a bug. Nothing that was acknowledged is lost.
+    /// The node could not continue, after a failed sync or a bug. No acknowledged write is lost.
     Fatal(String),
 }
 
-/// Why a node could not start.
+/// The reason why a node could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The directory cannot be used.
@@ -81,7 +81,7 @@ pub enum StartError {
         newest = PeerVersion::NEWEST
     )]
     Version(PeerVersion),
-    /// The groups cannot be told apart: one is named twice, or there is none; nothing was changed.
+    /// A group id is repeated, or there are no groups; nothing was changed.
     #[error("a node hosts one group at least, and each once; nothing was changed")]
     Groups,
     /// The address for peers cannot be used; nothing was changed.
@@ -91,7 +91,7 @@ pub enum StartError {
     Listen {
         /// The address.
         address: SocketAddr,
-        /// What the system said.
+        /// The underlying error.
         error: io::Error,
     },
     /// The log cannot be opened.
@@ -100,9 +100,9 @@ pub enum StartError {
     /// The log holds records that this engine cannot take in: damage, or another version's.
     #[error("the log in {dir} cannot be replayed: {why}; nothing was changed")]
     Replay {
-        /// Where the log is.
+        /// The log directory.
         dir: PathBuf,
-        /// What is wrong.
+        /// A description of the problem.
         why: String,
     },
     /// A snapshot that the log needs is not what was written. Nothing was changed.
@@ -113,17 +113,17 @@ pub enum StartError {
     Damaged {
         /// The directory of snapshots.
         dir: PathBuf,
-        /// What the log says of it.
+        /// The snapshot as the log describes it.
         blob: Blob,
-        /// What is wrong.
+        /// A description of the damage.
         why: String,
     },
     /// Something else failed.
     #[error("{path}: {error}")]
     Io {
-        /// What was being read or written.
+        /// The path being read or written.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         error: io::Error,
     },
 }
@@ -171,8 +171,7 @@ where
     start_at(config, Endpoints::default(), groups)
 }
 
-/// Starts a node that hosts many groups, as [`start_groups`] does, and is found and finds others by these
-/// `endpoints`.
+/// Like [`start_groups`], with the addresses and name resolution in `endpoints`.
 ///
 /// # Errors
 /// [`StartError`]; nothing that was acknowledged is lost.
@@ -287,7 +286,7 @@ fn begin(
     let life = identity.incarnation;
     let recovered = Recovery::of(config, &groups, &mut logs, life, &mut kinds)?;
     if identity.log_begun {
-        // Others may have founded by now what is new here.
+        // Other nodes may already have founded a group that is new here.
         let new = seeds.iter_mut().zip(&recovered.groups).filter(|(_, group)| group.position == 0);
         new.filter(|(seed, _)| seed.follows.is_some())
             .for_each(|(seed, _)| seed.log.founds_nothing());
@@ -298,7 +297,8 @@ fn begin(
 }
 
 impl StartError {
-    /// The node in `dir` cannot have this address. If it runs already, that is what is wrong.
+    /// The error for an unavailable address. Reports the lock instead if the node in `dir` is
+    /// already running.
     pub(crate) fn listen(dir: &Path, address: SocketAddr, error: io::Error) -> Self {
         match Lock::take_existing(dir) {
             Err(locked @ IdentityError::Locked { .. }) => locked.into(),
@@ -308,30 +308,30 @@ impl StartError {
 }
 
 impl<S: StateMachine, R> Node<S, R> {
-    /// Takes requests to the first of its groups: the only one, if it was started with [`start`].
+    /// The handle of the first group, which is the only one after [`start`].
     #[must_use]
     pub fn handle(&self) -> Handle<S, R> {
         self.handles.values().next().cloned().expect("a node hosts one group at least")
     }
 
-    /// Takes requests to `group`; `None` if this node does not host it.
+    /// The handle of `group`; `None` if this node does not host it.
     #[must_use]
     pub fn group(&self, group: GroupId) -> Option<Handle<S, R>> {
         self.handles.get(&group).cloned()
     }
 
-    /// The groups that it hosts, with what takes requests to each.
+    /// The hosted groups and their handles.
     pub fn groups(&self) -> impl ExactSizeIterator<Item = (GroupId, &Handle<S, R>)> {
         self.handles.iter().map(|(group, handle)| (*group, handle))
     }
 
-    /// Whose directory it runs on.
+    /// The identity of the node's directory.
     #[must_use]
     pub fn identity(&self) -> &Identity {
         self.node.identity()
     }
 
-    /// Where peers connect to.
+    /// The listen address for peers.
     #[must_use]
     pub fn peer_address(&self) -> SocketAddr {
         self.node.peer_address()
@@ -343,7 +343,7 @@ impl<S: StateMachine, R> Node<S, R> {
         self.node.runtime()
     }
 
-    /// Waits until the node stops, whyever.
+    /// Waits until the node stops, for any reason.
     pub async fn stopped(&self) -> StopReason {
         self.node.stopped().await
     }
@@ -356,8 +356,8 @@ impl<S: StateMachine, R> Node<S, R> {
 }
 
 impl AnyNode {
-    /// Takes requests to `group`; `None` if this node does not host it, or not with this state machine and these
-    /// answers.
+    /// The handle of `group`. `None` if this node does not host it with these state machine and
+    /// reply types.
     #[must_use]
     pub fn group<S: StateMachine + 'static, R: 'static>(
         &self,
@@ -366,17 +366,18 @@ impl AnyNode {
         self.handles.get(&group)?.downcast_ref().cloned()
     }
 
-    /// Takes requests to the engine of `group`, which is no log; `None` if this node does not host it, or not as this one.
+    /// The handle of a group that is not a log. `None` if this node does not host it with engine
+    /// `E`.
     #[must_use]
     pub fn engine<E: HostedWorker>(&self, group: GroupId) -> Option<EngineHandle<E>> {
         self.handles.get(&group)?.downcast_ref().cloned()
     }
 
-    /// These found `group`, this node among them, which came to a directory that others were in before and so founds
-    /// [nothing](AnySeed::follows) by itself. All founders must be told the same: who says it sees to that. Where the group
-    /// has members, nothing changes.
+    /// Founds `group` with `members`, which include this node. Needed for a group added to an
+    /// existing directory, which [does not found itself](AnySeed::follows). The caller must give
+    /// all founding members the same list. Has no effect if the group has members.
     pub fn found(&self, group: GroupId, members: Membership) {
-        // Groups have their places in the order of their names.
+        // Group indexes follow the order of group ids.
         if let Some(place) = self.groups().position(|hosted| hosted == group).map(Place) {
             let found = Control::Found { place, members };
             self.inbox.put(|arrivals| arrivals.control.push_back(found));
@@ -395,13 +396,13 @@ impl AnyNode {
         self.handles.keys().copied()
     }
 
-    /// Whose directory it runs on.
+    /// The identity of the node's directory.
     #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// Where peers connect to.
+    /// The listen address for peers.
     #[must_use]
     pub fn peer_address(&self) -> SocketAddr {
         self.peer_address
@@ -414,7 +415,7 @@ impl AnyNode {
         &self.runtime
     }
 
-    /// Waits until the node stops, whyever.
+    /// Waits until the node stops, for any reason.
     pub async fn stopped(&self) -> StopReason {
         let mut stopped = self.stopped.clone();
         match stopped.wait_for(Option::is_some).await {
@@ -435,7 +436,7 @@ impl Drop for AnyNode {
     fn drop(&mut self) {
         self.inbox.stop(Stop::Abruptly);
         if let Some(thread) = self.thread.take() {
-            // What a panic there said has been printed; the node is gone either way.
+            // A panic in that thread was already printed, and the node has stopped either way.
             drop(thread.join());
         }
     }

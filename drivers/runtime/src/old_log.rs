@@ -1,8 +1,8 @@
-//! The thread that reads old log for followers that are late: never the core's, and never the one that
-//! syncs.
+//! The thread that reads old log records for lagging followers, separate from the core and the sync
+//! thread.
 //!
-//! What waits is bounded by the engines: each has one read under way per follower. What was read is
-//! handed to the core and dropped once it is sent.
+//! The engines bound the queue: each has one read in flight per follower. The result goes to the
+//! core and is dropped once it is sent.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -39,7 +39,7 @@ pub(crate) struct Wanted {
     pub(crate) last: u64,
 }
 
-/// What there is of a group to read.
+/// The information needed to read one group's records.
 pub(crate) struct Counted {
     pub(crate) group: GroupId,
     /// The position in the log of the record before the first that its engine counts.
@@ -48,18 +48,18 @@ pub(crate) struct Counted {
 }
 
 impl OldLog {
-    /// A group wants to read.
+    /// Queues a read.
     pub(crate) fn ask(&self, wanted: Wanted) {
         self.row().waiting.push_back(wanted);
         self.changed.notify_one();
     }
 
-    /// A group wants that no more.
+    /// Cancels a queued read.
     pub(crate) fn abort(&self, place: Place, id: TaskId) {
         self.row().waiting.retain(|wanted| (wanted.place, wanted.id) != (place, id));
     }
 
-    /// The thread ends; what waits is not read.
+    /// Stops the thread. Queued reads are dropped.
     pub(crate) fn close(&self) {
         self.row().closed = true;
         self.changed.notify_one();
@@ -83,7 +83,7 @@ impl OldLog {
     }
 }
 
-/// The thread; `groups` are place by place. A panic stops the node.
+/// The thread's main loop. `groups` is in index order. A panic stops the node.
 pub(crate) fn run(wishes: &OldLog, reader: &mut Reader, groups: &[Counted], inbox: &Inbox) {
     let serve = AssertUnwindSafe(|| {
         while let Some(wanted) = wishes.next() {

@@ -1,7 +1,8 @@
-//! Where a group's effects go: records to the journal, messages to outboxes, events to whoever uses the log.
+//! Routes a group's effects: records to the journal, messages to outboxes, and events to the log's
+//! user.
 //!
-//! Everything is gathered during a turn, of all groups together, and given away at its end by the core. What
-//! knows the type of a log is at the end of this page, and does no more than its type needs.
+//! Effects of all groups are gathered during a turn, and the core dispatches them at its end. The
+//! code that is generic over the log is kept minimal, at the end of this file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -37,16 +38,16 @@ use crate::transport::outbox::{Outbox, Sent};
 use crate::transport::session::is_control;
 use crate::user::GroupUser;
 
-/// What all groups of a node share.
+/// State shared by all groups of a node.
 pub(crate) struct Shared {
     pub(crate) journal: Journal,
-    /// Records of all groups persisted in this life.
+    /// Number of records of all groups persisted in this run.
     pub(crate) persisted: Position,
     pub(crate) net: Arc<Net>,
     pub(crate) links: BTreeMap<NodeId, Link>,
     /// Groups whose members changed in this turn.
     pub(crate) regrouped: Vec<Place>,
-    /// Whether another leads a group, or nobody, than when the turn began.
+    /// Whether any group's leader changed in this turn.
     pub(crate) is_leader_news: bool,
     pub(crate) pool: Arc<Pool>,
     pub(crate) snapshots: Snapshots,
@@ -58,12 +59,12 @@ pub(crate) struct Shared {
 /// The core's end of the link to a peer.
 pub(crate) struct Link {
     pub(crate) outbox: Arc<Outbox>,
-    /// The session that the engines know to be open. What they send is sent in it or not at all: the
-    /// connection may be ahead of what they have been told.
+    /// The session that the engines know to be open. Their messages are sent in it or dropped,
+    /// since the connection may already have a newer one.
     pub(crate) session: Option<Session>,
-    /// Whether somebody sees to it that there is a session.
+    /// Whether a dial task was started for this peer.
     pub(crate) is_dialled: bool,
-    /// How many messages were queued in this turn.
+    /// Number of messages queued in this turn.
     queued: u64,
 }
 
@@ -71,7 +72,7 @@ pub(crate) struct Link {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Session {
     pub(crate) number: u64,
-    /// The life of the peer's directory.
+    /// The peer's incarnation.
     pub(crate) life: Incarnation,
 }
 
@@ -95,31 +96,32 @@ impl Link {
     }
 }
 
-/// What the core knows of a group, besides its log and who uses it.
+/// The core's state for a group, apart from its log and user.
 pub(crate) struct Own {
     pub(crate) group: GroupId,
     pub(crate) place: Place,
     pub(crate) blobs: Ledger,
-    /// What it shows, if it is a log.
+    /// The published state, if the group is a log.
     pub(crate) face: Option<Arc<Face>>,
-    /// Who belongs to it.
+    /// The group's membership.
     pub(crate) members: Arc<Membership>,
-    /// The lives of peers that the members name.
+    /// The peer incarnations that the membership names.
     pub(crate) lives: Lives,
-    /// Peers that are connected in a life that does not count: they are heard, but in no quorum.
+    /// Peers connected with an incarnation that does not count. Their messages are received but
+    /// count in no quorum.
     pub(crate) strange: BTreeSet<NodeId>,
-    /// Who leads it, as far as this node knows.
+    /// The leader, as far as this node knows.
     pub(crate) leader: Option<NodeId>,
-    /// Everything up to here is committed.
+    /// The commit index.
     pub(crate) committed: Index,
-    /// Whether this node may have shown more in its last life than it has applied in this one. Until a leader says
-    /// what is committed, nobody is answered from what is there.
+    /// Whether the previous run may have exposed more than this run has applied. If so, local reads
+    /// wait until a leader confirms the commit index.
     pub(crate) is_behind: bool,
     /// Whether its status is to be published at once.
     pub(crate) is_urgent: bool,
     /// Whether its members are those of another group.
     pub(crate) follows: bool,
-    /// What it says to groups that follow it.
+    /// Freshness of this membership, for the groups that follow it.
     pub(crate) bearings: Bearings,
 }
 
@@ -130,10 +132,10 @@ pub(crate) struct GroupOutlets<'a> {
     pub(crate) user: &'a mut dyn GroupUser,
 }
 
-/// What must be known of a record that is persisted.
+/// The properties of a record that is being persisted.
 struct Persisted {
     position: Position,
-    /// How many records before it a checkpoint keeps.
+    /// For a checkpoint, the number of earlier records that it keeps.
     checkpoint: Option<u64>,
     blob: Option<Blob>,
 }
@@ -144,7 +146,7 @@ impl Shared {
         self.links.values().all(|link| link.outbox.is_empty())
     }
 
-    /// Gives away what was gathered in a turn for peers and the disk.
+    /// Passes a turn's messages to the connections and its records to the sync thread.
     pub(crate) fn hand_over(&mut self) {
         for link in self.links.values_mut() {
             let queued = std::mem::take(&mut link.queued);
@@ -156,7 +158,7 @@ impl Shared {
         self.journal.hand_over();
     }
 
-    /// The disk is low, or no longer.
+    /// Records whether disk space is low.
     pub(crate) fn disk_low(&self, low: bool) {
         self.net.disk_low.store(low, Ordering::Relaxed);
     }
@@ -168,22 +170,24 @@ impl Shared {
 }
 
 impl Own {
-    /// Whether it has no members yet, and waits to be taken in.
+    /// Whether the group has no members yet and waits to be added.
     pub(crate) fn is_joining(&self) -> bool {
         self.members.is_empty() && !self.follows
     }
 
-    /// Whether it has somebody who leads it, or needs none.
+    /// Whether the group has a leader or needs none.
     pub(crate) fn is_led(&self) -> bool {
         self.leader.is_some() || self.face.is_none() || self.waits_for_cluster()
     }
 
-    /// Whether it has no members yet, since the group that it follows has not: that one knows whom to look for.
+    /// Whether the group has no members yet and leaves the search for peers to the group that it
+    /// follows.
     pub(crate) fn waits_for_cluster(&self) -> bool {
         self.members.is_empty() && self.follows
     }
 
-    /// Whether this life of `peer` counts, whose life `first` was met first. If not, it is strange.
+    /// Returns whether incarnation `life` of `peer` counts, and updates `strange`. `first` is the
+    /// first incarnation seen.
     pub(crate) fn judge(
         &mut self,
         peer: NodeId,
@@ -201,9 +205,9 @@ impl Own {
 }
 
 impl GroupOutlets<'_> {
-    /// The group knows these members from here on. A session with a peer that counts no more, or does
-    /// now, ends: whoever comes again is judged anew. Not that with a leader that counts no more: on the way
-    /// through an old log, members may name a life of it that is over.
+    /// Adopts a new membership. Closes the session of each peer that starts or stops counting, so
+    /// that it is checked again on reconnecting. A leader that stops counting keeps its session:
+    /// during catch-up, an old membership may name an earlier incarnation of it.
     fn members(&mut self, members: &Arc<Membership>) {
         let Self { shared, own, .. } = self;
         own.members = members.clone();
@@ -228,7 +232,7 @@ impl GroupOutlets<'_> {
         }
     }
 
-    /// What to do about a message that could not be queued.
+    /// Handles a message that could not be queued.
     fn not_queued(&mut self, to: NodeId, class: Class, message: &dyn Display, sent: Sent) {
         match (sent, class) {
             (Sent::Queued | Sent::NoSession, _) => {}
@@ -314,7 +318,7 @@ impl GroupOutlets<'_> {
         }
     }
 
-    /// The log tells something.
+    /// Handles an event from the log.
     fn tell(&mut self, event: Event) {
         let Self { shared, own, user } = self;
         let mut claim = None;
@@ -323,7 +327,7 @@ impl GroupOutlets<'_> {
                 shared.metrics.committed.inc_by(batch.len() as u64);
                 shared.metrics.batch_entries.observe(batch.len() as f64);
                 own.committed = batch.last();
-                // Whoever is told that the members changed may look at once.
+                // A caller may read the status right after a membership change is answered.
                 own.is_urgent |= batch.members().is_some();
             }
             Event::Install(snapshot) => {
@@ -381,7 +385,7 @@ impl<L: HostedLog> Outlets<L> for GroupOutlets<'_> {
         self.start_task(id, task);
     }
 
-    /// A snapshot that nobody wants any more does no harm: it goes with the next checkpoint.
+    /// Cancels a log read. An unwanted snapshot is harmless and is removed at the next checkpoint.
     fn abort(&mut self, id: TaskId) {
         self.shared.old_log.abort(self.own.place, id);
     }
@@ -410,7 +414,7 @@ mod tests {
         );
         link.session = session(1);
         assert_eq!(link.push(true, GroupId(1), 10, hello), Sent::Queued);
-        // The connection breaks and there is a new one, before the engine hears of either.
+        // The connection is replaced before the engine is notified.
         assert_eq!(outbox.open(2, PeerVersion::NEWEST), Some(1));
         assert_eq!(link.push(true, GroupId(1), 10, hello), Sent::NoSession);
         assert!(outbox.is_empty());

@@ -1,10 +1,10 @@
-//! Builds the parts of a node out of what its directory holds, and starts them: the core with its
-//! connections, the sync thread, the threads that apply, and the watch over the disk.
+//! Builds a node's parts from its recovered directory and starts them: the core with its
+//! connections, the sync thread, the apply threads and the disk monitor.
 //!
-//! The core's thread is the last to go: it ends the others, unlocks the directory, and says why the
-//! node stopped.
+//! The core's thread exits last. It stops the others, unlocks the directory, and publishes the stop
+//! reason.
 //!
-//! Next: [`crate::workers`], the other threads; [`crate::service`], what becomes of a state machine.
+//! Next: [`crate::workers`], the other threads; [`crate::service`], which sets up a state machine.
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -92,7 +92,7 @@ impl Plant {
         let numbers = config.peers.iter().map(|(node, address)| (*node, address.to_string()));
         for (node, place) in peers.into_iter().chain(numbers) {
             let places = hints.entry(node).or_default();
-            // It may be known by name and number alike.
+            // A peer may be listed both by name and by address.
             if !places.contains(&place) {
                 places.push(place);
             }
@@ -137,7 +137,7 @@ impl Plant {
         Ok(Self { registry, metrics, runtime, listeners, recovery, net, inbox, wake, random })
     }
 
-    /// Starts the threads. The `seeds` are place by place.
+    /// Starts the threads. `seeds` is in index order.
     pub(crate) fn start(
         mut self,
         config: &NodeConfig,
@@ -169,7 +169,7 @@ impl Plant {
             });
             net.stop();
             core_runtime.shutdown_background();
-            // Nobody touches the directory once it is unlocked.
+            // Stop all writers before the directory is unlocked.
             net.transfers.end();
             net.acquaintances.close();
             workers.end(stop != Stop::Gracefully);
@@ -193,7 +193,7 @@ impl Plant {
         })
     }
 
-    /// What all state machines get.
+    /// Builds the resources that all state machines share.
     fn surroundings(&self, limits: &Limits) -> Surroundings {
         let count = self.net.groups.len();
         Surroundings {
@@ -247,7 +247,8 @@ impl Plant {
         grown
     }
 
-    /// What the core knows of the group at `place`, and the position of its last record.
+    /// Builds the core's state for the group at `place`. Also returns the position of its last
+    /// record.
     fn own(
         &self,
         place: Place,
@@ -301,7 +302,7 @@ impl Plant {
             journal,
             persisted: Position::default(),
             links: BTreeMap::new(),
-            // All of them, as far as the core is concerned.
+            // All memberships are new to the core.
             regrouped: (0..count).map(Place).collect(),
             is_leader_news: false,
             net: self.net,
@@ -370,13 +371,13 @@ impl Plant {
     }
 }
 
-/// What became of the seeds, place by place.
+/// The groups built from the seeds, in index order.
 #[derive(Default)]
 struct Grown {
     groups: Vec<Group>,
     lanes: Vec<Arc<dyn Lane>>,
     handles: Vec<Box<dyn Any + Send + Sync>>,
     counted: Vec<Counted>,
-    /// Those that follow others, with these.
+    /// Pairs of a following group and the group that it follows.
     followers: Vec<(Place, Place)>,
 }

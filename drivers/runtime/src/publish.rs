@@ -1,4 +1,4 @@
-//! What the core tells of the groups, and of how much there is to do.
+//! Publishes the status of groups and the core's queue lengths.
 
 use synod_consensus::Index;
 use synod_engine::Instant;
@@ -8,12 +8,12 @@ use crate::groups::Place;
 use crate::{NodeStatus, PeerStatus};
 
 impl Core {
-    /// Publishes the status of a group, unless that was done a moment ago: then a moment later. Who
-    /// leads is told at once.
+    /// Publishes a group's status, or defers that if it was published recently. Urgent changes,
+    /// such as a new leader, are published at once.
     pub(crate) fn publish(&mut self, now: Instant, place: Place) {
         let group = &mut self.groups[place.0];
         let (Some(face), Some(published)) = (&group.own.face, &group.status) else { return };
-        // Whoever has the answer to the first write may look at once.
+        // A caller may read the status right after the first write is answered.
         let is_first = published.log.commit == Index::ZERO && group.own.committed > Index::ZERO;
         let is_urgent = std::mem::take(&mut group.own.is_urgent) || is_first;
         let since = group.published.map(|published| now.since(published));
@@ -40,7 +40,7 @@ impl Core {
         group.published = Some(now);
     }
 
-    /// Publishes what has waited for it, and how much there is to do.
+    /// Runs the deferred publications that are due, and updates the queue gauges.
     pub(crate) fn publish_late(&mut self, now: Instant) {
         while let Some((_, place)) = self.unpublished.pop_front_if(|(when, _)| *when <= now) {
             self.groups[place.0].is_unpublished = false;

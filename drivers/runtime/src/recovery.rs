@@ -1,7 +1,7 @@
-//! What a node's directory holds, as a start finds it: what the logs of its groups take in, the log on disk to go
-//! on with, and the blobs that its records name.
+//! Recovery at startup: replays each group's records, and opens the log and the blobs that its
+//! records name.
 //!
-//! Next: [`crate::plant`], which makes a node of it.
+//! Next: [`crate::plant`], which builds a node from the result.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,31 +20,31 @@ use crate::kinds::Kinds;
 use crate::log::{Replay, Replayed};
 use crate::{Limits, NodeConfig, StartError, marks};
 
-/// All groups as they were when the last life ended, and the log to go on with.
+/// All groups as the previous run left them, and the open log.
 pub(crate) struct Recovery {
-    /// Place by place.
+    /// The groups, in index order.
     pub(crate) groups: Vec<Recovered>,
     pub(crate) log: Log,
     pub(crate) store: Store,
-    /// What is written down of groups that are switched off.
+    /// The saved commit marks of groups that are switched off.
     pub(crate) marks: BTreeMap<GroupId, (Index, u64)>,
 }
 
-/// A group as it was when its last life ended.
+/// A group as the previous run left it.
 #[derive(Default)]
 pub(crate) struct Recovered {
     pub(crate) ledger: Ledger,
     needed: BTreeMap<u64, Blob>,
     /// The position of its last record.
     pub(crate) position: u64,
-    /// Whether it may have known more to be committed than its engine begins with.
+    /// Whether the previous run may have had a higher commit index than the engine starts with.
     pub(crate) is_behind: bool,
     /// The position of the record before the first that the engine counts.
     before: Option<u64>,
 }
 
 impl Recovery {
-    /// Replays the log in the directory, whose life this is, into new `logs`, one for each of `groups`.
+    /// Replays the directory's log into the new `logs`, one for each of `groups`.
     pub(crate) fn of(
         config: &NodeConfig,
         groups: &Groups,
@@ -68,7 +68,7 @@ impl Recovery {
         let replay = |why: String| StartError::Replay { dir: dir.clone(), why };
         let mut hosted: Vec<_> = logs.iter().map(|_| Recovered::default()).collect();
         let records = recovered.entries.len();
-        // One after the other, so that they are not in memory twice.
+        // Consume the records one by one, so that they are not in memory twice.
         for entry in recovered.entries {
             let Some(Place(place)) = groups.place(entry.group) else {
                 let group = entry.group;
@@ -115,7 +115,7 @@ impl Recovered {
         self.before.unwrap_or(0)
     }
 
-    /// The last life wrote down that so much was committed when its log had come to that position.
+    /// Gives the log its saved commit index, if the log still reaches the position of the mark.
     fn recall(&mut self, log: &mut dyn Replay, mark: Option<(Index, u64)>) {
         let Some(Status { last, commit, .. }) = log.status() else { return };
         match mark.filter(|(_, position)| *position <= self.position) {
@@ -135,8 +135,8 @@ impl Recovered {
     }
 }
 
-/// What a record names is there, as long as it was. Whether it is what was written shows when it is
-/// read.
+/// Checks that a blob named by a record exists and has its size. The checksum is verified when it
+/// is read.
 fn check(dir: &Path, ledger: &Ledger, blob: Blob) -> Result<(), StartError> {
     let damaged = |why: String| StartError::Damaged { dir: dir.to_owned(), blob, why };
     let claim = ledger.claim(blob.id).ok_or_else(|| damaged("it is missing".into()))?;

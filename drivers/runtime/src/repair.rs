@@ -1,9 +1,9 @@
-//! Brings back a node whose log or snapshots are damaged: as a newcomer, since it may have forgotten
-//! what it promised.
+//! Repairs a node whose log or snapshots are damaged. The node returns as a newcomer, since it may
+//! have lost its promises.
 //!
-//! [`examine`] judges a directory as a start would, and changes nothing. [`give_up`] moves what is there
-//! aside, deletes nothing, and gives the directory a new incarnation. The peers refuse that incarnation,
-//! and so count the node in no quorum, until a change of members names it: see
+//! [`examine`] checks a directory as a start would, and changes nothing. [`give_up`] moves the data
+//! aside without deleting it, and gives the directory a new incarnation. Peers refuse that
+//! incarnation, and count it in no quorum, until a membership change names it: see
 //! [`Contact`](synod_consensus::Contact).
 
 use std::collections::BTreeMap;
@@ -21,12 +21,12 @@ use crate::log::{Replay, Replayed, Replaying};
 use crate::solo::mail::Mail;
 use crate::{Identity, IdentityError, Lock, beside, directory, kinds, marks};
 
-/// What a directory is like.
+/// The result of examining a directory.
 #[derive(Debug)]
 pub struct Checkup {
-    /// Whose it is.
+    /// The directory's identity.
     pub identity: Identity,
-    /// How many live records its log has; 0 if it cannot be read.
+    /// The number of live records in the log; 0 if it cannot be read.
     pub records: usize,
     /// A torn end of the log, which the next start would cut: no damage.
     pub torn: Option<Cut>,
@@ -34,14 +34,14 @@ pub struct Checkup {
     pub damage: Vec<Damage>,
 }
 
-/// Something that is not what was written.
+/// A damaged file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Damage {
-    /// Which file, or directory.
+    /// The file or directory.
     pub file: PathBuf,
-    /// Where in the file, if that is known, in bytes.
+    /// The byte offset in the file, if known.
     pub offset: Option<u64>,
-    /// What is wrong.
+    /// A description of the damage.
     pub why: String,
 }
 
@@ -49,13 +49,13 @@ pub struct Damage {
 pub struct AnyLog(Box<dyn Replay>);
 
 impl AnyLog {
-    /// One of kind `L`.
+    /// Creates a log of type `L`.
     #[must_use]
     pub fn new<L: HostedLog>(config: L::Config) -> Self {
         Self(Box::new(Replaying(L::new(config))))
     }
 
-    /// That of an engine that is no log.
+    /// Wraps an engine that is not a log.
     #[must_use]
     pub fn engine<E: HostedWorker>(config: E::Config) -> Self {
         let mail = Arc::new(Mail::<E>::new(0));
@@ -63,39 +63,39 @@ impl AnyLog {
     }
 }
 
-/// What became of a directory that was given up.
+/// The result of `give_up`.
 #[derive(Debug)]
 pub struct Renewed {
-    /// Who the node is now.
+    /// The node's new identity.
     pub identity: Identity,
-    /// Where its old log and snapshots are; `None` if there was nothing left of them.
+    /// The directory with the old log and snapshots; `None` if there were none.
     pub aside: Option<PathBuf>,
 }
 
-/// Why a directory cannot be examined or repaired.
+/// The reason why a directory cannot be examined or repaired.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
-    /// Who it belongs to is not known, or another process uses it. Nothing was changed.
+    /// The directory's identity is unreadable, or another process uses it. Nothing was changed.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// The log cannot be read, which need not be damage. Nothing was changed.
     #[error(transparent)]
     Log(#[from] OpenError),
-    /// Something else failed. What was moved aside by then stays there; try again.
+    /// Another I/O error. Files already moved aside stay there; try again.
     #[error("{path}: {error}; nothing was deleted")]
     Io {
-        /// What was being read, moved or written.
+        /// The path being read, moved or written.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         error: io::Error,
     },
 }
 
-/// Judges the locked directory: its log, what the engines make of the records, and every snapshot that
-/// they name, byte by byte. `engine` configures the engine of each group.
+/// Checks the locked directory: reads its log, replays the records, and verifies the checksum of
+/// every snapshot that they name. `engine` configures the engine of each group.
 ///
 /// # Errors
-/// [`RepairError`]; damage is none. Nothing was changed.
+/// [`RepairError`]. Damage is reported in the result instead. Nothing was changed.
 pub fn examine<L: HostedLog>(
     lock: &Lock,
     engine: impl Fn(&Identity, GroupId) -> L::Config,
@@ -103,10 +103,10 @@ pub fn examine<L: HostedLog>(
     examine_mixed(lock, &|identity, group| AnyLog::new::<L>(engine(identity, group)))
 }
 
-/// Judges the locked directory as [`examine`] does, where `log` says what each group runs.
+/// Like [`examine`], where `log_of` gives the log of each group.
 ///
 /// # Errors
-/// [`RepairError`]; damage is none. Nothing was changed.
+/// [`RepairError`]. Damage is reported in the result instead. Nothing was changed.
 pub fn examine_mixed(
     lock: &Lock,
     log_of: &dyn Fn(&Identity, GroupId) -> AnyLog,
@@ -183,7 +183,7 @@ fn replay(
     Ok(groups.into_values().flat_map(|(_, needed)| needed).collect())
 }
 
-/// Whether the file is the blob.
+/// Verifies the file's size and checksum.
 fn check(path: &Path, blob: Blob) -> Result<(), String> {
     let mut file = File::open(path).map_err(|error| error.to_string())?;
     let (mut hash, mut size, mut piece) = (Hash::default(), 0, vec![0; 1 << 20]);
@@ -205,11 +205,11 @@ fn check(path: &Path, blob: Blob) -> Result<(), String> {
     Ok(())
 }
 
-/// Moves the log and the snapshots of the locked directory, and what its groups are, to `damaged-N` beside them, and makes the
-/// node a newcomer: the same node of the same cluster, or of `cluster` if one is named, under a new
-/// incarnation, member of nothing.
+/// Moves the locked directory's log, snapshots and list of groups into its subdirectory
+/// `damaged-N`. The node keeps its id, gets a newcomer's incarnation, and belongs to no group. Its
+/// cluster stays unless `cluster` is given.
 ///
-/// If it fails half-way, the node does not start, since its log is gone; do it again.
+/// After a failure half-way the node does not start, since its log is gone. Run the repair again.
 ///
 /// # Errors
 /// [`RepairError`]; nothing was deleted.

@@ -1,8 +1,8 @@
-//! The state machine of one group, fed from one ordered queue of commits, installs, reads and
-//! snapshots, so that deciding never waits for applying.
+//! The state machine of one group. It is fed by an ordered queue of commits, installs, reads and
+//! snapshots, so that consensus never waits for applying.
 //!
-//! Next: [`crate::work`], where the queue is; [`crate::apply`], whose threads do this work;
-//! [`crate::blobs::file`], where snapshots are written.
+//! Next: [`crate::work`], the queue; [`crate::apply`], the threads that run it;
+//! [`crate::blobs::file`], which writes snapshots.
 
 use std::collections::VecDeque;
 use std::io;
@@ -26,13 +26,13 @@ use crate::metrics::Metrics;
 use crate::work::Work;
 use crate::{Answer, Reply};
 
-/// How long a disk without room for a snapshot is given before the next attempt.
+/// Pause before a snapshot is retried on a full disk.
 const FULL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Answers are delivered in runs of at most this many.
 const RUN: usize = 512;
 
-/// Each step towards nicer takes a fifth of a thread's share.
+/// The nice value of snapshot threads. Each step costs a fifth of a thread's CPU share.
 #[cfg(target_os = "linux")]
 const SNAPSHOT_NICENESS: i32 = 5;
 
@@ -40,7 +40,7 @@ const SNAPSHOT_NICENESS: i32 = 5;
 pub(crate) struct Replica<S: StateMachine, R, D: Duties<S>> {
     pub(crate) place: Place,
     pub(crate) machine: synod_replica::Replica<S, D>,
-    /// The latest epoch of what it has applied.
+    /// The highest epoch among the applied entries.
     pub(crate) epoch: Epoch,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) store: Store,
@@ -48,15 +48,15 @@ pub(crate) struct Replica<S: StateMachine, R, D: Duties<S>> {
     pub(crate) answers: Vec<(R, Answer<S>)>,
     /// The thread that writes the newest snapshot.
     pub(crate) writer: Option<JoinHandle<()>>,
-    /// The node has stopped: a snapshot is not finished.
+    /// Set when the node stops, to abort a running snapshot.
     pub(crate) stopped: Arc<AtomicBool>,
     pub(crate) attendance: Attendance,
 }
 
-/// When the leader's duties are looked after.
+/// The schedule of the leader's duties.
 pub(crate) struct Attendance {
     begun: Instant,
-    /// When the core will come again for them, as it was told.
+    /// The deadline last reported to the core.
     next: Option<synod_engine::Instant>,
 }
 
@@ -67,7 +67,7 @@ impl Attendance {
 }
 
 impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
-    /// Does `works`, in order, and answers. What is left of them when it fails was not done.
+    /// Runs `works` in order and replies. After a failure, the remaining work was not done.
     pub(crate) fn serve(&mut self, works: &mut VecDeque<Work<S, R>>) -> Result<(), String> {
         let mut done = Ok(());
         while done.is_ok()
@@ -75,7 +75,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
         {
             done = self.perform(work);
         }
-        // Before the answers: who has one can see elsewhere what it says.
+        // Settle before replying, so that a caller with an answer can observe its effect elsewhere.
         self.machine.settle();
         R::all(self.answers.drain(..));
         if D::EXIST && done.is_ok() {
@@ -97,12 +97,12 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
         }
     }
 
-    /// Tells the core how far it has come.
+    /// Reports the applied index to the core.
     pub(crate) fn tell(&self) {
         self.inbox.applied(self.place, self.machine.applied().0);
     }
 
-    /// Waits until nothing is written any more: the directory will be unlocked.
+    /// Waits for the snapshot writer, so that the directory can be unlocked.
     pub(crate) fn finish(&mut self) {
         if let Some(Err(_)) = self.writer.take().map(JoinHandle::join) {
             warn!("the thread that wrote a snapshot panicked");
@@ -215,9 +215,9 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
     }
 }
 
-/// Has the system give this thread a third of what it gives another that wants a processor too, where it
-/// can (Linux): a snapshot has time, and requests do not. No less, or on a busy machine the log would grow
-/// to its bound before the snapshot is written.
+/// Lowers this thread to a third of a competing thread's CPU share (Linux only), since requests are
+/// more urgent than snapshots. With less, a busy machine's log would reach its limit before the
+/// snapshot is written.
 fn yield_to_others() {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::setpriority_process(None, SNAPSHOT_NICENESS) {

@@ -1,4 +1,4 @@
-//! How a request ends, and how its caller learns of it.
+//! Delivery of a request's outcome to its caller.
 //!
 //! Next: [`Handle`](crate::Handle), which takes requests.
 
@@ -8,8 +8,8 @@ use synod_consensus::{Outcome, Refusal, StateMachine};
 use synod_replica::Answer;
 use tokio::sync::oneshot;
 
-/// Where one answer goes. It must not block: it runs on the thread that applies commands, on the core
-/// thread, or, if the request was refused at the door, on the caller's own.
+/// Receives one answer. Must not block: it runs on an apply thread, on the core thread, or on the
+/// caller's thread if the request queue refuses it.
 pub trait Reply<S: StateMachine>: Sized + Send + 'static {
     /// A proposal ended.
     fn written(self, outcome: Outcome<S::Response>);
@@ -38,7 +38,7 @@ pub trait Reply<S: StateMachine>: Sized + Send + 'static {
         false
     }
 
-    /// Many requests ended at once. Worth writing where a receiver is woken once for all.
+    /// Delivers many answers at once. Override it if the receiver can be woken once for all.
     fn all(answers: Drain<'_, (Self, Answer<S>)>) {
         for (reply, answer) in answers {
             reply.one(answer);
@@ -55,7 +55,7 @@ pub trait Reply<S: StateMachine>: Sized + Send + 'static {
     }
 }
 
-/// An answer that somebody awaits: for programs that embed a node.
+/// A reply that can be awaited, for programs that embed a node.
 pub struct Oneshot<S: StateMachine>(oneshot::Sender<Answer<S>>);
 
 impl<S: StateMachine> Oneshot<S> {
@@ -65,7 +65,7 @@ impl<S: StateMachine> Oneshot<S> {
     }
 
     fn send(self, answer: Answer<S>) {
-        // Whoever waited may have given up; the answer is then of no use to anybody.
+        // The caller may have given up.
         drop(self.0.send(answer));
     }
 }

@@ -1,8 +1,8 @@
-//! Makes the directory of a founder whose groups begin with a state: that of a backup.
+//! Creates a founding member's directory from the states in a backup.
 //!
-//! The directory looks like that of a node which has just installed a snapshot, so a start needs to know nothing of
-//! restores. Its identity does not say that a log was begun: groups that are not restored are founded at the first
-//! start, as in any new cluster.
+//! The directory looks as if the node had just installed a snapshot, so startup needs no special
+//! case. Its identity does not record that a log was begun. Groups that are not restored are
+//! therefore founded at the first start, as in any new cluster.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,21 +20,21 @@ use crate::kinds::Kinds;
 use crate::recovery::log_options;
 use crate::{Frozen, Lock, NodeConfig, StartError, directory};
 
-/// A group, and what it begins with.
+/// A group and its initial state.
 pub struct Restored<'a> {
-    /// Its number.
+    /// The group's id.
     pub group: GroupId,
     /// The name of its service.
     pub service: &'a str,
-    /// Its state.
+    /// The group's state.
     pub state: &'a Frozen,
 }
 
-/// Fills the directory of `config`, which must not exist, with these groups on the log of this name. `checkpoint` makes
-/// the first record of a group whose state is in a blob. All is durable when it returns.
+/// Durably creates the directory of `config`, which must not exist, with these groups on the log
+/// `log_name`. `checkpoint` builds a group's first record from the blob with its state.
 ///
 /// # Errors
-/// [`StartError`]. What was written by then is of no use: remove the directory.
+/// [`StartError`]. The partly written directory is useless: remove it.
 pub fn restore<R: Record + Serialize>(
     config: &NodeConfig,
     log_name: &str,

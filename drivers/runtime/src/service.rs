@@ -1,5 +1,5 @@
-//! A state machine before the first command, and what a node makes of it: the door to it, who asks through
-//! that, and the lane in which it is applied to. The last place where its type is known to who builds a node.
+//! Sets up an empty state machine with its request queue, handle and apply lane. After this step,
+//! the code that builds a node no longer knows its type.
 
 use std::any::Any;
 use std::marker::PhantomData;
@@ -20,7 +20,7 @@ use crate::user::{Common, GroupUser, User};
 use crate::work::Works;
 use crate::{Handle, NodeStatus, Reply};
 
-/// What a node gives to each of its state machines.
+/// The resources that a node gives to each state machine.
 pub(crate) struct Surroundings {
     pub(crate) common: Common,
     pub(crate) bell: Arc<Bell>,
@@ -30,11 +30,11 @@ pub(crate) struct Surroundings {
     pub(crate) contacts: Arc<Contacts>,
 }
 
-/// A state machine that can be asked.
+/// The parts of a state machine that is ready for requests.
 pub(crate) struct Opened {
     pub(crate) user: Box<dyn GroupUser>,
     pub(crate) lane: Arc<dyn Lane>,
-    /// What it shows, if it is a log's.
+    /// The published state, if the group is a log.
     pub(crate) face: Option<Arc<Face>>,
     /// A [`Handle`], or that of an engine that is no log.
     pub(crate) handle: Box<dyn Any + Send + Sync>,
@@ -42,7 +42,8 @@ pub(crate) struct Opened {
 
 /// A state machine before the first command, of whatever kind.
 pub(crate) trait Service: Send {
-    /// Opens it at this place, showing this status of its log, if it has one.
+    /// Sets up the state machine for the group at `place`, and publishes its log's `status`, if
+    /// any.
     fn open(
         self: Box<Self>,
         place: Place,
@@ -51,7 +52,7 @@ pub(crate) trait Service: Send {
     ) -> Opened;
 }
 
-/// The same, of this kind; its answers go to `R`, and its leader has the duties `D`.
+/// An empty state machine of type `S`, with reply type `R` and leader duties `D`.
 pub(crate) struct Empty<S, R, D>(S, PhantomData<fn(R, D)>);
 
 impl<S, R, D> Empty<S, R, D> {

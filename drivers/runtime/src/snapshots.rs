@@ -1,5 +1,5 @@
-//! How many snapshots are written at a time: a few, however many groups want one, since each holds on to
-//! a frozen state and shares one disk with the log.
+//! Limits the number of snapshots written at once. Each holds a frozen state and shares the disk
+//! with the log.
 
 use std::collections::VecDeque;
 
@@ -10,7 +10,7 @@ use crate::groups::Place;
 /// Snapshots that are written at the same time.
 const AT_A_TIME: usize = 2;
 
-/// The row of groups that want a snapshot written. A group wants one at a time.
+/// The queue of groups that want to write a snapshot. Each group has at most one request.
 #[derive(Default)]
 pub(crate) struct Snapshots {
     waiting: VecDeque<(Place, TaskId)>,
@@ -18,13 +18,13 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshots {
-    /// The group at `place` wants one; returns who may begin now.
+    /// Queues a request of the group at `place`. Returns the request that may begin now.
     pub(crate) fn ask(&mut self, place: Place, id: TaskId) -> Option<(Place, TaskId)> {
         self.waiting.push_back((place, id));
         self.begin()
     }
 
-    /// One was written, or failed; returns who may begin now.
+    /// Records that a snapshot finished or failed. Returns the request that may begin now.
     pub(crate) fn done(&mut self) -> Option<(Place, TaskId)> {
         self.writing -= 1;
         self.begin()

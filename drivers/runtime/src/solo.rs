@@ -1,8 +1,8 @@
-//! Runs one engine of any kind by itself: no replicated log, no state machine, datagrams over UDP. Beside logs, in a node
-//! that has those, it is a group: see [`AnySeed::engine`](crate::AnySeed::engine).
+//! Runs a single engine over UDP, without a replicated log or a state machine. To run one beside
+//! logs in the same node, see [`AnySeed::engine`](crate::AnySeed::engine).
 //!
-//! [`start`] makes a [`Node`] of a directory, an engine and a [`User`], to whom events are told; requests
-//! go in by [`Node::request`]. [`Peers`] finds the others.
+//! [`start`] creates a [`Node`] from a directory, an engine and a [`User`], which receives events.
+//! [`Node::request`] sends requests. [`Peers`] resolves the other nodes.
 //!
 //! ```text
 //!   requests ──▶ mail ─┐                ┌──▶ journal ──▶ sync thread ──▶ the log
@@ -10,27 +10,26 @@
 //!   UDP ───────────────┘   (one task)   └──▶ the user: events, and what is seen on the way
 //! ```
 //!
-//! * The **core** (`core`) takes in what has arrived, steps the engine and performs its effects, held ones
-//!   once what was persisted before them is durable, by the same [`Host`](crate::host::Host) that hosts
-//!   replicated logs. It never blocks.
-//! * The **sync thread** (the runtime's own) makes records durable, a batch at a time.
-//! * A **datagram** (`datagram`) is one frame with its checksum. What is not one, or is meant for another
-//!   node or cluster, is dropped and counted ([`Counts`]).
-//! * **Who is who.** A directory has an incarnation, every datagram names that of its sender, and of its
-//!   receiver if the sender has met it; a peer's is durable before the first word of that peer is heard. A
-//!   node whose directory was emptied is a stranger from then on: nobody hears it, and it hears nobody who
-//!   knew it. It has forgotten what it promised, so it must not be counted, not even by itself.
+//! * The **core** (`core`) takes pending input, steps the engine and performs its effects.
+//!   Held effects wait until earlier records are durable. The core never blocks, and uses
+//!   the same [`Host`](crate::host::Host) as replicated logs.
+//! * The **sync thread** (shared code with the runtime) makes records durable in batches.
+//! * A **datagram** (`datagram`) is one frame with a checksum. Anything else, and datagrams
+//!   for another node or cluster, are dropped and counted ([`Counts`]).
+//! * **Identity.** Every datagram names the sender's incarnation, and the receiver's if known.
+//!   A peer's incarnation is made durable before its first message is delivered. A node whose
+//!   directory was emptied can no longer exchange messages with nodes that knew it. It has
+//!   lost its promises, so it must not be counted, not even by itself.
 //!
-//! # What happens when something is full
+//! # Overload
 //!
-//! The socket drops datagrams when its buffers are full, in either direction. While more waits for the
-//! disk than [`Limits`] allow, all datagrams are dropped and requests wait; when too many do, more are
-//! refused ([`Busy`]). An engine that speaks in datagrams must bear all of that.
+//! The socket drops datagrams when its buffers are full, in either direction. While more waits for
+//! the disk than [`Limits`] allow, all datagrams are dropped and requests wait. When too many
+//! requests wait, further ones are refused ([`Busy`]). A datagram engine must tolerate all of this.
 //!
 //! # What is left out
 //!
-//! Tasks and bulk bytes; ordered messages and links; more than one engine; a node that was
-//! emptied cannot be let in again.
+//! Tasks and blobs; ordered messages and links; more than one engine; readmitting an emptied node.
 
 mod config;
 mod core;

@@ -1,15 +1,14 @@
-//! Tells when the disk has stalled for so long that whoever leads should hand over.
+//! Detects a disk stall long enough for a leader to transfer leadership.
 //!
-//! A short stall costs nothing: heartbeats, reads and the followers' acknowledgements do not wait for
-//! the leader's own disk, and a majority of others commits without it. A long one may never end, and what
-//! is not durable here piles up. The core asks, with its own timer: the thread that syncs cannot tell, it
-//! is stuck.
+//! A short stall is harmless: heartbeats, reads and acknowledgements do not wait for the leader's
+//! disk, and a majority of followers commits without it. A long stall may never end, and unsynced
+//! records pile up. The core checks with its own timer, because the sync thread is stuck.
 
 use std::time::Duration;
 
 use synod_engine::{Instant, Position};
 
-/// How long after a request to hand over the next is made, if the stall lasts and this node still leads.
+/// Interval between transfer attempts while the stall lasts.
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// A watch over the oldest record that is not durable.
@@ -19,17 +18,17 @@ pub(crate) struct Stall {
     /// A record that was not durable, and when it was first seen to be there. A later one follows once it
     /// is durable: a stall is noticed late by at most the length of the sync before it.
     waiting: Option<(Position, Instant)>,
-    /// When handing over is due next.
+    /// The time of the next transfer attempt.
     due: Option<Instant>,
 }
 
 impl Stall {
-    /// A watch that puts up with stalls up to `limit`.
+    /// Tolerates stalls up to `limit`.
     pub(crate) fn new(limit: Duration) -> Self {
         Self { limit, waiting: None, due: None }
     }
 
-    /// Everything up to `durable` is, of what was persisted so far. Returns whether to hand over now.
+    /// Updates the persisted and durable positions. Returns whether to transfer leadership now.
     pub(crate) fn look(&mut self, now: Instant, persisted: Position, durable: Position) -> bool {
         if self.waiting.is_none_or(|(position, _)| position <= durable) {
             self.waiting = (durable < persisted).then_some((persisted, now));
@@ -42,7 +41,7 @@ impl Stall {
         is_due
     }
 
-    /// When to look again, if nothing happens before.
+    /// The time of the next check.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.due
     }

@@ -1,8 +1,7 @@
-//! What an engine is told and what it answers, in the log of whoever asks for it: in the words of the
-//! simulator's trace, so that they are learned once.
+//! Logs an engine's inputs and effects, in the format of the simulator's trace.
 //!
-//! Messages, records, requests and events are told at the level `debug`; at `trace` also timers that are
-//! set, and what was applied. Where nobody asks, a step costs a comparison more.
+//! Messages, records, requests and events are logged at level `debug`. Level `trace` adds timer
+//! changes and applied indexes. When disabled, logging costs one comparison per step.
 
 use std::fmt::{self, Write};
 
@@ -10,10 +9,10 @@ use synod_engine::{Effect, Engine, GroupId, Input, Position};
 use tracing::field::display;
 use tracing::{Level, debug, enabled, trace};
 
-/// The commands of clients may be longer than anybody wants to read.
+/// Maximum length of a logged item. Client commands can be very long.
 const MAX_CHARS: usize = 200;
 
-/// The engine is about to take this in. The group is named where a node hosts several.
+/// Logs an input. `group` is set if the node hosts several groups.
 #[inline]
 pub(crate) fn takes<E: Engine>(group: Option<GroupId>, input: &Input<E>) {
     if !enabled!(Level::DEBUG) {
@@ -33,7 +32,7 @@ pub(crate) fn takes<E: Engine>(group: Option<GroupId>, input: &Input<E>) {
     }
 }
 
-/// This is what the engine answered.
+/// Logs the effects of a step.
 #[inline]
 pub(crate) fn answers<E: Engine>(group: Option<GroupId>, effects: &[Effect<E>]) {
     if !enabled!(Level::DEBUG) {
@@ -52,13 +51,13 @@ pub(crate) fn answers<E: Engine>(group: Option<GroupId>, effects: &[Effect<E>]) 
     }
 }
 
-/// The disk has come so far in the engine's records.
+/// Logs the durable position.
 #[inline]
 pub(crate) fn durable(group: Option<GroupId>, position: Position) {
     debug!(group = group.map(display), "durable up to {}", position.0);
 }
 
-/// The beginning of it, if it is long. What is left out is not even written.
+/// Displays a value cut to `MAX_CHARS`. The rest is not even formatted.
 struct Brief<T>(T);
 
 impl<T: fmt::Display> fmt::Display for Brief<T> {
@@ -71,7 +70,7 @@ impl<T: fmt::Display> fmt::Display for Brief<T> {
     }
 }
 
-/// Takes so many characters, and fails then.
+/// A writer that fails after `room` characters.
 struct Beginning<'a, 'b> {
     of: &'a mut fmt::Formatter<'b>,
     room: usize,

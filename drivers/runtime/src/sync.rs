@@ -13,15 +13,15 @@ use synod_engine::{GroupId, Position, Record};
 use synod_wal::{Batch, Kind, Log, SyncError};
 use tracing::warn;
 
-/// How long a full disk is given before the next attempt. Votes wait with everything else.
+/// Pause before a sync is retried on a full disk. Votes wait too.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
 
-/// How often groups are asked for snapshots while the log is too large, and how many at a time: their
-/// snapshots are written one after the other, and the next time others are the largest.
+/// Interval between snapshot requests while the log is too large. `MAX_ASKED` limits the groups per
+/// request: their snapshots are written in turn, and other groups are the largest next time.
 const CROWDED_PAUSE: Duration = Duration::from_millis(250);
 const MAX_ASKED: usize = 16;
 
-/// Where the core leaves a batch for the sync thread.
+/// The handover slot for batches between the core and the sync thread.
 pub(crate) struct Desk {
     papers: Mutex<Papers>,
     changed: Condvar,
@@ -47,7 +47,7 @@ pub(crate) struct Journal {
     desk: Arc<Desk>,
 }
 
-/// Why the journal did not take a record.
+/// The reason why the journal refused a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Refused {
     /// The log cannot take one of this size: the node must stop.
@@ -68,15 +68,15 @@ impl Journal {
         Self { filling, position: Position::default(), refused: false, wants_room: false, desk }
     }
 
-    /// What the sync thread works at.
+    /// The handover slot for the sync thread.
     pub(crate) fn desk(&self) -> Arc<Desk> {
         self.desk.clone()
     }
 
-    /// Adds the record that is the `position`-th of this life.
+    /// Appends a record. `position` counts the records of this run.
     ///
     /// # Errors
-    /// [`Refused`]; from then on it takes none.
+    /// [`Refused`]; all later records are refused too.
     pub(crate) fn append<T: Record + Serialize>(
         &mut self,
         group: GroupId,
@@ -87,10 +87,11 @@ impl Journal {
         self.append_with(group, position, record.checkpoint(), write)
     }
 
-    /// The same, of the record that `write` appends; a `checkpoint` keeps so many of those before it.
+    /// Like `append`, for the record that `write` encodes. `checkpoint` is the number of earlier
+    /// records that a checkpoint keeps.
     ///
     /// # Errors
-    /// [`Refused`]; from then on it takes none.
+    /// [`Refused`]; all later records are refused too.
     pub(crate) fn append_with(
         &mut self,
         group: GroupId,
@@ -113,7 +114,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Takes no more records: one that must not become durable, or to count as that, comes next.
+    /// Refuses all further records, because the next one must not become durable or appear so.
     pub(crate) fn refuse(&mut self) {
         self.refused = true;
     }
@@ -123,13 +124,13 @@ impl Journal {
         self.desk.undurable_bytes.load(Ordering::Relaxed)
     }
 
-    /// The disk is low: the sync thread is to see to it, though there may be nothing to write.
+    /// Asks the sync thread to free space, even if there is nothing to write.
     pub(crate) fn wants_room(&mut self) {
         self.wants_room = true;
     }
 
-    /// Gives what was gathered to the sync thread, unless one batch waits there already: then it is
-    /// given in a later turn, and there is one once that batch is durable.
+    /// Passes the gathered batch to the sync thread. If a batch already waits there, this one goes
+    /// in the turn that the next finished sync triggers.
     pub(crate) fn hand_over(&mut self) {
         if self.filling.is_empty() && !self.wants_room {
             return;
@@ -147,7 +148,7 @@ impl Journal {
 }
 
 impl Desk {
-    /// No more batches will come: the thread ends after what waits, or at once if that is `lost`.
+    /// Ends the sync thread after the waiting batch, or without it if `lost` is set.
     pub(crate) fn close(&self, lost: bool) {
         let mut papers = self.papers.lock().unwrap_or_else(PoisonError::into_inner);
         papers.closed = true;
@@ -180,19 +181,19 @@ impl Desk {
     }
 }
 
-/// What the sync thread tells the core.
+/// A report from the sync thread to the core.
 pub(crate) enum News {
     /// The disk has no space; the batch waits for some.
     Full,
     /// A batch is durable.
     Durable(Synced),
-    /// Nothing more will be durable: the node must stop, for this reason.
+    /// A sync failed for this reason, and the node must stop.
     Failed(String),
 }
 
 /// A batch that is durable.
 pub(crate) struct Synced {
-    /// Everything up to here is.
+    /// The position up to which all records are durable.
     pub(crate) position: Position,
     pub(crate) records: usize,
     pub(crate) bytes: usize,
@@ -203,7 +204,8 @@ pub(crate) struct Synced {
     pub(crate) crowding: Vec<GroupId>,
 }
 
-/// The thread: ends when the desk is closed or a sync failed, which stops the node; so does a panic.
+/// The sync thread's main loop. Ends when `desk` is closed. A failed sync or a panic stops the
+/// node.
 pub(crate) fn run(log: &mut Log, desk: &Desk, tell: impl Fn(News)) {
     let synced = catch_unwind(AssertUnwindSafe(|| sync_all(log, desk, &tell)));
     if synced.is_err() {

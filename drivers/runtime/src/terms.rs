@@ -1,5 +1,5 @@
-//! What a request is judged by before it reaches the log of its group: whether there is room for it, and
-//! whether a change of members would take in who must not come.
+//! Admission checks before a request reaches the log: resource limits, and membership changes that
+//! would add an unsafe node.
 
 use synod_consensus::{BadChange, Change, Membership, Refusal};
 use synod_engine::{Incarnation, NodeId};
@@ -7,30 +7,30 @@ use synod_engine::{Incarnation, NodeId};
 use crate::outlets::{Own, Shared};
 use crate::{Disk, PeerVersion};
 
-/// What a request asks for.
+/// The kind of a request.
 #[derive(Clone, Copy)]
 pub(crate) enum Asks<'a> {
-    /// That a command takes effect.
+    /// A command.
     Write,
-    /// Other members.
+    /// A membership change.
     Change(&'a [Change]),
     /// Anything else.
     Else,
 }
 
-/// How a group is when it takes in requests.
+/// The state of a group that the admission checks need.
 pub(crate) struct Terms<'a> {
     shared: &'a Shared,
     members: &'a Membership,
     leads: bool,
     disk: Disk,
     has_room: bool,
-    /// Whether nobody may be answered from what is there.
+    /// Whether local reads must wait for a leader's confirmation.
     pub(crate) is_behind: bool,
 }
 
 impl<'a> Terms<'a> {
-    /// How it is for the group whose `own` this is.
+    /// Collects the state of the group `own`.
     pub(crate) fn of(shared: &'a Shared, own: &'a Own, disk: Disk) -> Self {
         Self {
             shared,
@@ -42,7 +42,7 @@ impl<'a> Terms<'a> {
         }
     }
 
-    /// Why a request is refused, if it is, of a group of which so many `wait` for an answer.
+    /// The reason to refuse a request, if any. `wait` is the group's number of unanswered requests.
     pub(crate) fn refuse(&self, asks: Asks<'_>, wait: usize) -> Option<Refusal> {
         let limits = &self.shared.net.limits;
         if !self.has_room || !self.shared.unanswered.has_room(wait, 1) {
@@ -71,7 +71,7 @@ impl<'a> Terms<'a> {
         adds_arbiter.then(|| self.too_old_for_arbiters()).flatten().map(BadChange::TooOld)
     }
 
-    /// A member that would get a log in which it could not read who the members are, as far as the leader knows.
+    /// A member whose version cannot read a membership with arbiters. Only the leader checks.
     fn too_old_for_arbiters(&self) -> Option<NodeId> {
         let Self { shared, members, .. } = self;
         let knows = |node| {
@@ -84,9 +84,9 @@ impl<'a> Terms<'a> {
     }
 }
 
-/// A node that these wishes would make a member, or find elsewhere, though it takes itself for a founder
-/// that it is not: its directory was emptied. `known` says whose life was met first; of a founder of
-/// these `members` that must be so.
+/// Finds a node that these changes would add or move although it wrongly claims to be a founding
+/// member, because its directory was emptied. `known` gives the first incarnation seen of a node. A
+/// founding member in `members` must have one.
 fn emptied(
     wishes: &[Change],
     members: &Membership,

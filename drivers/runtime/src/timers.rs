@@ -52,7 +52,7 @@ impl<T: Copy + Ord> Timers<T> {
     }
 }
 
-/// When to look at which group next.
+/// The next wake-up time of each group.
 pub(crate) struct Wheel {
     heap: BinaryHeap<Reverse<(Instant, Place)>>,
     /// The earliest entry of each group in the heap; later ones of the same group are idle.
@@ -75,7 +75,7 @@ impl Wheel {
         }
     }
 
-    /// When the next group is to be looked at.
+    /// The earliest wake-up time.
     pub(crate) fn next(&self) -> Option<Instant> {
         self.heap.peek().map(|Reverse((deadline, _))| *deadline)
     }

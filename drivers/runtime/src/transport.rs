@@ -1,13 +1,13 @@
-//! Peers over TCP: one connection per pair of nodes, dialled by the lower id, and connections of
-//! their own for bulk bytes.
+//! Peer connections over TCP: one per pair of nodes, dialled by the lower id, and separate ones for
+//! blobs.
 //!
-//! A connection begins with a [`handshake`], in which either side may refuse the other. From then on
-//! it is a [`session`]: messages of all groups both ways, in order, until it breaks or one side
-//! falls silent ([`pulse`]). Either end tells its engines of the beginning and the end. What is to be sent
-//! waits in the peer's [`outbox`].
+//! A connection begins with a [`handshake`], in which either side may refuse the other. It then
+//! becomes a [`session`], which carries the messages of all groups in order, until it breaks or
+//! times out ([`pulse`]). Both ends report its start and end to their engines. Outgoing messages
+//! wait in the peer's [`outbox`].
 //!
-//! Next: [`peers`] (who they are), [`contacts`] and [`names`] (where), [`handshake`], [`version`], [`session`],
-//! [`outbox`], [`pulse`], [`dial`], [`listen`].
+//! Next: [`peers`] (the peer table), [`contacts`] and [`names`] (addresses), [`handshake`],
+//! [`version`], [`session`], [`outbox`], [`pulse`], [`dial`], [`listen`].
 
 pub(crate) mod contacts;
 pub(crate) mod dial;
@@ -46,7 +46,7 @@ use handshake::{Hello, Purpose};
 use peers::Peers;
 use version::PeerVersion;
 
-/// What frames name as their group that concern the connection itself.
+/// The group id of frames that concern the connection itself.
 pub(crate) const NO_GROUP: u32 = 0;
 
 /// Kinds of frames.
@@ -58,7 +58,7 @@ pub(crate) mod kind {
     pub(crate) const MESSAGE: u8 = 16;
     pub(crate) const BEAT: u8 = 17;
     pub(crate) const MESSAGES: u8 = 18;
-    /// From version 5 on: where nodes say that they are.
+    /// From version 5 on: the advertised addresses of nodes.
     pub(crate) const CONTACTS: u8 = 19;
     /// From version 5 on: there is a snapshot to be fetched.
     pub(crate) const FETCH: u8 = 20;
@@ -69,23 +69,23 @@ pub(crate) mod kind {
     pub(crate) const FAILED: u8 = 36;
 }
 
-/// What all connections of a node share.
+/// State shared by all connections of a node.
 pub(crate) struct Net {
     pub(crate) me: NodeId,
     pub(crate) groups: Groups,
-    /// How to read what peers say to each, place by place.
+    /// The message decoder of each group, in index order.
     pub(crate) decoders: Vec<Decoder>,
-    /// Who this node is. Whom it knows by now: `acquaintances`. Which life of each counts: `admissions`.
+    /// This node's identity at startup. For current peers see `acquaintances` and `admissions`.
     pub(crate) identity: Identity,
     pub(crate) acquaintances: Acquaintances,
     pub(crate) admissions: Admissions,
     pub(crate) store: Store,
     pub(crate) peers: Peers,
-    /// Where they are, as they say.
+    /// The addresses that peers advertise.
     pub(crate) contacts: Arc<Contacts>,
     pub(crate) resolver: Resolver,
     pub(crate) connector: Connector,
-    /// Who hears how far away they are.
+    /// Receives measured round-trip times.
     pub(crate) round_trip: Option<Box<RoundTrip>>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) metrics: Arc<Metrics>,
@@ -101,24 +101,25 @@ pub(crate) struct Net {
     pub(crate) disk_low: AtomicBool,
     /// The node has stopped: transfers end.
     pub(crate) stopped: Arc<AtomicBool>,
-    /// Tells this process from others that are the same node; not 0.
+    /// A random nonzero id that distinguishes processes with the same node identity.
     pub(crate) process: u32,
     pub(crate) twins: Arc<Twins>,
 }
 
 impl Net {
-    /// How this node introduces itself.
+    /// Builds this node's hello.
     pub(crate) fn hello(&self, to: NodeId, purpose: Purpose) -> Hello {
         let Identity { cluster, node, incarnation, .. } = self.identity;
         Hello { cluster, from: node, to, incarnation, purpose }
     }
 
-    /// Whether this life of `peer` is let in. One met for the first time is remembered durably: may wait
-    /// for the disk.
+    /// Decides whether this incarnation of `peer` may connect. A new peer is recorded durably,
+    /// which may block.
     ///
-    /// While nobody is known to lead, a newcomer is let in too, where another life is known: it may have
-    /// been admitted while this node was away, and lead. What it says counts in no quorum. Not so who takes
-    /// itself for a founder: its life is over, or its directory was emptied.
+    /// While no leader is known, a newcomer is accepted even if another incarnation is recorded. It
+    /// may have been added while this node was away, and may be the leader. Its messages count in
+    /// no quorum. An incarnation that claims to be a founding member is still refused: it is
+    /// obsolete, or its directory was emptied.
     pub(crate) fn recognise(&self, peer: NodeId, life: Incarnation) -> io::Result<Acquaintance> {
         let met = match self.admissions.judge(peer, life) {
             Admission::Named => Acquaintance::Known,
@@ -133,7 +134,7 @@ impl Net {
         }
     }
 
-    /// The life of a node that was met first; its own of this one.
+    /// The first incarnation seen of `node`, or this node's own.
     pub(crate) fn first_life(&self, node: NodeId) -> Option<Incarnation> {
         match node == self.me {
             true => Some(self.identity.incarnation),
@@ -141,7 +142,7 @@ impl Net {
         }
     }
 
-    /// A round trip to `peer` took so long.
+    /// Reports a measured round-trip time to `peer`.
     pub(crate) fn hear_round_trip(&self, peer: NodeId, took: Duration) {
         self.round_trip.iter().for_each(|hear| hear(peer, took));
     }
@@ -174,7 +175,7 @@ impl Net {
         }
     }
 
-    /// A new name for a session.
+    /// Allocates a session number.
     pub(crate) fn session(&self) -> u64 {
         self.sessions.fetch_add(1, Ordering::Relaxed)
     }

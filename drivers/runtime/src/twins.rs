@@ -1,7 +1,8 @@
-//! Two processes that are the same node: somebody copied its directory, and both have its identity.
+//! Detects two processes with the same node identity, caused by a copied directory.
 //!
-//! Each keeps promises that the other knows nothing of, so neither can be relied on. They cannot be told apart by what
-//! they say, but whoever calls names its process in its hello, and a node calls nobody with whom it has a session.
+//! Each makes promises that the other does not know, so neither can be relied on. Their messages
+//! look alike, but there are two signs: a hello names the dialling process, and a node never dials
+//! a peer with which it has a session.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -14,11 +15,11 @@ use tracing::error;
 /// Processes of a peer that are remembered.
 const MAX_PROCESSES: usize = 4;
 
-/// So many calls during one session are those of another process. One or two may be of a peer that has lost a session
-/// which this node still believes in.
+/// Number of dials during one session that indicates a second process. One or two may come from a
+/// peer that lost a session which this node still considers open.
 const MAX_CALLS: u32 = 3;
 
-/// Who was not noticed for so long is gone.
+/// Time after which a duplicate that was not seen again is forgotten.
 const FORGET: Duration = Duration::from_secs(10);
 
 /// The peers that call.
@@ -28,16 +29,16 @@ pub(crate) struct Twins(Mutex<BTreeMap<NodeId, Caller>>);
 #[derive(Debug)]
 struct Caller {
     life: Incarnation,
-    /// The last one last.
+    /// Recent process ids, the newest last.
     processes: VecDeque<u32>,
-    /// A session, and how often it called meanwhile.
+    /// A session, and the number of dials during it.
     calls: (u64, u32),
-    /// When it was two processes.
+    /// The last time a duplicate was detected.
     doubled: Option<Instant>,
 }
 
 impl Twins {
-    /// `peer` calls from this process; 0 if it does not say.
+    /// Records a dial by `peer` from `process`, which is 0 if unknown.
     pub(crate) fn called(&self, peer: NodeId, life: Incarnation, process: u32, from: IpAddr) {
         self.look(peer, life, from, |caller| {
             if process == 0 || caller.processes.back() == Some(&process) {
@@ -54,7 +55,7 @@ impl Twins {
         });
     }
 
-    /// `peer` calls though it has this session.
+    /// Records a dial by `peer` while `session` is open.
     pub(crate) fn called_again(&self, peer: NodeId, life: Incarnation, session: u64, from: IpAddr) {
         self.look(peer, life, from, |caller| {
             let calls = if caller.calls.0 == session { caller.calls.1 + 1 } else { 1 };

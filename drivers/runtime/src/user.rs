@@ -1,10 +1,10 @@
-//! Who uses the log of a group: a state machine, and those who ask it something.
+//! The user of a group's log: a state machine and its callers.
 //!
-//! Groups of one node may run different state machines, so the core knows this half of a group as a
-//! [`GroupUser`]. Its methods are called for a turn or a batch, never for an entry.
+//! Groups may run different state machines, so the core sees this half of a group as a
+//! [`GroupUser`]. Its methods are called per turn or batch, never per entry.
 //!
-//! Who waits for what, and what follows from an event, is said by [`Callers`]. Next: [`crate::log`], the other half;
-//! [`crate::work`], what is done with the state machine.
+//! [`Callers`] tracks pending requests and turns events into work. Next: [`crate::log`], the other
+//! half; [`crate::work`], the state machine's work.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,19 +27,19 @@ use crate::terms::{Asks, Terms};
 use crate::work::{Work, Works};
 use crate::{Answer, Call, Look, Operation, Reply};
 
-/// How much a group may take in at a time.
+/// A group's limit on requests in one turn.
 #[derive(Clone, Copy)]
 pub(crate) struct Portion {
     pub(crate) requests: usize,
     pub(crate) bytes: usize,
 }
 
-/// What was taken in.
+/// A summary of the requests taken in one turn.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Taken {
     pub(crate) proposals: u64,
     pub(crate) reads: u64,
-    /// Whether there was anybody.
+    /// Whether there was any request.
     pub(crate) is_any: bool,
     /// Whether more wait.
     pub(crate) has_more: bool,
@@ -47,7 +47,8 @@ pub(crate) struct Taken {
 
 /// The half of a group that uses its log, whatever the state machine.
 pub(crate) trait GroupUser: Send {
-    /// Works off a portion of the requests: leaves in `asked` what is for the log. What is too much now is refused.
+    /// Handles a portion of the requests, and refuses those over a limit. Appends requests for the
+    /// log to `asked`.
     fn take_calls(
         &mut self,
         portion: Portion,
@@ -55,39 +56,40 @@ pub(crate) trait GroupUser: Send {
         asked: &mut Vec<(Token, Request)>,
     ) -> Taken;
 
-    /// Takes in what the log tells; a snapshot that is to be installed comes with a claim on its bytes.
+    /// Handles an event from the log. A snapshot to install comes with a claim on its blob.
     ///
     /// # Errors
-    /// What the log promised and did not keep.
+    /// If the log has broken its contract.
     fn hear(&mut self, event: Event, claim: Option<Claim>) -> Result<(), Violation>;
     /// A snapshot is to be written.
     fn snapshot(&mut self, id: TaskId);
-    /// Somebody wants a copy of the state, if there is any: returns what is for the log.
+    /// Starts a copy of the state. Returns the read request for the log, or `None` if there is no
+    /// state.
     fn freeze(&mut self, copier: Copier) -> Option<(Token, Request)> {
         freeze::answer(copier, Ok(None));
         None
     }
     /// The leader's duties have something to do.
     fn attend(&mut self);
-    /// They propose these: leaves in `asked` what is for the log.
+    /// Proposes the duties' commands by appending them to `asked`.
     fn propose(&mut self, commands: Vec<Bytes>, asked: &mut Vec<(Token, Request)>);
 
-    /// Whether there is anything to be given away.
+    /// Whether there are replies or work to deliver.
     fn has_output(&self) -> bool;
-    /// Gives the answers away; whether there is work, too.
+    /// Sends the replies. Returns whether work is pending too.
     fn answer(&mut self) -> bool;
-    /// Has the state machine do at once what is little and brief, if it is idle; true if so.
+    /// Runs small, brief work on this thread if the state machine is idle. Returns whether it did.
     fn serve_at_once(&mut self, pool: &Pool) -> bool;
     /// Gives work to the threads that apply.
     fn append(&mut self, to: &mut Filling<'_>);
 
-    /// Lets nobody in from now on.
+    /// Refuses all further requests.
     fn close(&self);
-    /// The node stops: whoever still waits is refused, or told that nobody knows.
+    /// Ends all pending requests as refused or unknown, because the node stops.
     fn abandon(&mut self);
 }
 
-/// Nobody uses a log that is none.
+/// The user of a group that is not a log.
 impl GroupUser for () {
     fn take_calls(&mut self, _: Portion, _: &Terms<'_>, _: &mut Vec<(Token, Request)>) -> Taken {
         Taken::default()
@@ -112,7 +114,7 @@ impl GroupUser for () {
     fn abandon(&mut self) {}
 }
 
-/// What all users of a node share.
+/// State shared by all users of a node.
 #[derive(Clone)]
 pub(crate) struct Common {
     pub(crate) inbox: Arc<Inbox>,
@@ -120,12 +122,12 @@ pub(crate) struct Common {
     pub(crate) unanswered: Arc<Budget>,
 }
 
-/// A state machine, and those who ask it.
+/// A state machine and its callers.
 pub(crate) struct User<S: StateMachine, R, D: Duties<S>> {
     place: Place,
     door: Arc<Door<S, R>>,
     lane: Arc<Works<S, R, D>>,
-    /// Requests that are worked off, before those at the door.
+    /// Requests taken from the queue and not yet handled.
     calls: VecDeque<Call<S, R>>,
     callers: Callers<S, R>,
     freezes: Freezes,
@@ -134,18 +136,18 @@ pub(crate) struct User<S: StateMachine, R, D: Duties<S>> {
     common: Common,
 }
 
-/// A call that was let in.
+/// The destination of an accepted call.
 enum Admitted<S: StateMachine, R> {
-    /// It is for the log.
+    /// A request for the log.
     Request(Asked<S::Query>, R),
-    /// It is for the state machine, as it is.
+    /// A read of the local state.
     Local(S::Query, R),
-    /// It looks at the state machine, as it is.
+    /// An inspection of the local state.
     Consult(Look<S, R>, R),
 }
 
 impl<S: StateMachine, R> Admitted<S, R> {
-    /// Where a call goes, at a node that may be `behind` what it has shown.
+    /// Routes a call. If the node `is_behind` its previous run, local reads go through the log.
     fn of(call: Call<S, R>, is_behind: bool) -> Self {
         match call {
             Call::Local { query, reply } if !is_behind => Self::Local(query, reply),
@@ -189,7 +191,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> User<S, R, D> {
         self.answers.push(call.refuse(refusal));
     }
 
-    /// Has the state machine answer, after what it has been given before.
+    /// Queues a local read behind the earlier work.
     fn read_locally(&mut self, query: S::Query, reply: R) {
         match self.works.last_mut() {
             Some(Work::Local(reads)) => reads.push((query, reply)),
@@ -244,7 +246,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
     }
 
     fn hear(&mut self, mut event: Event, claim: Option<Claim>) -> Result<(), Violation> {
-        // What a read must see was told, and so is in the works, before the read is ready.
+        // The commits that a read must see are already queued when the read becomes ready.
         self.works.extend(self.freezes.hear(&mut event).into_iter().map(Work::Freeze));
         let waited = self.callers.len();
         let heard = self.callers.hear(event);

@@ -1,6 +1,7 @@
-//! What is done with the state machine of one group, and the lane in which it waits.
+//! The work items of one group's state machine, and their queue.
 //!
-//! Next: [`crate::replica`], which does it; [`crate::apply`], whose threads serve the lanes of all groups.
+//! Next: [`crate::replica`], which performs them; [`crate::apply`], whose threads serve the queues
+//! of all groups.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,13 +20,13 @@ use crate::inbox::Stop;
 use crate::replica::Replica;
 use crate::{Answer, Look, Reply};
 
-/// What is done with a state machine, in order.
+/// A work item for a state machine. Items run in order.
 pub(crate) enum Work<S: StateMachine, R> {
-    /// What follows from the log. The bytes of a snapshot stay until it is installed.
+    /// Work from the log. The claim keeps a snapshot's blob until it is installed.
     Log(synod_replica::Work<S, R>, Option<Claim>),
     /// Answer these from the state as it is.
     Local(Vec<(S::Query, R)>),
-    /// Let this look at the state, and see to the answer.
+    /// Run this function on the state. It is responsible for the reply.
     Consult(Look<S, R>, R),
     /// Freeze the state and write it in the background.
     Snapshot(TaskId),
@@ -67,7 +68,7 @@ impl<S: StateMachine, R> Work<S, R> {
         }
     }
 
-    /// Answers whoever waits for work that will not be done.
+    /// Replies to the callers of work that will not be done.
     pub(crate) fn abandon(self, answers: &mut Vec<(R, Answer<S>)>) {
         match self {
             Self::Log(work, _) => work.abandon(answers),
@@ -87,7 +88,7 @@ impl<S: StateMachine, R> Work<S, R> {
 /// The work that waits for a state machine, and the machine with the work that is being done.
 pub(crate) struct Works<S: StateMachine, R, D: Duties<S>> {
     waiting: Mutex<VecDeque<Work<S, R>>>,
-    /// Locked by whoever serves the lane, one at a time.
+    /// Locked by the one thread that serves the lane.
     applier: Mutex<Applier<S, R, D>>,
 }
 
@@ -111,7 +112,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Works<S, R, D> {
         lock(&self.waiting).extend(works.drain(..));
     }
 
-    /// Takes `works` in hand if all of them are [brief](StateMachine::is_brief). Nobody serves the lane.
+    /// Takes `works` if all of them are [brief](StateMachine::is_brief). The lane must be idle.
     pub(crate) fn take_brief(&self, works: &mut Vec<Work<S, R>>) -> bool {
         let applier = &mut *lock(&self.applier);
         let is_brief = works.iter().all(|work| work.is_brief(applier.replica.machine.state()));
@@ -138,7 +139,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Lane for Works<S, R, D> {
     fn serve(&self) -> Result<(), Stop> {
         let Applier { replica, works } = &mut *lock(&self.applier);
         let served = catch_unwind(AssertUnwindSafe(|| replica.serve(works)));
-        // What is known to be applied is told before it stops to count as waiting.
+        // Report the applied index before the work stops counting as pending.
         replica.tell();
         match served {
             Ok(served) => served.map_err(Stop::Damaged),
@@ -168,7 +169,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Lane for Works<S, R, D> {
     }
 }
 
-/// How many works from the front make a piece.
+/// The number of items from the front that make one batch.
 fn piece<S: StateMachine, R>(works: &VecDeque<Work<S, R>>) -> usize {
     let mut size = 0;
     let whole = works.iter().position(|work| {
@@ -178,7 +179,7 @@ fn piece<S: StateMachine, R>(works: &VecDeque<Work<S, R>>) -> usize {
     whole.map_or(works.len(), |last| last + 1)
 }
 
-/// Answers whoever waits for these, which will not be done.
+/// Replies to the callers of `works`, which will not be done.
 fn abandon<S: StateMachine, R: Reply<S>>(works: impl IntoIterator<Item = Work<S, R>>) {
     let mut answers = Vec::new();
     works.into_iter().for_each(|work| work.abandon(&mut answers));

@@ -22,14 +22,14 @@ pub(crate) struct Workers {
     desk: Arc<Desk>,
     pool: Arc<Pool>,
     inbox: Arc<Inbox>,
-    /// The watch ends by a word, or when this is dropped.
+    /// Stops the disk monitor by a message, or by being dropped.
     unwatch: Option<mpsc::Sender<()>>,
     old_log: Option<Arc<OldLog>>,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl Workers {
-    /// The thread that makes the log durable; it works at this desk.
+    /// Starts the sync thread, which takes batches from `desk`.
     pub(crate) fn start(
         desk: Arc<Desk>,
         mut log: Log,
@@ -73,12 +73,12 @@ impl Workers {
         Ok(self)
     }
 
-    /// Ends them; what waits is still done, unless it is `lost`.
+    /// Stops all threads. Queued work is still done unless `lost` is set.
     pub(crate) fn end(self, lost: bool) {
         self.desk.close(lost);
         self.pool.close(lost);
         if let Some(unwatch) = self.unwatch.filter(|_| !lost) {
-            // It ends either way.
+            // The monitor ends even if this fails.
             unwatch.send(()).ok();
         }
         self.old_log.iter().for_each(|old_log| old_log.close());
@@ -91,7 +91,7 @@ impl Workers {
     }
 }
 
-/// What the core hears from the sync thread.
+/// Passes a report of the sync thread to the core.
 fn tell(inbox: &Inbox, metrics: &Metrics, news: News) {
     match news {
         News::Full => inbox.put(|arrivals| arrivals.log_full = Some(true)),

@@ -1,8 +1,8 @@
-//! Connections for bulk bytes.
+//! Connections for blob transfers.
 //!
-//! They go the way that the link went: whoever dialled the link dials for a blob too, to send it or to fetch
-//! it. The other way may not work: a node behind a firewall or a translated address dials and cannot be
-//! dialled. Peers that speak a version before 5 cannot be asked to fetch, and are dialled all the same.
+//! The node that dialled the link also dials for a blob, to send or to fetch it. The other
+//! direction may be blocked by a firewall or NAT. Peers with a protocol version before 5 cannot be
+//! asked to fetch, so they are always dialled.
 
 use std::io;
 use std::net::{SocketAddr, TcpStream};
@@ -20,10 +20,10 @@ use crate::transport::handshake::{self, Failure, Purpose};
 use crate::transport::version::PeerVersion;
 use crate::transport::{Net, kind, tune};
 
-/// Bulk bytes are sent as this version does: no later one says it otherwise.
+/// The protocol version of blob transfers. Later versions did not change them.
 const VERSION: PeerVersion = PeerVersion::OLDEST;
 
-/// A connection by which to send a blob of `group` to a peer.
+/// Opens a connection for sending a blob of `group` to a peer.
 pub(super) fn reach(
     net: &Net,
     transfer: &Transfer,
@@ -48,8 +48,7 @@ pub(super) fn reach(
     Ok(Stream::new(socket, buffer, group))
 }
 
-/// Dials a peer wherever it may be, one address after the other; the connection, and the life of the peer's
-/// directory.
+/// Tries each known address of a peer. Returns the connection and the peer's incarnation.
 pub(super) fn dial(
     net: &Net,
     transfer: &Transfer,
@@ -104,7 +103,7 @@ fn dial_at(
     }
 }
 
-/// Bounds how long either end is waited for: the receiver syncs what it got before it answers.
+/// Sets the socket's timeouts. They must allow for the receiver's sync before it replies.
 pub(super) fn prepare(net: &Net, transfer: &Transfer, socket: &TcpStream) -> io::Result<()> {
     transfer.uses(socket)?;
     tune(socket, patience(net))?;

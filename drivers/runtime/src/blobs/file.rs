@@ -25,8 +25,8 @@ const MAGIC: &[u8; 8] = b"synodsnp";
 const VERSION: u32 = 1;
 const MAX_CHUNK_BYTES: usize = 64 << 20;
 
-/// Writes `frozen` to a new blob, durable when this returns. A failure leaves nothing behind; to be
-/// `stopped` is one.
+/// Writes `frozen` to a new blob, which is durable on return. Fails if `stopped` is set. A failure
+/// leaves no file.
 pub(crate) fn write<S: StateMachine>(
     store: &Store,
     frozen: &S::Frozen,
@@ -35,7 +35,7 @@ pub(crate) fn write<S: StateMachine>(
     write_chunks(store, || S::chunks(frozen), stopped)
 }
 
-/// The same of a state whose type is not known.
+/// Like `write`, for a state whose type is erased.
 pub(crate) fn write_chunks<C: Iterator<Item = Bytes>>(
     store: &Store,
     chunks: impl FnOnce() -> C,
@@ -97,7 +97,7 @@ fn write_part(
     Ok(Blob { id: claim.id(), size_bytes: out.size, checksum: out.hash.finish() })
 }
 
-/// A file whose bytes are summed up on their way.
+/// A reader or writer that computes the checksum and size of its bytes.
 struct Summing<F> {
     out: F,
     hash: Hash,
@@ -121,10 +121,11 @@ impl<F: Read> Summing<F> {
     }
 }
 
-/// The state that `blob` holds, which `claim` is on, in a machine configured like `machine`.
+/// Restores the state in `blob` into a machine configured like `machine`. `claim` is the claim on
+/// the blob.
 ///
 /// # Errors
-/// What is wrong with the file: it is missing, damaged, or not this service's.
+/// If the file is missing, damaged, or belongs to another service.
 pub(crate) fn read<S: StateMachine>(machine: &S, claim: &Claim, blob: Blob) -> Result<S, String> {
     let path = claim.path();
     let file = File::open(&path).map_err(|error| error.to_string());
@@ -133,10 +134,10 @@ pub(crate) fn read<S: StateMachine>(machine: &S, claim: &Claim, blob: Blob) -> R
     read.map_err(|what| format!("snapshot {}: {what}", path.display()))
 }
 
-/// The state that these bytes of `blob` hold, in a machine configured like `machine`.
+/// Restores the state in `input`, the bytes of `blob`, into a machine configured like `machine`.
 ///
 /// # Errors
-/// What is wrong with the bytes: they cannot be read, are damaged, or not this service's.
+/// If the bytes are unreadable, damaged, or belong to another service.
 pub fn read_snapshot<S: StateMachine>(
     machine: &S,
     input: impl Read,
@@ -221,7 +222,7 @@ mod tests {
     use crate::disk::Room;
     use crate::{FreeSpace, Limits};
 
-    /// Its chunks are its state. A line of "panic" is a bug.
+    /// A state machine whose state is its chunks. The line "panic" makes it panic.
     struct Lines(Vec<Bytes>);
 
     impl StateMachine for Lines {

@@ -1,4 +1,5 @@
-//! Which blobs the engine needs: those that a record names, until a later checkpoint is durable.
+//! Tracks the blobs that the engine needs: those that a record names, until a later checkpoint is
+//! durable.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +7,15 @@ use synod_engine::Position;
 
 use super::Claim;
 
-/// What the engine knows of, and what a checkpoint has replaced; with claims, so that it stays.
+/// Holds claims on the engine's current blobs and on those that a checkpoint is replacing.
 #[derive(Default)]
 pub(crate) struct Ledger {
     /// Blobs that the engine has learned of, and that no checkpoint has replaced since.
     known: BTreeMap<u64, Claim>,
     /// Blobs that a checkpoint has replaced, each with the position of that checkpoint.
     replaced: Vec<(Position, Claim)>,
-    /// Blobs that peers have brought in this turn: a record names them before it ends, or none will.
+    /// Blobs received from peers in this turn. They are released unless a record names them in the
+    /// same turn.
     offered: Vec<Claim>,
 }
 
@@ -22,17 +24,17 @@ pub(crate) struct Ledger {
 pub(crate) struct Missing(pub(crate) u64);
 
 impl Ledger {
-    /// The engine learns of this blob: from a record or a task.
+    /// Adds a blob that a record or a task gave to the engine.
     pub(crate) fn learned(&mut self, claim: Claim) {
         self.known.insert(claim.id(), claim);
     }
 
-    /// The engine learns of this blob from a peer, and may not want it.
+    /// Adds a blob from a peer, which the engine may not want.
     pub(crate) fn offered(&mut self, claim: Option<Claim>) {
         self.offered.extend(claim);
     }
 
-    /// The turn ends: gives up what was offered and not wanted.
+    /// Releases the offered blobs at the end of a turn.
     pub(crate) fn decline(&mut self) {
         self.offered.clear();
     }
@@ -56,20 +58,20 @@ impl Ledger {
         Ok(())
     }
 
-    /// One more claim on a blob that the engine knows of.
+    /// Returns another claim on a blob that the engine knows.
     pub(crate) fn claim(&self, id: u64) -> Option<Claim> {
         let mut others = self.replaced.iter().map(|(_, claim)| claim).chain(&self.offered);
         self.known.get(&id).or_else(|| others.find(|claim| claim.id() == id)).cloned()
     }
 
-    /// Everything up to `durable` is: gives up what nobody needs then.
+    /// Releases the blobs replaced by checkpoints up to position `durable`.
     pub(crate) fn durable(&mut self, durable: Position) {
         self.replaced.retain(|(position, _)| *position > durable);
     }
 }
 
 impl Drop for Ledger {
-    /// The core ends, or has panicked: what it knew of stays for the next start, whoever sweeps.
+    /// Keeps all known blobs for the next start when the core exits or panics.
     fn drop(&mut self) {
         let replaced = self.replaced.drain(..).map(|(_, claim)| claim);
         std::mem::take(&mut self.known).into_values().chain(replaced).for_each(Claim::keep);

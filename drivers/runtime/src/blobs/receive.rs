@@ -21,7 +21,7 @@ use crate::log::AnyMessage;
 use crate::transport::handshake::Purpose;
 use crate::transport::{NO_GROUP, Net, kind};
 
-/// Serves a connection for bulk bytes, on a thread of its own.
+/// Serves an incoming blob connection on a new thread.
 pub(crate) fn accept(
     net: &Arc<Net>,
     (from, life): (NodeId, Incarnation),
@@ -35,20 +35,21 @@ pub(crate) fn accept(
     });
 }
 
-/// A peer has bulk bytes for this node, which dialled it: calls and fetches them, on a thread of its own.
+/// Dials a peer to fetch the blob that it has announced, on a new thread.
 pub(crate) fn fetch(net: &Arc<Net>, from: NodeId) {
     begin(net, from, move |net, transfer| {
         call::dial(net, transfer, from, Purpose::Fetch, GroupId(NO_GROUP))
     });
 }
 
-/// Receives a blob by the connection that `connect` makes with a life of this peer.
+/// Receives a blob over the connection that `connect` opens. `connect` also returns the peer's
+/// incarnation.
 fn begin(
     net: &Arc<Net>,
     from: NodeId,
     connect: impl FnOnce(&Net, &Transfer) -> io::Result<(Stream, Incarnation)> + Send + 'static,
 ) {
-    // One at a time from anybody: two senders of the same blob would write the same file.
+    // Only one incoming transfer at a time: two senders of the same blob would write the same file.
     let Some(transfer) = net.transfers.begin(Direction::In, net.me) else {
         debug!(%from, "not received: another blob is on its way");
         return;
@@ -83,14 +84,14 @@ fn serve(net: &Net, (from, life): (NodeId, Incarnation), stream: &mut Stream) ->
             let told = stream.send(kind::FAILED, |out| {
                 out.extend(error.to_string().bytes().take(256));
             });
-            // Whoever cannot be told finds out by itself.
+            // If this fails, the sender sees a broken connection.
             drop(told);
             Err(error)
         }
     }
 }
 
-/// What was received, and for which group.
+/// A received blob with its group and message.
 type Received = (Place, Blob, Claim, AnyMessage);
 
 fn receive(
@@ -151,10 +152,10 @@ fn resume(stream: &mut Stream, offset: u64) -> io::Result<()> {
     stream.send(kind::RESUME, |out| synod_codec::encode(&offset, out))
 }
 
-/// A blob of which the first `size` bytes are there.
+/// A blob whose first `size` bytes are written.
 ///
-/// What could not be written is not resumed: a failed sync is told once, and the pages that it lost
-/// look clean from then on.
+/// A part is not resumed after a write error. A failed sync is reported only once, and the lost
+/// pages look clean afterwards.
 struct Part<'a, F = File> {
     claim: &'a Claim,
     file: F,
@@ -175,7 +176,7 @@ impl Durable for File {
 }
 
 impl<'a> Part<'a> {
-    /// What an earlier connection left, if there is any.
+    /// Opens the part, keeping any bytes from an earlier connection.
     fn open(claim: &'a Claim, blob: Blob) -> io::Result<Self> {
         let path = claim.part_path();
         let mut file =
@@ -216,7 +217,7 @@ impl<F: Durable> Part<'_, F> {
         Ok(())
     }
 
-    /// All bytes are there; makes a whole blob of it if they are the right ones.
+    /// Verifies the size and checksum, then makes the part a complete blob.
     fn finish(mut self, blob: Blob) -> io::Result<()> {
         if (self.size, self.hash.finish()) != (blob.size_bytes, blob.checksum) {
             self.claim.discard()?;

@@ -1,7 +1,7 @@
-//! Streams a blob, with the message that it is attached to, to a peer: from where the peer has it.
+//! Streams a blob and its message to a peer, starting at the offset that the peer already has.
 //!
-//! A transfer has a thread and a connection of its own. If it fails, it is over: the engine sends the
-//! message again, and the peer keeps what it got.
+//! Each transfer has its own thread and connection. A failed transfer is not retried here: the
+//! engine sends the message again, and the peer keeps the bytes it received.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -80,7 +80,7 @@ fn stream(
     expect(&mut stream, kind::DONE).map(drop)
 }
 
-/// Waits for a frame of this kind; a peer that failed says why.
+/// Waits for a frame of this kind. Returns the peer's error if it reports one.
 fn expect(stream: &mut Stream, kind: u8) -> io::Result<bytes::Bytes> {
     let frame = stream.next(1 << 10)?;
     match frame.kind {

@@ -1,11 +1,11 @@
-//! The directory of blobs, and who needs which of them.
+//! The blob directory and the claims on its files.
 //!
-//! A blob is removed when nobody claims it any more, never before: the claim of a message on its way
-//! to the core, of the engine's records, of the apply thread, of a transfer. The removal itself is done
-//! by [`Store::sweep`] on a thread that may wait for the disk; while it is under way no claim on that
-//! blob can be had, and whoever wanted one comes again later.
+//! A blob is removed only when it has no claims. Claims are held by messages queued for the core,
+//! the engine's records, the apply thread and transfers. [`Store::sweep`] removes files on a thread
+//! that may block. A blob that is being removed cannot be claimed, and the caller must try again
+//! later.
 //!
-//! What was received before a connection broke is kept for a while, since the peer goes on from there.
+//! A partly received blob is kept for a while, so that the peer can resume the transfer.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -20,10 +20,10 @@ use tracing::{debug, warn};
 use crate::directory;
 use crate::disk::Room;
 
-/// How long a part that nobody writes waits to be resumed.
+/// Time for which an idle part is kept for resumption.
 const PART_PATIENCE: Duration = Duration::from_secs(600);
 
-/// How many parts that nobody writes are kept; the oldest go first.
+/// Maximum number of idle parts. The oldest are removed first.
 const MAX_IDLE_PARTS: usize = 4;
 
 /// The directory of blobs; clones share it.
@@ -44,11 +44,11 @@ struct Blob {
     /// When the last claim was given up.
     idle_since: Instant,
     whole: bool,
-    /// Its file is being removed.
+    /// Whether the file is being removed.
     going: bool,
 }
 
-/// A blob stays for as long as somebody holds a claim on it.
+/// Prevents the removal of a blob while it is held.
 #[derive(Debug)]
 pub(crate) struct Claim {
     store: Store,
@@ -56,8 +56,8 @@ pub(crate) struct Claim {
 }
 
 impl Store {
-    /// The store in `dir`, made if it is missing. All files go but the whole blobs for which `needed`
-    /// holds; those are claimed.
+    /// Opens the store in `dir`, creating it if needed. Claims the complete blobs that are `needed`
+    /// and removes all other files.
     pub(crate) fn open(
         dir: &Path,
         room: Room,
@@ -100,8 +100,8 @@ impl Store {
         Some(Claim { store: self.clone(), id })
     }
 
-    /// The claim on a blob that is to be written, or written on; `None` while there is a whole one,
-    /// while somebody else writes it, or while an earlier one is being removed.
+    /// Claims a blob for writing or resuming. `None` if the blob is complete, has another writer,
+    /// or is being removed.
     pub(crate) fn part(&self, id: u64) -> Option<Claim> {
         let idle_since = Instant::now();
         let mut blobs = self.lock();
@@ -114,8 +114,8 @@ impl Store {
         Some(Claim { store: self.clone(), id })
     }
 
-    /// Removes what nobody claims: whole blobs at once, parts when they have waited too long, there
-    /// are too many, or the disk is low. May wait for the disk.
+    /// Removes unclaimed files: complete blobs at once, and parts if they are too old, too many, or
+    /// disk space is low. May block.
     pub(crate) fn sweep(&self, now: Instant, disk_low: bool) {
         let going = self.condemn(now, disk_low);
         for id in going {
@@ -134,7 +134,7 @@ impl Store {
         }
     }
 
-    /// Marks what is to go.
+    /// Marks the blobs to remove and returns their ids.
     fn condemn(&self, now: Instant, disk_low: bool) -> Vec<u64> {
         let mut blobs = self.lock();
         let idle = |blob: &Blob| blob.claims == 0 && !blob.going;
@@ -175,7 +175,7 @@ impl Store {
         self.0.dir.join(format!("{id:016x}.part"))
     }
 
-    /// Never held while the disk is waited for: the core takes it too.
+    /// Never held during disk I/O, because the core takes this lock too.
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Blob>> {
         self.0.blobs.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -187,25 +187,25 @@ fn id(name: &OsStr) -> Option<u64> {
 }
 
 impl Claim {
-    /// The blob's name.
+    /// The blob's id.
     pub(crate) fn id(&self) -> u64 {
         self.id
     }
 
-    /// Where the whole blob is.
+    /// The path of the complete blob.
     pub(crate) fn path(&self) -> PathBuf {
         self.store.whole_path(self.id)
     }
 
-    /// Where the blob is while it is incomplete.
+    /// The path of the blob while it is incomplete.
     pub(crate) fn part_path(&self) -> PathBuf {
         self.store.part_path(self.id)
     }
 
-    /// Whether the disk has room for `bytes` more of it.
+    /// Checks that the disk has room for `bytes` more.
     ///
     /// # Errors
-    /// If it has not: what is left is for the log.
+    /// If not. The remaining space is reserved for the log.
     pub(crate) fn has_room(&self, bytes: u64) -> io::Result<()> {
         self.store.0.room.fits(&self.store.0.dir, bytes)
     }
@@ -219,15 +219,15 @@ impl Claim {
         Ok(())
     }
 
-    /// The blob stays until the store is opened anew, whoever gives up what.
+    /// Keeps the blob until the store is reopened, even without claims.
     pub(crate) fn keep(self) {
         if let Some(blob) = self.store.lock().get_mut(&self.id) {
-            // Nobody holds this one, so nobody gives it up.
+            // This extra claim is never released.
             blob.claims += 1;
         }
     }
 
-    /// Removes the bytes of a part that is good for nothing.
+    /// Removes the file of an unusable part.
     pub(crate) fn discard(&self) -> io::Result<()> {
         match fs::remove_file(self.part_path()) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

@@ -1,4 +1,4 @@
-//! Frames over a blocking socket: what both ends of a transfer speak.
+//! Frames over a blocking socket, used by both ends of a transfer.
 
 use std::io::{self, Read};
 

@@ -1,5 +1,5 @@
-//! The transfers that are under way: at most one to each peer, and one to this node. When the node
-//! stops, they are broken off, and no thread of theirs touches the directory any more.
+//! The running transfers: at most one to each peer, and one to this node. When the node stops they
+//! are aborted, and their threads no longer touch the directory.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,7 +10,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use bytes::BytesMut;
 use synod_engine::NodeId;
 
-/// Which way a blob goes.
+/// The direction of a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Direction {
     In,
@@ -27,23 +27,24 @@ pub(crate) struct Transfers {
 #[derive(Default)]
 struct UnderWay {
     closed: bool,
-    /// Each with its connection, once there is one.
+    /// The transfers, each with its connection once it is open.
     transfers: BTreeMap<(Direction, NodeId), Option<TcpStream>>,
-    /// Peers that were asked to fetch a blob, and who waits for their connections.
+    /// Peers that were asked to fetch a blob, with the channel for their connection.
     asked: BTreeMap<NodeId, SyncSender<Fetching>>,
 }
 
 /// A connection by which a peer fetches a blob, and what was already read from it.
 pub(crate) type Fetching = (synod_tls::Stream, BytesMut);
 
-/// One transfer; it is over when this is dropped.
+/// A running transfer. Dropping it ends the transfer.
 pub(crate) struct Transfer {
     transfers: Arc<Transfers>,
     key: (Direction, NodeId),
 }
 
 impl Transfers {
-    /// Whether a transfer may begin; `None` while another of its kind is under way.
+    /// Registers a transfer. `None` while another runs with the same direction and peer, or after
+    /// shutdown.
     pub(crate) fn begin(self: &Arc<Self>, direction: Direction, peer: NodeId) -> Option<Transfer> {
         let key = (direction, peer);
         let mut under_way = self.lock();
@@ -54,21 +55,21 @@ impl Transfers {
         Some(Transfer { transfers: self.clone(), key })
     }
 
-    /// A peer calls to fetch a blob. If nobody has one for it any more, it is hung up on.
+    /// Passes a fetching peer's connection to the waiting sender, or closes it if there is none.
     pub(crate) fn fetched(&self, peer: NodeId, stream: synod_tls::Stream, buffer: BytesMut) {
         if let Some(waits) = self.lock().asked.remove(&peer) {
-            // Whoever does not wait any more lets go of it.
+            // If the sender has given up, the connection is closed.
             drop(waits.try_send((stream, buffer)));
         }
     }
 
-    /// Breaks off all transfers, lets none begin, and waits until their threads have let go.
+    /// Aborts all transfers, forbids new ones, and waits until all are dropped.
     pub(crate) fn end(&self) {
         let mut under_way = self.lock();
         under_way.closed = true;
         under_way.asked.clear();
         for socket in under_way.transfers.values().flatten() {
-            // If it is broken already, so much the better.
+            // The socket may be closed already.
             drop(socket.shutdown(Shutdown::Both));
         }
         while !under_way.transfers.is_empty() {
@@ -82,7 +83,8 @@ impl Transfers {
 }
 
 impl Transfer {
-    /// The peer is about to be asked to fetch it: its connection comes here.
+    /// Returns the channel on which the peer's connection arrives. Call it before asking the peer
+    /// to fetch.
     pub(crate) fn is_fetched(&self) -> Receiver<Fetching> {
         let (waits, comes) = sync_channel(1);
         let mut under_way = self.transfers.lock();
@@ -92,7 +94,7 @@ impl Transfer {
         comes
     }
 
-    /// Its connection, which the end of the node breaks.
+    /// Registers the connection, so that shutdown can close it.
     pub(crate) fn uses(&self, socket: &TcpStream) -> io::Result<()> {
         let socket = socket.try_clone()?;
         let mut under_way = self.transfers.lock();

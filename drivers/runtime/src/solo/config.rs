@@ -1,5 +1,4 @@
-//! What a node is told when it starts: who it is, where its directory and its peers are, and every
-//! bound.
+//! A solo node's startup configuration: identity, directory, peers and limits.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,21 +9,21 @@ use synod_wal::Options;
 
 use crate::LogDisk;
 
-/// Who a node is, and where everything is.
+/// A node's identity, directory, addresses and limits.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// This node.
     pub node: NodeId,
-    /// What tells its group from others. Written into a new directory; a directory of another is refused.
+    /// The cluster id. Stored in a new directory; a directory of another cluster is refused.
     pub cluster: ClusterId,
-    /// Where everything durable is. Made if it is missing.
+    /// The data directory. Created if missing.
     pub dir: PathBuf,
-    /// Where datagrams are received. Port 0 takes any free port.
+    /// The UDP address to receive on. Port 0 takes any free port.
     pub listen: SocketAddr,
-    /// Where the other members of the group receive theirs. An entry for this node itself is ignored; one with
-    /// port 0 says that nobody knows, until that member is heard.
+    /// The addresses of the other members. An entry for this node is ignored. Port 0 means that the
+    /// address is unknown until that member sends a datagram.
     pub peers: BTreeMap<NodeId, SocketAddr>,
-    /// Every bound.
+    /// Queue and size limits.
     pub limits: Limits,
     /// Where the log is written.
     pub log_disk: LogDisk,
@@ -47,8 +46,8 @@ impl Config {
 /// Bounds of all queues.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// A longer datagram is neither sent nor received. What fits a packet: one that is cut up by the
-    /// network is lost if any piece is.
+    /// Maximum size of a sent or received datagram. Should fit in one packet, since a fragmented
+    /// datagram is lost if any fragment is.
     pub max_datagram_bytes: usize,
     /// Requests that the core has not taken in yet; beyond it they are refused.
     pub max_queued_requests: usize,
@@ -56,7 +55,8 @@ pub struct Limits {
     pub max_inputs_per_turn: usize,
     /// Bytes of records on their way to the disk; beyond it datagrams are dropped and requests wait.
     pub max_undurable_bytes: usize,
-    /// Effects that wait for the disk; beyond it the same.
+    /// Maximum number of effects that wait for the disk. Beyond it, datagrams are dropped and
+    /// requests wait.
     pub max_held: usize,
     /// Length of a file of the log.
     pub log_segment_bytes: u64,
@@ -79,7 +79,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// How the log is kept. A record takes no more than a quarter of a file.
+    /// The options of the write-ahead log. A record may fill a quarter of a file.
     pub(crate) fn log(&self) -> Options {
         Options {
             segment_bytes: self.log_segment_bytes,

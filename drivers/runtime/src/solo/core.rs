@@ -1,5 +1,5 @@
-//! The core of a node: turns in which everything that arrived is taken in, the engine is stepped, and its
-//! effects are given away. One task on a thread of its own; nothing in it blocks.
+//! The core of a solo node. In each turn it takes the pending input, steps the engine, and
+//! dispatches its effects. It is one task on its own thread and never blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -26,10 +26,10 @@ use crate::solo::mail::{Mail, Waiting};
 use crate::solo::{Limits, Sight, User};
 use crate::sync::{Journal, Refused};
 
-/// How long a graceful stop waits for the disk.
+/// Timeout of a graceful stop for syncing the disk.
 const FAREWELL: Duration = Duration::from_secs(5);
 
-/// How long a node sleeps that has no timer set.
+/// Sleep time when no timer is set.
 const IDLE: Duration = Duration::from_secs(3600);
 
 /// The core.
@@ -37,20 +37,20 @@ pub(crate) struct Core<E: HostedEngine, U> {
     pub(crate) host: Host<E>,
     pub(crate) out: Out<E, U>,
     pub(crate) acquaintances: Arc<Acquaintances>,
-    /// Peers that are being written down.
+    /// Peers whose incarnation is being written to disk.
     pub(crate) meeting: BTreeSet<NodeId>,
-    /// Peers that are strange and have been complained about.
+    /// Peers whose incarnation mismatch was already logged.
     pub(crate) strange: BTreeSet<NodeId>,
     pub(crate) mail: Arc<Mail<E>>,
     pub(crate) limits: Limits,
     pub(crate) clock: Clock,
-    /// What was taken out of the mail and waits for room.
+    /// Input taken from `mail` and not yet handled.
     pub(crate) waiting: Waiting<E>,
     /// Room for the longest datagram, and one byte to find longer ones by.
     pub(crate) buffer: Vec<u8>,
 }
 
-/// Where effects go.
+/// The destination of the engine's effects.
 pub(crate) struct Out<E: HostedEngine, U> {
     pub(crate) me: Me,
     pub(crate) user: U,
@@ -63,7 +63,7 @@ pub(crate) struct Out<E: HostedEngine, U> {
     pub(crate) mail: Arc<Mail<E>>,
 }
 
-/// Who this node is.
+/// This node's identity.
 #[derive(Clone, Copy)]
 pub(crate) struct Me {
     pub(crate) cluster: ClusterId,
@@ -74,22 +74,22 @@ pub(crate) struct Me {
 /// Another member.
 pub(crate) struct Peer {
     pub(crate) address: SocketAddr,
-    /// The life in which it was met, if it was.
+    /// The peer's recorded incarnation, if any.
     pub(crate) met: Option<Incarnation>,
 }
 
-/// What becomes of a datagram.
+/// The verdict on a received datagram.
 enum Judged<M> {
     Heard(NodeId, M),
-    /// A peer's first word.
+    /// The first message from a peer.
     New(NodeId, Incarnation, M),
     Garbage,
-    /// Of or for another life, and what that means.
+    /// The sender's or receiver's incarnation does not match. Holds the text to log.
     Strange(NodeId, &'static str),
 }
 
 impl<E: HostedEngine, U: User<E>> Core<E, U> {
-    /// Runs until the node stops; says why.
+    /// Runs until the node stops, and returns the reason.
     pub(crate) async fn run(mut self) -> Stop {
         self.host.step(self.clock.now(), Input::Start);
         loop {
@@ -117,7 +117,7 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
         }
     }
 
-    /// Takes in what arrived and performs what follows; whether more is at hand.
+    /// Handles pending input and performs its effects. Returns whether more input may be pending.
     fn turn(&mut self) -> bool {
         self.mail.take(&mut self.waiting);
         let now = self.clock.now();
@@ -159,7 +159,7 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
     fn take_datagrams(&mut self, now: Instant) -> bool {
         for _ in 0..self.limits.max_inputs_per_turn {
             let Ok((length, source)) = self.out.socket.try_recv_from(&mut self.buffer) else {
-                // Nothing is there; or a peer is not there and the system says so.
+                // No datagram is ready, or the system reports an unreachable peer.
                 return false;
             };
             if self.is_flooded() {
@@ -219,7 +219,8 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
         self.host.step(now, Input::Message { from, message });
     }
 
-    /// Writes down who this is, off this thread, and hears it then. What else it says meanwhile is lost.
+    /// Records a new peer on another thread, then delivers its message. Its further messages are
+    /// dropped meanwhile.
     fn meet(&mut self, from: NodeId, life: Incarnation, message: E::Message) {
         if !self.meeting.insert(from) {
             return self.out.counters.dropped.add();
@@ -235,7 +236,7 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
         });
     }
 
-    /// Takes no more input but that of the disk, until what was begun is durable and said.
+    /// Handles only disk progress, until pending records are durable and held messages are sent.
     async fn finish(&mut self) -> Stop {
         let target = self.host.persisted();
         let finish = async {
@@ -266,8 +267,8 @@ impl<E: HostedEngine, U> Out<E, U> {
         }
     }
 
-    /// A peer speaks from here. That counts if nobody knew where it is: else what is known may be another way,
-    /// by which alone it can be reached.
+    /// Adopts a peer's source address if none was known. A known address is kept, since it may be
+    /// the only working route.
     fn seen(&mut self, peer: NodeId, at: SocketAddr) {
         if let Some(peer) = self.peers.get_mut(&peer).filter(|peer| peer.address.port() == 0) {
             peer.address = at;
@@ -304,7 +305,7 @@ impl<E: HostedEngine, U: User<E>> Outlets<E> for Out<E, U> {
             warn!(%to, "a message is longer than {max_bytes} bytes and cannot be sent");
             return self.counters.unsent.add();
         }
-        // Whether it arrives is not known anyhow.
+        // Delivery is not guaranteed anyway.
         match self.socket.try_send_to(&self.bytes, peer.address) {
             Ok(_) => {
                 self.counters.sent.add();

@@ -1,11 +1,11 @@
-//! What a node counts.
+//! The datagram counters of a solo node.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How many datagrams went which way since the node started.
+/// Datagram counts since the node started.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Counts {
-    /// Heard.
+    /// Delivered to the engine.
     pub received: u64,
     /// Given to the network.
     pub sent: u64,
@@ -15,7 +15,7 @@ pub struct Counts {
     pub dropped: u64,
     /// Received and refused: no frames, of another cluster, for another node.
     pub garbage: u64,
-    /// Received and refused: by or for a node in another life than the one that was met.
+    /// Received and refused: the sender's or receiver's incarnation is not the recorded one.
     pub strange: u64,
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct Counters {
     pub(crate) strange: Counter,
 }
 
-/// One of them.
+/// An atomic counter.
 #[derive(Default)]
 pub(crate) struct Counter(AtomicU64);
 

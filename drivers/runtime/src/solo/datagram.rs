@@ -1,7 +1,7 @@
-//! A message as a datagram: one frame, whose payload says between whom, and then what.
+//! The datagram format: one frame with an envelope and a message.
 //!
-//! It is addressed to a node of a cluster, in the life in which its sender has met that node. Whatever is
-//! meant for anybody else is refused: addresses are given away again, and directories are emptied.
+//! The envelope names the receiver's cluster, node id, and incarnation as the sender knows it. Any
+//! other receiver refuses it, because addresses get reused and directories get emptied.
 
 use bytes::BytesMut;
 use serde::de::DeserializeOwned;
@@ -12,15 +12,15 @@ use synod_engine::{ClusterId, Incarnation, NodeId};
 /// The kind of frame.
 const DATAGRAM: u8 = 1;
 
-/// Between whom a datagram travels.
+/// The sender and receiver of a datagram.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Envelope {
     pub(crate) cluster: ClusterId,
     pub(crate) from: NodeId,
-    /// The life of the sender's directory.
+    /// The sender's incarnation.
     pub(crate) life: Incarnation,
     pub(crate) to: NodeId,
-    /// The life in which the sender has met the receiver, if it has.
+    /// The receiver's incarnation, if the sender knows it.
     pub(crate) met: Option<Incarnation>,
 }
 

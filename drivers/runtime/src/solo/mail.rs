@@ -1,5 +1,5 @@
-//! What other threads have for the core: requests, how far the disk came, whether to stop, and the words
-//! of peers that were met for the first time.
+//! The core's input from other threads: requests, disk progress, stop requests, and the first
+//! messages of new peers.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -10,24 +10,24 @@ use tokio::sync::Notify;
 
 use crate::inbox::Stop;
 
-/// Waiting for the core.
+/// Input that waits for the core.
 pub(crate) struct Mail<E: Engine> {
     waiting: Mutex<Waiting<E>>,
     pub(crate) wake: Notify,
     max_requests: usize,
 }
 
-/// All that waits.
+/// The pending input.
 pub(crate) struct Waiting<E: Engine> {
-    /// How far the disk has come.
+    /// The position up to which records are durable.
     pub(crate) durable: Position,
     pub(crate) requests: VecDeque<Asked<E>>,
-    /// First words of peers that are remembered by now.
+    /// The first messages of peers that have now been recorded.
     pub(crate) met: Vec<(NodeId, E::Message)>,
     pub(crate) stop: Option<Stop>,
 }
 
-/// What the local user asks.
+/// Input from the local user.
 pub(crate) enum Asked<E: Engine> {
     Request(Token, E::Request),
     Cancel(Token),
@@ -73,13 +73,13 @@ impl<E: Engine> Mail<E> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Leaves something and wakes the core.
+    /// Adds input and wakes the core.
     pub(crate) fn put(&self, leave: impl FnOnce(&mut Waiting<E>)) {
         leave(&mut self.lock());
         self.wake.notify_one();
     }
 
-    /// Leaves a request, if there is room.
+    /// Queues a request, if there is room.
     pub(crate) fn ask(&self, asked: Asked<E>) -> Result<(), Busy> {
         let mut waiting = self.lock();
         if waiting.requests.len() >= self.max_requests {
@@ -99,8 +99,8 @@ impl<E: Engine> Mail<E> {
         });
     }
 
-    /// Moves everything into `taken`; requests only once those taken before are worked off, so that what
-    /// waits is counted and bounded here.
+    /// Moves all input into `taken`. Requests move only after the previous ones are handled, so
+    /// that a backlog stays here, where it is bounded.
     pub(crate) fn take(&self, taken: &mut Waiting<E>) {
         let mut waiting = self.lock();
         taken.durable = waiting.durable;

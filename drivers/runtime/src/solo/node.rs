@@ -1,4 +1,4 @@
-//! A node: what [`start`] makes of a configuration, an engine and its user.
+//! A running solo node, which [`start`] creates from a configuration, an engine and its user.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -29,10 +29,10 @@ use crate::sync::{self, Journal, News};
 use crate::workers::spawn;
 use crate::{Identity, Lock, StartError, StopReason, directory};
 
-/// How often it is looked whether the directory is still there.
+/// Interval between checks that the directory still exists.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// What its directory calls its engine: no log opens the directory of one that is none.
+/// The engine name stored in the directory. It keeps a replicated log from opening it.
 const ENGINE: &str = "solo";
 
 /// A running node. Dropped without [`shutdown`](Self::shutdown) it stops as if it were killed.
@@ -114,7 +114,7 @@ pub fn start<E: HostedEngine, U: User<E>>(
             Stop::Fatal(format!("the core panicked, which is a bug: {error}"))
         });
         runtime.shutdown_background();
-        // Nobody touches the directory once it is unlocked.
+        // Stop all writers before the directory is unlocked.
         acquaintances.close();
         desk.close(stop != Stop::Gracefully);
         drop(unwatch);
@@ -131,7 +131,8 @@ pub fn start<E: HostedEngine, U: User<E>>(
     Ok(Node { identity, address, counters, mail, stopped, thread: Some(thread.map_err(io)?) })
 }
 
-/// Stops the node once its directory is gone; the thread ends when what is returned beside it is dropped.
+/// Starts a thread that stops the node if its directory disappears. Dropping the returned sender
+/// ends the thread.
 fn watch_home<E: HostedEngine>(
     dir: &Path,
     mail: &Arc<Mail<E>>,
@@ -148,7 +149,7 @@ fn watch_home<E: HostedEngine>(
     Ok((unwatch, watch?))
 }
 
-/// The engine as its last life left it, and the log to go on with.
+/// Replays the log into a new engine, and returns both.
 fn replay<E: HostedEngine>(config: &Config, engine: E::Config) -> Result<(E, Log), StartError> {
     let dir = config.dir.join("log");
     let io = |error| StartError::Io { path: dir.clone(), error };
@@ -173,8 +174,8 @@ fn replay<E: HostedEngine>(config: &Config, engine: E::Config) -> Result<(E, Log
     Ok((engine, log))
 }
 
-/// What the core hears from the sync thread. While the disk is full nothing is durable, and the core sees
-/// that by itself.
+/// Passes the sync thread's reports to the core. A full disk needs no report: the core sees that
+/// nothing becomes durable.
 fn tell<E: HostedEngine>(mail: &Mail<E>, news: News) {
     match news {
         News::Full => {}
@@ -184,7 +185,7 @@ fn tell<E: HostedEngine>(mail: &Mail<E>, news: News) {
 }
 
 impl<E: HostedEngine> Node<E> {
-    /// Asks the engine for something. Whatever comes of it, the user is told under this token.
+    /// Sends a request to the engine. The user receives the result under `token`.
     ///
     /// # Errors
     /// [`Busy`], if too many requests wait; nothing was changed.
@@ -192,7 +193,7 @@ impl<E: HostedEngine> Node<E> {
         self.mail.ask(Asked::Request(token, request))
     }
 
-    /// Nobody waits for this request any more.
+    /// Cancels the request with this token.
     ///
     /// # Errors
     /// [`Busy`], if too many requests wait; nothing was changed.
@@ -200,25 +201,25 @@ impl<E: HostedEngine> Node<E> {
         self.mail.ask(Asked::Cancel(token))
     }
 
-    /// Whose directory it runs on.
+    /// The identity of the node's directory.
     #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// Where it receives datagrams.
+    /// The address on which the node receives datagrams.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// What became of datagrams so far.
+    /// The datagram counts so far.
     #[must_use]
     pub fn counts(&self) -> Counts {
         self.counters.now()
     }
 
-    /// Waits until the node stops, whyever.
+    /// Waits until the node stops, for any reason.
     pub async fn stopped(&self) -> StopReason {
         let mut stopped = self.stopped.clone();
         match stopped.wait_for(Option::is_some).await {
@@ -227,8 +228,8 @@ impl<E: HostedEngine> Node<E> {
         }
     }
 
-    /// Stops the node gracefully: takes no more input, makes durable and says what was begun, and waits
-    /// for its threads.
+    /// Stops the node gracefully: takes no more input, syncs pending records, sends held messages,
+    /// and waits for its threads.
     pub async fn shutdown(&self) -> StopReason {
         self.mail.stop(Stop::Gracefully);
         self.stopped().await
@@ -239,7 +240,7 @@ impl<E: HostedEngine> Drop for Node<E> {
     fn drop(&mut self) {
         self.mail.stop(Stop::Abruptly);
         if let Some(thread) = self.thread.take() {
-            // What a panic there said has been printed; the node is gone either way.
+            // A panic in that thread was already printed, and the node has stopped either way.
             drop(thread.join());
         }
     }

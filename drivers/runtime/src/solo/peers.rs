@@ -1,4 +1,4 @@
-//! The nodes of a group as people write them, `1=host:port,2=host:port`, and where each is now.
+//! Parses and resolves a list of nodes such as `1=host:port,2=host:port`.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -7,53 +7,53 @@ use synod_engine::NodeId;
 
 use crate::Resolver;
 
-/// Where nobody is.
+/// Placeholder for an unresolved address.
 const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 /// All nodes of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Peers {
-    /// As they are written.
+    /// The addresses as written.
     pub names: BTreeMap<NodeId, String>,
-    /// Where they are; one whose name means nothing now has port 0.
+    /// The resolved addresses. An unresolved one has port 0.
     pub addresses: BTreeMap<NodeId, SocketAddr>,
 }
 
-/// Peers that make no sense. It speaks of the flag `--peers`, by which people name them.
+/// An invalid list of peers. The messages refer to the flag `--peers`.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadPeers {
-    /// Two have one id.
+    /// Two nodes have the same id.
     #[error("--peers names node {0} twice")]
     Twice(u64),
-    /// Two have one place, or a place has no port.
+    /// Two nodes have the same address, or an address has port 0.
     #[error("--peers needs a port for node {node} that no other has: {place}")]
     NoPort {
-        /// Whose place it is.
+        /// The node's id.
         node: u64,
-        /// As it is written.
+        /// The address as written.
         place: String,
     },
-    /// Somebody asks for a node that is none of them.
+    /// The requested node is not in the list.
     #[error("--peers does not name node {0}; nothing was changed")]
     Stranger(u64),
-    /// This host knows no names.
+    /// Too few names could be resolved on this host.
     #[error("{place} is no usable address: {why}; nothing was changed")]
     Unknown {
-        /// As it is written.
+        /// The address as written.
         place: String,
-        /// What the system says.
+        /// The resolver's error.
         why: String,
     },
-    /// The name of this node means nothing now.
+    /// This node's name could not be resolved.
     #[error("the name of node {0} has no address; nothing was changed")]
     Nowhere(u64),
 }
 
 impl Peers {
-    /// Reads one of them: `ID=HOST:PORT`.
+    /// Parses one entry: `ID=HOST:PORT`.
     ///
     /// # Errors
-    /// In words, if it is written otherwise.
+    /// A message, if the text has another form.
     pub fn read_one(text: &str) -> Result<(u64, String), String> {
         let parts = text.trim().split_once('=');
         let parts = parts.and_then(|(id, place)| Some((id.parse().ok()?, place)));
@@ -61,11 +61,12 @@ impl Peers {
         Ok((id, place.to_owned()))
     }
 
-    /// Finds out where each of them is. One whose name means nothing now, as that of a machine that is down, is
-    /// nowhere until it is heard; if that is so of all but one, it is this host that knows no names.
+    /// Resolves all entries. A node whose name does not resolve, perhaps because its machine is
+    /// down, has no address until it sends a datagram. If at most one name resolves, this host's
+    /// resolver is assumed broken.
     ///
     /// # Errors
-    /// [`BadPeers`], if they cannot all be told apart, or none but one has an address.
+    /// [`BadPeers`], if an id or address is repeated, or a lookup failed and at most one succeeded.
     pub fn find(written: &[(u64, String)]) -> Result<Self, BadPeers> {
         let mut found = Self { names: BTreeMap::new(), addresses: BTreeMap::new() };
         let (mut lost, resolver) = (None, Resolver::default());
@@ -96,7 +97,7 @@ impl Peers {
         }
     }
 
-    /// Where `node` is.
+    /// The address of `node`.
     ///
     /// # Errors
     /// [`BadPeers::Stranger`] and [`BadPeers::Nowhere`].

@@ -4,18 +4,18 @@ use synod_engine::{Engine, Instant, NodeId, TaskId};
 
 use crate::host::Host;
 
-/// Whom the engine tells, on the core's thread: it must not block.
+/// Receives an engine's events and tasks. Runs on the core's thread and must not block.
 pub trait User<E: Engine>: Send + 'static {
-    /// The engine has something to say.
+    /// Receives an event from the engine.
     fn told(&mut self, event: E::Event);
 
-    /// The engine starts a task: hand it to another thread, which says when it is [done](crate::EngineHandle::done).
-    /// One that the engine aborts is done all the same.
+    /// Starts a task. Run it on another thread, and report when it is
+    /// [done](crate::EngineHandle::done). Aborted tasks still run to their end.
     fn start_task(&mut self, id: TaskId, task: E::Task) {
         unreachable!("the user of an engine with tasks starts them, but not {id}: {task:?}");
     }
 
-    /// Something takes place: for those who want to watch. Called in the order in which it does.
+    /// Observes a message or record. Calls come in the order of the events.
     fn saw(&mut self, sight: Sight<'_, E>) {
         let _ = sight;
     }
@@ -26,27 +26,28 @@ pub trait User<E: Engine>: Send + 'static {
     }
 }
 
-/// Nobody listens.
+/// Ignores all events.
 impl<E: Engine> User<E> for () {
     fn told(&mut self, _: E::Event) {}
 }
 
-/// What can be seen of a node while it runs.
+/// An observable event of a running node.
 pub enum Sight<'a, E: Engine> {
-    /// The engine is about to hear this, from a peer or from itself.
+    /// The engine is about to receive a message, from a peer or from itself.
     Heard {
-        /// From whom.
+        /// The sender.
         from: NodeId,
-        /// What.
+        /// The message.
         message: &'a E::Message,
     },
-    /// This leaves for a peer. What it rests on is durable, unless it is marked now.
+    /// A message is sent to a peer. Earlier records are durable, unless it was sent with
+    /// `When::Now`.
     Said {
-        /// To whom.
+        /// The receiver.
         to: NodeId,
-        /// What.
+        /// The message.
         message: &'a E::Message,
     },
-    /// This is on its way to the disk; what is held waits for it.
+    /// A record is being written. Held effects wait for it.
     Persisted(&'a E::Record),
 }

@@ -1,10 +1,10 @@
-//! What peers say of where they are, and how they were last reached.
+//! The addresses that peers advertise, and the routes by which they were last reached.
 //!
-//! The log names where a member was when it was added, the configuration where it was when somebody wrote
-//! it down. A node that moved knows better, and says so at the beginning of each session, together with
-//! what it heard in the same way of others: so two nodes that moved find each other through a third, and
-//! clients are sent to where a leader is. Nothing here decides who a node is: the
-//! [handshake](super::handshake) does, so a wrong address costs an attempt and no more.
+//! Addresses in the log and the configuration may be outdated. Each node therefore advertises its
+//! own at the start of a session, with those that others advertised to it. Two nodes that moved
+//! find each other through a third, and clients are redirected to the leader's current address.
+//! Only the [handshake](super::handshake) establishes identity, so a wrong address costs just one
+//! attempt.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -13,11 +13,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use synod_consensus::{Contact, MAX_ADDRESS_BYTES, MAX_MEMBERS};
 use synod_engine::NodeId;
 
-/// Nodes, and where each says that it is: for peers and clients, and `host:port` for HTTP, empty if it serves none. Who
-/// tells them is the first.
+/// Nodes with their advertised peer, client and HTTP addresses. The HTTP address may be empty. The
+/// sender comes first.
 pub(crate) type Told = Vec<(NodeId, Contact, String)>;
 
-/// What this node knows by word of mouth.
+/// The addresses that this node has learned from peers.
 pub(crate) struct Contacts {
     me: NodeId,
     own: Contact,
@@ -27,16 +27,16 @@ pub(crate) struct Contacts {
 
 #[derive(Default)]
 struct Known {
-    /// What it says of itself.
+    /// The contact that the peer advertised itself.
     said: Option<Contact>,
-    /// Where it says that it serves HTTP.
+    /// The HTTP address that the peer advertised.
     http_address: String,
-    /// What another says that it said.
+    /// The peer's contact as relayed by another node.
     hearsay: Option<Contact>,
     route: Option<Route>,
 }
 
-/// Which way the newest session was made. It is known to work, where the other may not.
+/// The direction in which the latest session was opened. It is known to work; the other may not.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Route {
     /// This node dialled the peer here.
@@ -46,7 +46,7 @@ pub(crate) enum Route {
 }
 
 impl Contacts {
-    /// Node `me` can be found so.
+    /// Creates the table of node `me`, with its own addresses.
     pub(crate) fn new(me: NodeId, own: Contact, http_address: String) -> Self {
         Self { me, own, http_address, known: Mutex::default() }
     }
@@ -60,12 +60,12 @@ impl Contacts {
         self.lock().entry(peer).or_default().route = Some(route);
     }
 
-    /// How the newest session with `peer` was made.
+    /// The route of the latest session with `peer`.
     pub(crate) fn route(&self, peer: NodeId) -> Option<Route> {
         self.lock().get(&peer)?.route
     }
 
-    /// What to say at the beginning of a session.
+    /// The contacts to send at the start of a session.
     pub(crate) fn tell(&self) -> Told {
         let known = self.lock();
         let others = known.iter().filter_map(|(node, known)| {
@@ -75,7 +75,7 @@ impl Contacts {
         [own].into_iter().chain(others).take(MAX_MEMBERS).collect()
     }
 
-    /// A peer says so. What makes no sense is left out.
+    /// Stores the contacts sent by `from`, ignoring invalid ones.
     pub(crate) fn told(&self, from: NodeId, contacts: Told) {
         let is_sensible = |contact: &Contact, http_address: &str| {
             let places: [&str; 3] = [&contact.address, &contact.client_address, http_address];
@@ -95,7 +95,8 @@ impl Contacts {
         }
     }
 
-    /// Where `peer` may be, the best guess first; `named` is what the log and the configuration say.
+    /// Candidate addresses of `peer`, best first. `named` holds those from the log and the
+    /// configuration.
     pub(crate) fn places(&self, peer: NodeId, named: &[String]) -> Vec<String> {
         let known = self.lock();
         let (mut places, mut guesses) = (Vec::new(), Vec::new());
@@ -104,7 +105,7 @@ impl Contacts {
                 places.push(address.to_string());
             }
             places.extend(said.iter().map(|contact| contact.address.clone()));
-            // It may say a name that means something else here, or nothing.
+            // The advertised name may resolve differently here, or not at all.
             if let (Some(Route::Called(seen)), Some(said)) = (route, said)
                 && let Some((_, port)) = said.address.rsplit_once(':')
                 && let Ok(port) = port.parse()
@@ -122,14 +123,14 @@ impl Contacts {
         all
     }
 
-    /// Those of whom others told this node.
+    /// The nodes whose contacts were relayed by others.
     pub(crate) fn hearsay(&self) -> Vec<NodeId> {
         let known = self.lock();
         let told = known.iter().filter(|(_, known)| known.hearsay.is_some());
         told.map(|(node, _)| *node).collect()
     }
 
-    /// How `node` is found and known, if it says so itself.
+    /// The contact that `node` advertised itself.
     pub(crate) fn of(&self, node: NodeId) -> Option<Contact> {
         match node == self.me {
             true => Some(self.own.clone()),
@@ -137,13 +138,13 @@ impl Contacts {
         }
     }
 
-    /// Where clients reach `node`, if it says so itself.
+    /// The client address that `node` advertised itself.
     pub(crate) fn client_address(&self, node: NodeId) -> Option<String> {
         let contact = self.of(node)?;
         contact.serves_clients().then_some(contact.client_address)
     }
 
-    /// Where `node` serves HTTP, if it says so itself.
+    /// The HTTP address that `node` advertised itself.
     pub(crate) fn http_address(&self, node: NodeId) -> Option<String> {
         let address = match node == self.me {
             true => self.http_address.clone(),
@@ -152,7 +153,7 @@ impl Contacts {
         Some(address).filter(|address| !address.is_empty())
     }
 
-    /// `peer` is one no more.
+    /// Forgets a removed peer.
     pub(crate) fn forget(&self, peer: NodeId) {
         self.lock().remove(&peer);
     }
@@ -193,7 +194,7 @@ mod tests {
         assert_eq!(one.places(NodeId(2), &named), named);
     }
 
-    /// So what is no longer true does not go round for ever.
+    /// This keeps outdated addresses from circulating forever.
     #[test]
     fn only_what_a_node_said_itself_is_passed_on() {
         let (one, two, three) = (contacts(1), contacts(2), contacts(3));

@@ -1,8 +1,8 @@
-//! Dials a peer, again and again, wherever it may be.
+//! Dials and redials a peer at all its candidate addresses.
 //!
-//! Each attempt looks names up anew ([`names`](super::names)) and tries all addresses, one a moment after the
-//! other: the first at which the peer itself answers is taken. Who cannot be reached for longer than a start
-//! takes is told in the log, with what is wrong at each address.
+//! Each attempt resolves the names again ([`names`](super::names)) and tries all addresses with a
+//! short stagger. The first at which the right peer answers is used. A peer that stays unreachable
+//! is logged, with the error at each address.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -24,19 +24,19 @@ use super::session::Speaker;
 use super::version::PeerVersion;
 use super::{Net, kind, session, tune};
 
-/// The next address is tried after so long, though nothing is known of the one before (RFC 8305, section 8).
+/// Delay before the next address is tried while an attempt is pending (RFC 8305, section 8).
 const STAGGER: Duration = Duration::from_millis(250);
 
-/// Nodes that are started together miss each other for a moment, and nobody need know.
+/// Delay before an unreachable peer is logged. Nodes that start together miss each other briefly.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// What changes about a peer that cannot be reached is told so often at most.
+/// Minimum interval between warnings about one unreachable peer.
 const REMIND_EVERY: Duration = Duration::from_secs(60);
 
-/// Keeps a session with `peer`, for as long as it is one.
+/// Keeps a session with `peer` open until the peer is removed.
 ///
-/// The node with the lower id calls. The other one lends a hand when nobody called for a while: it may
-/// know an address that the lower one does not.
+/// The node with the lower id dials. The other also dials after a delay, since it may know an
+/// address that the lower one does not.
 pub(crate) async fn keep(net: Arc<Net>, peer: Arc<Peer>, mut random: Random) {
     let (node, outbox) = (peer.node, peer.outbox.clone());
     drop(peer);
@@ -52,7 +52,7 @@ pub(crate) async fn keep(net: Arc<Net>, peer: Arc<Peer>, mut random: Random) {
         if net.me > node {
             sleep(Duration::from_millis(2 * max_ms)).await;
         }
-        // Where it is may have changed, and whether it is a peer at all.
+        // The peer may have moved or been removed meanwhile.
         let peer = net.peers.get(node);
         let Some(peer) = peer.filter(|peer| Arc::ptr_eq(&peer.outbox, &outbox)) else { return };
         let places = net.contacts.places(node, &peer.named);
@@ -81,7 +81,7 @@ struct Connected {
     buffer: BytesMut,
 }
 
-/// Why a peer was not reached: at each address, and each name that stands for none.
+/// The errors of a failed dial, per address and per unresolved name.
 struct Unreached {
     failures: Vec<(SocketAddr, Failure)>,
     troubles: Vec<String>,
@@ -107,7 +107,7 @@ async fn reach(
         tokio::select! {
             Some(attempt) = attempts.join_next() => match attempt {
                 Ok((address, Ok((speaker, mut stream, buffer)))) => {
-                    // The others hear nothing more, and let go.
+                    // The other attempts are dropped before they send `READY`.
                     match handshake::reply(&mut stream, speaker.version, kind::READY, &()).await {
                         Ok(()) => return Ok(Connected { speaker, address, stream, buffer }),
                         Err(failure) => failures.push((address, failure)),
@@ -152,7 +152,7 @@ async fn connect_in(
         tune(stream.socket(), net.link_timeout())?;
         let mut buffer = BytesMut::new();
         let life = handshake::introduce(net, peer, version, &mut stream, &mut buffer).await?;
-        // There and back twice: one of them may have been lost on the way, or found a node busy.
+        // Take the shorter of two round trips: one may have met packet loss or a busy node.
         let round_trip = (connected - begin).min(connected.elapsed());
         if let Err(failure) = handshake::recognise(net, peer, life).await {
             if let Failure::Refuses(_, refusal) = &failure {
@@ -169,7 +169,7 @@ async fn connect_in(
     }
 }
 
-/// What was said of a peer that cannot be reached.
+/// The last warning about an unreachable peer.
 struct Complaint {
     since: Instant,
     said: Option<(String, Instant)>,
@@ -182,7 +182,7 @@ impl Default for Complaint {
 }
 
 impl Complaint {
-    /// Says what is wrong, unless it was said before, or may pass by itself.
+    /// Logs a warning, unless it repeats the last one or the failure may be temporary.
     fn make(&mut self, peer: NodeId, unreached: &Unreached) {
         let (now, why) = (Instant::now(), unreached.to_string());
         let is_due = match &self.said {
@@ -199,7 +199,7 @@ impl Complaint {
 }
 
 impl Unreached {
-    /// Whether somebody answered wherever the peer may be, and will answer the same again.
+    /// Whether every address gave a definite refusal, which a retry will not change.
     fn is_refusal(&self) -> bool {
         let mut failures = self.failures.iter();
         self.troubles.is_empty()

@@ -1,9 +1,9 @@
-//! How two nodes introduce themselves, and why one may refuse the other.
+//! The handshake between two nodes, and the reasons for refusing a peer.
 //!
-//! The dialler says [`Hello`]; the other side answers with a [`Welcome`] or a [`Refusal`]; the dialler
-//! answers a welcome by ready, or by a refusal of its own. All carry the magic and the protocol's
-//! [version](super::version) in a form that no version will change: of a hello the version that is
-//! offered, of an answer the same if it is taken, else the newest that the other side speaks.
+//! The dialler sends [`Hello`]. The listener answers with a [`Welcome`] or a [`Refusal`]. The
+//! dialler answers a welcome with `READY` or its own refusal. Every frame carries the magic and a
+//! [version](super::version), in a form that no version will change. A hello carries the offered
+//! version. An answer carries the same if it is accepted, and otherwise the listener's newest.
 
 use std::{fmt, io};
 
@@ -34,7 +34,7 @@ pub(crate) struct Hello {
     pub(crate) purpose: Purpose,
 }
 
-/// What a connection is for.
+/// The purpose of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Purpose {
     /// Messages, both ways.
@@ -51,17 +51,17 @@ pub(crate) struct Welcome {
     pub(crate) incarnation: Incarnation,
 }
 
-/// Why a connection was refused. Nothing changed on either side.
+/// The reason why a connection was refused. Nothing changed on either side.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) enum Refusal {
     /// The other side belongs to another cluster.
     Cluster {
-        /// Which one.
+        /// The refusing side's cluster id.
         mine: ClusterId,
     },
     /// The other side is another node than the one that was asked for: two addresses are mixed up.
     Node {
-        /// Who it is.
+        /// The refusing side's node id.
         mine: NodeId,
     },
     /// The other side does not speak this version.
@@ -73,12 +73,13 @@ pub(crate) enum Refusal {
     Stranger,
     /// The other side knew this node by another incarnation: its directory was emptied or replaced.
     Replaced {
-        /// What it was; 0 if the other side never met it, and sees that it is no founder.
+        /// The recorded incarnation; 0 if the other side never saw this node and can tell that it
+        /// is not a founding member.
         known: Incarnation,
     },
     /// The other side knows the node, and no group of it has it as a member any more.
     NoMember,
-    /// The other side runs another engine: neither would understand a word.
+    /// The other side runs another engine, with incompatible messages.
     Engine,
     /// The other side requires TLS, and the certificate of a node.
     Unproven,
@@ -130,16 +131,16 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// Why a handshake came to nothing.
+/// The reason why a handshake failed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
     /// The other side refused.
     Refused(Refusal),
     /// This side refused.
     Refuses(NodeId, Refusal),
-    /// Nobody there, or the connection broke.
+    /// The connection could not be made, or broke.
     Broken(String),
-    /// What arrived is not this protocol.
+    /// The received bytes are not this protocol.
     Garbage(String),
     /// One side does not accept the other's certificate, or only one speaks TLS.
     Tls(String),
@@ -209,7 +210,7 @@ pub(crate) fn write(kind: u8, version: PeerVersion, body: &impl Serialize, out: 
     write_from(NO_GROUP, kind, version, body, out);
 }
 
-/// The same, of this process.
+/// Like `write`, with the process id in the frame's group field.
 fn write_from(
     process: u32,
     kind: u8,
@@ -224,8 +225,8 @@ fn write_from(
     });
 }
 
-/// Appends this node's hello to `peer`. An engine that has a name says it at the end; the process is named where
-/// other frames name their group, which nobody reads who does not know that.
+/// Appends this node's hello to `peer`. The engine's name, if any, comes last. The process id uses
+/// the group field, which older versions ignore.
 pub(crate) fn write_hello(
     net: &Net,
     peer: NodeId,
@@ -261,7 +262,7 @@ fn open(frame: Frame) -> Result<(PeerVersion, Frame), Failure> {
     Ok((version, Frame { kind, group, payload }))
 }
 
-/// What a frame of the handshake says, if it is of the kind that is awaited, and speaks `version`.
+/// Decodes a handshake frame that must have kind `awaited` and this `version`.
 fn expect<T: DeserializeOwned>(
     frame: Frame,
     version: PeerVersion,
@@ -282,7 +283,7 @@ fn expect<T: DeserializeOwned>(
     }
 }
 
-/// What the other side answered to a hello of this version.
+/// Decodes the answer to a hello of this version.
 pub(crate) fn answer(frame: Frame, version: PeerVersion) -> Result<Welcome, Failure> {
     expect(frame, version, kind::WELCOME)
 }
@@ -342,7 +343,7 @@ pub(crate) async fn hear(
 /// Judges a hello, but does not answer it yet.
 pub(crate) fn judge(net: &Net, version: PeerVersion, hello: &Frame) -> Result<Hello, Failure> {
     if !net.versions().contains(&version) {
-        // Whoever speaks another version cannot be asked its name.
+        // A hello of an unknown version cannot be decoded for its node id.
         return Err(Failure::Refuses(NodeId(0), Refusal::Version { mine: net.newest_version }));
     }
     let (hello, engine) = read_hello(&hello.payload)?;
@@ -380,7 +381,7 @@ pub(crate) async fn reply(
     Ok(stream.flush().await?)
 }
 
-/// Whether the peer is who it was. One met for the first time is written down, off this thread.
+/// Checks the peer's incarnation. A new peer is recorded on another thread.
 pub(crate) async fn recognise(
     net: &std::sync::Arc<Net>,
     peer: NodeId,

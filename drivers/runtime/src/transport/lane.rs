@@ -1,8 +1,8 @@
-//! Messages on their way into a connection, as frames of the version that it speaks.
+//! Packs outgoing messages into the frames of a connection's protocol version.
 //!
-//! In version 2 each message is a frame. From version 3 on, messages that wait share one, whatever their
-//! groups: a length and the group before each. A thousand idle groups then cost a frame, and a checksum, a
-//! turn. [`split`] is the other direction.
+//! In version 2 each message is a frame. From version 3 on, queued messages of all groups share a
+//! frame, each prefixed with its group and length. A thousand idle groups then cost one frame and
+//! checksum per turn. [`split`] unpacks a frame.
 
 use std::mem;
 
@@ -13,21 +13,21 @@ use synod_engine::GroupId;
 use super::version::PeerVersion;
 use super::{NO_GROUP, kind};
 
-/// A frame that has so many bytes takes no more messages: it is time to have it checked and sent.
+/// Size at which a frame is closed to further messages.
 const FRAME_BYTES: usize = 64 << 10;
 
-/// What is before a message in a frame of many: its group and its length, both 32 bits, little endian.
+/// Size of a message's prefix in a shared frame: group and length, both 32 bits, little endian.
 const PREFIX_BYTES: usize = 8;
 
 /// Frames, the last of which may take more messages.
 #[derive(Default)]
 pub(crate) struct Lane {
     bytes: Vec<u8>,
-    /// Where that frame begins.
+    /// The offset of the open frame.
     open: Option<usize>,
 }
 
-/// How a lane was.
+/// A saved state of a lane, for `undo`.
 #[derive(Clone, Copy)]
 pub(crate) struct Mark {
     bytes: usize,
@@ -43,7 +43,7 @@ impl Lane {
         Mark { bytes: self.bytes.len(), open: self.open }
     }
 
-    /// Takes out what was pushed last, `before` which the lane was so.
+    /// Removes the last pushed message by restoring the state `before`.
     pub(crate) fn undo(&mut self, before: Mark) {
         self.bytes.truncate(before.bytes);
         self.open = before.open;
@@ -84,7 +84,7 @@ impl Lane {
         length
     }
 
-    /// Appends a frame that says nothing.
+    /// Appends an empty keepalive frame.
     pub(crate) fn beat(&mut self) {
         self.say(kind::BEAT, |_| {});
     }
@@ -95,7 +95,7 @@ impl Lane {
         frame::write(kind, NO_GROUP, &mut self.bytes, write);
     }
 
-    /// Exchanges the frames of this lane, all whole now, for the bytes of `other`, of which there are none.
+    /// Closes the open frame and swaps all frames into `other`, which must be empty.
     pub(crate) fn swap(&mut self, other: &mut Vec<u8>) {
         self.close();
         mem::swap(&mut self.bytes, other);
@@ -116,7 +116,7 @@ pub(crate) fn max_payload_bytes(max_message_bytes: usize) -> usize {
 /// The messages of a frame, each with its group.
 ///
 /// # Errors
-/// What is wrong with it, at the end.
+/// A malformed frame yields an error as the last item.
 pub(crate) fn split(
     version: PeerVersion,
     frame: Frame,
@@ -148,7 +148,7 @@ pub(crate) fn split(
     })
 }
 
-/// What was not split yet.
+/// The part of a frame that is not yet split.
 enum Rest {
     Nothing,
     One(GroupId, Bytes),
@@ -198,7 +198,7 @@ mod tests {
         }
     }
 
-    /// Version 3 was released so: two messages, then a frame that says nothing.
+    /// The released encoding of version 3: two messages, then a keepalive.
     #[test]
     fn the_bytes_of_version_3_stay() {
         let mut lane = Lane::default();

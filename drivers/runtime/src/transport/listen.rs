@@ -1,4 +1,4 @@
-//! Answers whoever connects: peers, peers with bulk bytes, and strangers.
+//! Accepts incoming connections for links and blob transfers, and refuses others.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -20,7 +20,7 @@ use super::version::PeerVersion;
 use super::{Net, kind, session, tune};
 use crate::blobs::receive;
 
-/// How many culprits are remembered, so that each complaint about one is logged once.
+/// Maximum number of remembered sources of errors, which is used to log each error once.
 const MAX_REMEMBERED: usize = 256;
 /// Maximum number of different complaints about one culprit that are logged in a [`PERIOD`].
 const MAX_COMPLAINTS: usize = 4;
@@ -77,7 +77,8 @@ pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
     }
 }
 
-/// The stream of a caller that has proved to be a node, where that is required. Nothing that it says is read before.
+/// Returns the stream after checking the node certificate, if TLS requires one. No peer data is
+/// read before that.
 async fn proven(net: &Net, socket: TcpStream) -> Result<Stream, Failure> {
     let mut stream = match synod_tls::accept(net.connector.tls(), socket).await {
         Ok(stream)
@@ -96,7 +97,7 @@ async fn proven(net: &Net, socket: TcpStream) -> Result<Stream, Failure> {
     Err(Failure::Refuses(NodeId(0), Refusal::Unproven))
 }
 
-/// The handshake. Whoever is refused is told why.
+/// Runs the listener's side of the handshake. A refused peer is sent the reason.
 async fn greet(
     net: &Arc<Net>,
     socket: TcpStream,
@@ -123,7 +124,7 @@ async fn greet(
         }
         Err(failure) => {
             if let Failure::Refuses(_, refusal) = &failure {
-                // A stranger to this version understands the version that answers, and nothing else.
+                // A peer with an unknown version can read only the version of the answer.
                 let spoken = if let Refusal::Version { mine } = refusal { *mine } else { version };
                 handshake::reply(&mut stream, spoken, kind::REFUSED, refusal).await?;
             }
@@ -132,7 +133,7 @@ async fn greet(
     }
 }
 
-/// Who is complained about: an address, and the node it claims to be.
+/// The source of an error: an address, and the node id that it claims.
 type Culprit = (Option<IpAddr>, Option<NodeId>);
 
 /// The complaints that were logged about each culprit, with the time of the first.

@@ -1,7 +1,7 @@
-//! The addresses behind the places where a peer may be.
+//! Resolves the candidate addresses of a peer.
 //!
-//! A name is looked up again whenever its peer is dialled, on a thread that may wait: the machine behind it
-//! may be another by now. While a lookup fails, or takes long, the addresses that it last had are tried.
+//! A name is resolved on a blocking thread at every dial, since it may now point to another
+//! machine. While a lookup fails or is slow, its previous addresses are used.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,13 +12,13 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::Resolver;
 
-/// One peer is tried at so many addresses at most.
+/// Maximum number of addresses tried for one peer.
 const MAX_ADDRESSES: usize = 16;
 
-/// How long a lookup is waited for while there is an address to begin with.
+/// Time to wait for a lookup when an address is already known.
 const MOMENT: Duration = Duration::from_millis(100);
 
-/// What is known of the names of one peer.
+/// The lookup state of one peer's names.
 pub(crate) struct Names {
     resolver: Resolver,
     known: BTreeMap<String, Name>,
@@ -26,9 +26,9 @@ pub(crate) struct Names {
 
 #[derive(Default)]
 struct Name {
-    /// What it last stood for.
+    /// The result of the last successful lookup.
     addresses: Vec<SocketAddr>,
-    /// Why it stands for nothing now.
+    /// The error of the latest lookup.
     trouble: Option<String>,
     /// At most one at a time.
     lookup: Option<JoinHandle<std::io::Result<Vec<SocketAddr>>>>,
@@ -39,8 +39,8 @@ impl Names {
         Self { resolver, known: BTreeMap::new() }
     }
 
-    /// All addresses of these places, in their order, each once; and what is wrong with names. If there is
-    /// none yet, waits up to `patience` for one.
+    /// Returns the distinct addresses of `places`, in order, and the lookup errors. Waits up to
+    /// `patience` if no address is known yet.
     pub(crate) async fn find(
         &mut self,
         places: &[String],
@@ -110,7 +110,7 @@ mod tests {
         SocketAddr::from(([10, 0, 0, last], 7201))
     }
 
-    /// What is found once a lookup has ended: on a busy machine its thread needs more than a moment.
+    /// Repeats `find` until all lookups have ended, which can take a while on a busy machine.
     async fn looked_up(names: &mut Names, places: &[String]) -> (Vec<SocketAddr>, Vec<String>) {
         loop {
             let found = names.find(places, PATIENCE).await;

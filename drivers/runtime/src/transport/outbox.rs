@@ -1,7 +1,7 @@
-//! What waits to be sent to one peer, bounded in bytes.
+//! The send queue of one peer, bounded in bytes.
 //!
-//! Messages of lane 0 and datagrams go before the others, and wait for one slice of them at most.
-//! Without a session nothing waits: a message that cannot be sent is lost, as the engine expects.
+//! Lane 0 messages and datagrams have priority, and wait for at most one slice of the others.
+//! Without a session nothing is queued: the message is lost, as the engine expects.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -36,20 +36,20 @@ struct Session {
     version: PeerVersion,
 }
 
-/// What became of a message.
+/// The result of queueing a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Sent {
-    /// It waits.
+    /// The message was queued.
     Queued,
     /// That session is not open, or not any more.
     NoSession,
     /// There is no room; nothing was queued.
     Full,
-    /// It is longer than a message may be; nothing was queued.
+    /// The message exceeds the size limit; nothing was queued.
     TooLong,
 }
 
-/// What a writer writes.
+/// The bytes that the writer has taken.
 #[derive(Default)]
 pub(crate) struct Load {
     pub(crate) control: Vec<u8>,
@@ -96,7 +96,7 @@ impl Outbox {
         sent
     }
 
-    /// Queues the news that this side is there, if nothing else waits.
+    /// Queues a keepalive if the queue is empty.
     pub(crate) fn beat(&self, session: u64) {
         let mut contents = self.lock();
         if contents.bytes() == 0 && contents.is(session) {

@@ -1,12 +1,14 @@
-//! Whom this node has links with, and where they are: the members of its groups.
+//! The peer table: the members of this node's groups, and their addresses.
 //!
-//! Where a peer is, the log says, and the configuration, and either may be old: a whole cluster may have moved
-//! since. So both are tried, and what the peer says itself ([`super::contacts`]). While a group has no members yet, because the node is new and waits to be added, that list
-//! counts in full, and strangers of the same cluster may call: the leader does, once the node is a member.
-//! So they may while nobody is known to lead a group: what this node knows of the members may be old, and
-//! who leads them now one of whom it has never heard.
+//! Addresses come from the log and the configuration. Both may be outdated, so both are tried,
+//! along with the peer's advertised address ([`super::contacts`]).
 //!
-//! The core changes the table when the members of a group change; everybody else only looks.
+//! While a group has no members yet because this node waits to be added, all configured nodes are
+//! peers. Unknown nodes of the same cluster may then connect, as the leader will. They may also
+//! connect while a group has no known leader, since the local membership may be outdated and the
+//! leader unknown.
+//!
+//! The core updates the table when a membership changes. Other tasks read it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,7 +21,7 @@ use super::outbox::Outbox;
 /// Another node.
 pub(crate) struct Peer {
     pub(crate) node: NodeId,
-    /// Where the log and the configuration say that it listens, `host:port`.
+    /// The peer's addresses from the log and the configuration, as `host:port`.
     pub(crate) named: Vec<String>,
     pub(crate) outbox: Arc<Outbox>,
 }
@@ -40,12 +42,12 @@ struct Table {
     is_astray: bool,
 }
 
-/// What became of the peers.
+/// The changes made by an update of the table.
 #[derive(Default)]
 pub(crate) struct Changes {
     /// New, or found elsewhere than before.
     pub(crate) added: Vec<Arc<Peer>>,
-    /// A peer of nobody any more. It stays in the table until [`Peers::remove`].
+    /// Peers that are in no group any more. They stay in the table until [`Peers::remove`].
     pub(crate) departing: Vec<NodeId>,
 }
 
@@ -69,7 +71,7 @@ impl Peers {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Those of the configuration.
+    /// The configured peers.
     pub(crate) fn hinted(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.hints.keys().copied()
     }
@@ -79,12 +81,12 @@ impl Peers {
         self.lock().peers.get(&node).cloned()
     }
 
-    /// All of them.
+    /// All peers.
     pub(crate) fn all(&self) -> Vec<Arc<Peer>> {
         self.lock().peers.values().cloned().collect()
     }
 
-    /// Whether a group has no leader, as far as this node knows, or all have one.
+    /// Records whether any group has no known leader.
     pub(crate) fn astray(&self, is_astray: bool) {
         self.lock().is_astray = is_astray;
     }
@@ -102,7 +104,7 @@ impl Peers {
             || is_open && table.peers.len() < MAX_MEMBERS && node != self.me
     }
 
-    /// The peer that calls, if it may: one that was not known is from now on.
+    /// Returns the entry of a connecting peer if it is allowed, adding it if it is unknown.
     pub(crate) fn caller(&self, node: NodeId) -> Option<Arc<Peer>> {
         if !self.is_welcome(node) {
             return None;
@@ -116,8 +118,8 @@ impl Peers {
         Peer { node, named, outbox: Arc::new(Outbox::new(self.max_outbox_bytes)) }
     }
 
-    /// The groups have these members. Who joins one calls whomever the configuration names, or others have
-    /// told it of.
+    /// Updates the table from the memberships of `groups`. A joining node also keeps the configured
+    /// nodes and those in `told_of`.
     pub(crate) fn update<'a>(
         &self,
         groups: impl Iterator<Item = &'a Membership>,
@@ -163,7 +165,7 @@ impl Peers {
         changes
     }
 
-    /// Nobody needs this peer any more: its session ends, and it is not welcome.
+    /// Removes a peer and closes its session.
     pub(crate) fn remove(&self, node: NodeId) {
         let removed = self.lock().peers.remove(&node);
         if let Some(peer) = removed {

@@ -1,10 +1,9 @@
-//! Whether the other end of a session is still there.
+//! Keepalives and the timeout of a session.
 //!
-//! A peer that died with its machine, that is paused, or that a cut network hides in one direction, may
-//! leave a connection that looks sound for minutes. So either side says something a few times in
-//! `link_timeout_ms`, if only that it is there, and ends a session in which it hears nothing for that
-//! long. Groups that have nothing to say may then be silent altogether: the link tells them when a peer
-//! is gone.
+//! A connection can look healthy for minutes after the peer's machine died, the peer was paused, or
+//! the network was cut in one direction. Each side therefore sends at least a keepalive a few times
+//! per `link_timeout_ms`, and ends a session that is silent for that long. Idle groups need no
+//! heartbeats of their own, since the link reports a lost peer.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,10 +13,10 @@ use tokio::time::sleep;
 
 use super::outbox::Outbox;
 
-/// Something is said so often in the time after which silence counts.
+/// Number of keepalive intervals per timeout.
 const BEATS: u32 = 4;
 
-/// What was heard and said in a session since the last beat.
+/// Whether a session received or sent data since the last keepalive interval.
 #[derive(Default)]
 pub(crate) struct Pulse {
     heard: AtomicBool,
@@ -26,23 +25,23 @@ pub(crate) struct Pulse {
 }
 
 impl Pulse {
-    /// Something arrived.
+    /// Records that data was received.
     pub(crate) fn heard(&self) {
         self.heard.store(true, Ordering::Relaxed);
     }
 
-    /// Something was written.
+    /// Records that data was sent.
     pub(crate) fn said(&self) {
         self.said.store(true, Ordering::Relaxed);
     }
 
-    /// Whether this side does not listen for now, so that silence means nothing.
+    /// Sets whether reading is paused, in which case silence does not count.
     pub(crate) fn deaf(&self, is_deaf: bool) {
         self.is_deaf.store(is_deaf, Ordering::Relaxed);
     }
 
-    /// Beats for as long as the session lives. Ends when nothing was heard for `patience`, in as many
-    /// beats: a node that was paused itself first listens to what has arrived meanwhile.
+    /// Sends keepalives, and fails after `patience` without received data. Intervals are counted
+    /// instead of elapsed time, so a node that was itself paused first reads what has arrived.
     pub(crate) async fn beat(
         &self,
         outbox: &Outbox,

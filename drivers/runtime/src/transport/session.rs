@@ -24,11 +24,11 @@ const READ_BYTES: usize = 128 << 10;
 /// Bytes of ordinary messages written before control messages get their turn again.
 const SLICE_BYTES: usize = 128 << 10;
 
-/// Who is at the other end of a session, and how the two speak.
+/// The peer of a session and the protocol version in use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Speaker {
     pub(crate) peer: NodeId,
-    /// The life of its directory.
+    /// The peer's incarnation.
     pub(crate) life: Incarnation,
     pub(crate) version: PeerVersion,
 }
@@ -76,7 +76,7 @@ pub(crate) async fn serve(
     let (reader, writer) = tokio::io::split(stream);
     let pulse = Pulse::default();
     let mut reader = Reader { net, speaker, session, pulse: &pulse, stream: reader, buffer };
-    // Whatever ends first ends the others: a writer may be stuck, a reader may have nothing to read.
+    // The first branch to finish cancels the others, which may be blocked.
     let ended = tokio::select! {
         ended = reader.run() => ended,
         ended = write(net, &outbox, (session, &pulse), writer) => ended,
@@ -132,7 +132,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Whether a frame is about the link itself; then it is seen to.
+    /// Handles a frame about the link itself. Returns false for any other frame.
     fn is_of_link(&self, frame: &Frame) -> Result<bool, String> {
         let Speaker { peer, version, .. } = self.speaker;
         match frame.kind {
@@ -196,7 +196,7 @@ pub(crate) fn is_control(class: Class) -> bool {
     }
 }
 
-/// Writes what waits in the outbox until the session ends.
+/// Writes the outbox to the stream until the session ends.
 async fn write(
     net: &Net,
     outbox: &Outbox,
@@ -222,7 +222,7 @@ async fn write(
     Ok(())
 }
 
-/// Where the slice that begins at `at` ends: between two frames.
+/// The end of the slice that begins at `at`, always on a frame boundary.
 fn slice_end(frames: &[u8], at: usize) -> usize {
     if frames.len() - at <= SLICE_BYTES {
         return frames.len();

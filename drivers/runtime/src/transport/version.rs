@@ -1,18 +1,18 @@
-//! Which versions of the protocol between nodes are spoken here.
+//! The supported versions of the peer protocol.
 //!
-//! Whoever dials offers the newest that it speaks. The other side takes it, or names its own newest and
-//! refuses; then the dialler offers that one, if it speaks it. So two nodes speak the newest that both
-//! know, nodes of a version and the next form one cluster, and a node that was upgraded is spoken to as
-//! such as soon as it is back.
+//! The dialler offers its newest version. The listener accepts it, or refuses and names its own
+//! newest, which the dialler then offers if it can. Two nodes thus use their newest common version.
+//! Adjacent releases can form one cluster, and an upgraded node uses the new version as soon as it
+//! reconnects.
 //!
-//! What a version says is frozen once it was released (`tests/versions.rs`):
+//! A version's format is frozen once released (`tests/versions.rs`):
 //!
 //! | version | what is new |
 //! |---|---|
-//! | 2 | the oldest that is spoken: a frame for each message |
-//! | 3 | a frame for as many messages as wait, of any groups |
+//! | 2 | the oldest supported: one frame per message |
+//! | 3 | queued messages of any groups share a frame |
 //! | 4 | a member may be an arbiter |
-//! | 5 | a session begins with where nodes are; who cannot be dialled is asked to fetch a snapshot |
+//! | 5 | a session begins with node addresses; an undiallable peer fetches snapshots |
 //! | 6 | the frames of 5; the program supports feature level 1 |
 
 use std::fmt;
@@ -44,7 +44,7 @@ impl PeerVersion {
         self >= Self(4)
     }
 
-    /// Whether the two ends say where nodes are, and ask each other to fetch what is too large for a session.
+    /// Whether peers exchange addresses and can ask each other to fetch blobs.
     pub(crate) fn tells_contacts(self) -> bool {
         self >= Self(5)
     }
