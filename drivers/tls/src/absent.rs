@@ -1,4 +1,4 @@
-//! What stands in for TLS in a program that is built without it: types that have no values.
+//! Stubs for builds without TLS: types that have no values.
 
 use std::convert::Infallible;
 use std::io;
@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use crate::stream::Duplex;
 use crate::{Certificate, Files, Mode, Refused};
 
-/// There is none without the feature `rustls`.
+/// A stub that cannot be constructed without the feature `rustls`.
 #[derive(Clone, Debug)]
 pub struct Tls(Infallible);
 

@@ -1,4 +1,5 @@
-//! The listener's side: finds out from the first bytes whether a caller speaks TLS, and whether it may.
+//! The listener's side: detects TLS from the first bytes, and checks that the connection's mode is
+//! allowed.
 
 use std::time::Duration;
 
@@ -8,30 +9,30 @@ use tokio::time::{sleep, timeout};
 
 use crate::{Mode, Stream, Tls};
 
-/// A record of a handshake, and the major version (RFC 8446, section 5.1). No first message of a plain protocol
-/// begins so.
+/// The record type of a handshake and the major version (RFC 8446, section 5.1). No plain protocol
+/// starts with these bytes.
 const HANDSHAKE: [u8; 2] = [22, 3];
 
-/// How long a caller that is told goodbye has to hear it.
+/// Time that a refused client has to read the final message.
 const FAREWELL: Duration = Duration::from_millis(200);
 
-/// Why a caller has no stream.
+/// The reason why a connection was not accepted.
 #[derive(Debug)]
 pub enum Refused {
-    /// It left.
+    /// The client disconnected.
     Gone,
-    /// It speaks no TLS where that is required. Tell it so, in its own protocol.
+    /// The client does not use TLS, which is required. Send it an error in its own protocol.
     Plain(TcpStream),
-    /// There was no handshake, for this reason. The caller has been told.
+    /// The handshake failed for this reason. The client was notified.
     Handshake(String),
 }
 
 impl Refused {
-    /// What a plain caller is told.
+    /// The error text for a client without TLS.
     pub const PLAIN: &str =
         "this port speaks TLS only: use https://, a cluster.toml with [tls], or SYNOD_CA";
 
-    /// What to write into the log, if anything.
+    /// The text to log, if any.
     #[must_use]
     pub fn why(&self) -> Option<&str> {
         match self {
@@ -42,7 +43,8 @@ impl Refused {
     }
 }
 
-/// The stream of a caller, at a node that has this TLS or none. Waits for the caller: bound its time.
+/// Accepts a connection, with the node's `tls` if it has any. Waits for the client, so apply a
+/// timeout.
 ///
 /// # Errors
 /// [`Refused`].
@@ -51,7 +53,7 @@ pub async fn accept(tls: Option<&Tls>, mut socket: TcpStream) -> Result<Stream, 
     loop {
         match socket.peek(&mut first).await {
             Ok(0) | Err(_) => return Err(Refused::Gone),
-            // Looking does not wait while there is a byte.
+            // `peek` returns at once while one byte is available, so sleep before retrying.
             Ok(1) if first[0] == HANDSHAKE[0] => sleep(Duration::from_millis(10)).await,
             Ok(_) => break,
         }
@@ -61,7 +63,7 @@ pub async fn accept(tls: Option<&Tls>, mut socket: TcpStream) -> Result<Stream, 
         (Some(tls), false) if tls.mode() == Mode::Require => Err(Refused::Plain(socket)),
         (_, false) => Ok(socket.into()),
         (None, true) => {
-            // Clients of TLS know an answer of HTTP for what it is.
+            // TLS clients recognise an HTTP response and report it.
             farewell(&mut socket, b"HTTP/1.1 400 Bad Request\r\n\r\nthis port speaks no TLS\n")
                 .await;
             Err(Refused::Handshake("it speaks TLS, and this node's file has no [tls]".into()))
@@ -69,8 +71,8 @@ pub async fn accept(tls: Option<&Tls>, mut socket: TcpStream) -> Result<Stream, 
     }
 }
 
-/// Sends last words, and reads on until the caller has left, but not for long: closing before that might take the
-/// words back.
+/// Sends a final message, then reads briefly until the client disconnects. Closing earlier could
+/// discard the message.
 pub async fn farewell(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), words: &[u8]) {
     let parting = async {
         if stream.write_all(words).await.is_ok() && stream.shutdown().await.is_ok() {

@@ -1,4 +1,5 @@
-//! The dialler's side: whom a client trusts, who it says that it is, and how clients come by that.
+//! The dialler's side: a client's trusted authorities and identity, and how clients obtain these
+//! settings.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -17,11 +18,10 @@ use tokio::time::sleep;
 use crate::address::{host, resolvable};
 use crate::{Blocking, Certificate, Credential, Files, Mode, Stream, Tls};
 
-/// How long one address of a name is waited for before the next is tried beside it, as RFC 8305
-/// (section 5) advises.
+/// Delay before the next address of a name is tried in parallel (RFC 8305, section 5).
 const NEXT_AFTER: Duration = Duration::from_millis(250);
 
-/// Of so many servers the certificate is remembered.
+/// Maximum number of servers whose certificate is remembered.
 const MAX_MET: usize = 256;
 
 static INSTALLED: Mutex<Option<Connector>> = Mutex::new(None);
@@ -36,30 +36,30 @@ pub struct Connector {
     tls: Option<Tls>,
     credential: Option<Credential>,
     met: Arc<Mutex<BTreeMap<String, Certificate>>>,
-    /// What is wrong with the environment that it was made of: every connection fails with it.
+    /// An error in the environment's settings. Every connection fails with it.
     fault: Option<String>,
 }
 
 impl Connector {
-    /// One that speaks TLS, and shows the certificate that `tls` has, if any.
+    /// Creates a connector that uses TLS and presents the certificate of `tls`, if any.
     #[must_use]
     pub fn new(tls: Tls) -> Self {
         Self { tls: Some(tls), ..Self::default() }
     }
 
-    /// The same, with a password or a token. It is never sent over a plain connection.
+    /// Adds a password or token. It is never sent over a plain connection.
     #[must_use]
     pub fn with(self, credential: Credential) -> Self {
         Self { credential: Some(credential), ..self }
     }
 
-    /// The one that the environment describes, on top of `files`. Whoever is named there comes instead of the
-    /// certificate in `files`.
+    /// Creates a connector from environment variables, on top of `files`. An identity in the
+    /// environment replaces the certificate in `files`.
     ///
     /// | variable | |
     /// |---|---|
     /// | `SYNOD_CA` | the authority's certificate |
-    /// | `SYNOD_CERT`, `SYNOD_KEY` | an own certificate; its key, unless that is beside it and ends in `.key` |
+    /// | `SYNOD_CERT`, `SYNOD_KEY` | a client certificate and its key (default: the `.key` beside it) |
     /// | `SYNOD_USER`, `SYNOD_PASSWORD` | a user with a password |
     /// | `SYNOD_TOKEN` | a token |
     ///
@@ -97,8 +97,8 @@ impl Connector {
         Ok(Self { credential, ..Self::new(Tls::client(files)?) })
     }
 
-    /// The one for a client that is made now: that of the [scope](Self::scope), else the one that was
-    /// [installed](Self::install), else that of the [environment](Self::from_environment).
+    /// The connector for a new client: that of the [scope](Self::scope), else the
+    /// [installed](Self::install) one, else that of the [environment](Self::from_environment).
     #[must_use]
     pub fn current() -> Self {
         SCOPED.try_with(Self::clone).unwrap_or_else(|_| {
@@ -111,18 +111,18 @@ impl Connector {
         })
     }
 
-    /// Makes it that of the process.
+    /// Makes this the default connector of the process.
     pub fn install(self) {
         *INSTALLED.lock().unwrap_or_else(PoisonError::into_inner) = Some(self);
     }
 
-    /// Makes it that of the clients which `work` makes, for as long as they live: for programs that are several
-    /// users, or talk to several clusters.
+    /// Uses this connector for all clients that `work` creates, for their whole lifetime. Meant for
+    /// programs with several users or clusters.
     pub fn scope<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
         SCOPED.scope(self, work)
     }
 
-    /// Its files, if it speaks TLS.
+    /// The TLS settings, if any.
     #[must_use]
     pub fn tls(&self) -> Option<&Tls> {
         self.tls.as_ref()
@@ -139,7 +139,7 @@ impl Connector {
         own.chain([("SYNOD_CA", ca)]).collect()
     }
 
-    /// Its password or token, if it has one and speaks TLS.
+    /// The password or token, if there is one and TLS is required.
     #[must_use]
     pub fn credential(&self) -> Option<&Credential> {
         let is_safe = self.tls.as_ref().is_some_and(|tls| tls.mode() == Mode::Require);
@@ -174,7 +174,7 @@ impl Connector {
         Ok(stream)
     }
 
-    /// The same for a thread, which waits for each step, and later for each read, no longer than `patience`.
+    /// Like `connect`, but blocking. `patience` is the timeout of each step and of later reads.
     ///
     /// # Errors
     /// As [`connect`](Self::connect).
@@ -197,14 +197,14 @@ impl Connector {
     }
 }
 
-/// What TLS has refused, if that is the cause of this error of a protocol above. No request was served then.
+/// Finds the TLS refusal that caused `error`, if any. In that case no request was served.
 pub fn refusal_behind<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {
     let mut causes = successors(Some(error), |&error| error.source());
     let cause = causes.find_map(|cause| cause.downcast_ref::<io::Error>());
     cause.filter(|cause| cause.kind() == ErrorKind::PermissionDenied)
 }
 
-/// The first connection that one of the addresses of a name takes.
+/// Returns the first successful connection to any address of a name.
 async fn dial(address: &str) -> io::Result<TcpStream> {
     let mut addresses = lookup_host(resolvable(address).into_owned()).await?;
     let mut attempts = JoinSet::new();

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// What a client shows instead of a certificate.
+/// A client's alternative to a certificate.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Credential {
     /// A user, and the password.
@@ -17,10 +17,10 @@ pub enum Credential {
 }
 
 impl Credential {
-    /// What stands before a credential on a connection. As the length of a frame, it is beyond every bound.
+    /// The prefix of a credential on a connection. Read as a frame length, it exceeds every limit.
     pub const MARK: [u8; 4] = *b"AUTH";
 
-    /// That of a user with a password.
+    /// Creates a credential from a user name and password.
     pub fn password(user: impl Into<String>, password: impl Into<String>) -> Self {
         Self::Password(user.into(), password.into())
     }
@@ -42,7 +42,7 @@ impl Credential {
         }
     }
 
-    /// What the value of such a header says, if it makes sense.
+    /// Parses the value of an `Authorization` header.
     #[must_use]
     pub fn from_header(value: &[u8]) -> Option<Self> {
         let (scheme, rest) = str::from_utf8(value).ok()?.split_once(' ')?;
@@ -58,7 +58,7 @@ impl Credential {
     /// Appends the [mark](Self::MARK), a length of 16 bits, and the value of the header.
     pub fn write(&self, out: &mut Vec<u8>) {
         let header = self.to_header();
-        // What is longer is nobody's password, whole or cut.
+        // A longer header is no valid credential, so truncating it is harmless.
         let length = u16::try_from(header.len()).unwrap_or(u16::MAX);
         out.extend_from_slice(&Self::MARK);
         out.extend_from_slice(&length.to_le_bytes());

@@ -1,4 +1,4 @@
-//! The files that TLS is made of, and what a certificate says.
+//! The paths of TLS files, and the fields of a certificate.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -8,56 +8,56 @@ use crate::NODE;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// From how long before its end a certificate is reported.
+/// Time before its expiry from which a certificate causes warnings.
 const WARNING: Duration = Duration::from_secs(30 * 86_400);
 
-/// Where the files are, all in PEM.
+/// The paths of the TLS files, all in PEM format.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Files {
     /// The authorities that are trusted: one, or two while one replaces the other.
     pub ca: PathBuf,
-    /// One's own certificate, with the chain above it, and its key. A node needs them.
+    /// This side's certificate chain and key. Required for a node.
     pub own: Option<(PathBuf, PathBuf)>,
     /// Revocation lists.
     pub revoked: Option<PathBuf>,
 }
 
 impl Files {
-    /// Those of a client that has no certificate.
+    /// The files of a client without a certificate.
     pub fn trusting(ca: impl Into<PathBuf>) -> Self {
         Self { ca: ca.into(), own: None, revoked: None }
     }
 }
 
-/// What a node does about plain connections.
+/// A node's policy for plain connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Mode {
-    /// It serves them, and makes them to nodes that speak no TLS: while a cluster becomes secure.
+    /// Accept them, and dial nodes without TLS in plain. Meant for migrating a cluster to TLS.
     Accept,
-    /// It refuses them.
+    /// Refuse them.
     #[default]
     Require,
 }
 
-/// What a certificate says.
+/// The main fields of a certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Certificate {
     /// The common name of its subject; empty if it has none.
     pub name: String,
-    /// Its number, by which it is revoked.
+    /// The serial number, which revocation lists refer to.
     pub serial: Vec<u8>,
-    /// When it ends.
+    /// The expiry time.
     pub expires: SystemTime,
 }
 
 impl Certificate {
-    /// Whether it is that of a node.
+    /// Whether this is a node's certificate.
     #[must_use]
     pub fn is_node(&self) -> bool {
         self.name == NODE
     }
 
-    /// Says that it has ended, or will within 30 days.
+    /// A warning if the certificate has expired or expires within 30 days.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
         match self.expires.duration_since(SystemTime::now()) {

@@ -46,5 +46,5 @@ pub use stream::{Blocking, Stream};
 /// The common name in the certificate of every node.
 pub const NODE: &str = "node";
 
-/// How every message begins that says that somebody is not let in, or lacks a right.
+/// The prefix of every error message about failed authentication or a missing permission.
 pub const DENIED: &str = "permission denied";

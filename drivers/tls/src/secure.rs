@@ -1,7 +1,7 @@
-//! TLS by rustls, from files that may change while they are in use.
+//! TLS through rustls, from files that may change while in use.
 //!
-//! Next: `config` (files become configurations), `session` (one connection), `explain` (failures in words),
-//! `der` (what a certificate says), [`authority`].
+//! Next: `config` (builds configurations from files), `session` (one connection), `explain` (error
+//! messages), `der` (certificate fields), [`authority`].
 
 pub mod authority;
 mod config;
@@ -20,10 +20,10 @@ use crate::{Certificate, Files, Mode};
 use config::{Configs, Texts};
 pub(crate) use session::Session;
 
-/// A client looks at its files before it connects, if nobody has for so long.
+/// Age after which a client reloads its files before connecting.
 const STALE: Duration = Duration::from_secs(5);
 
-/// So often the certificates of open connections are checked again: they may have expired.
+/// Interval between checks of open connections for expired certificates.
 const RECHECK: Duration = Duration::from_secs(600);
 
 /// The certificates of a client or a node. Clones share them.
@@ -32,7 +32,7 @@ pub struct Tls(Arc<Shared>);
 
 struct Shared {
     files: Files,
-    /// That of a node.
+    /// The node's mode; `None` for a client.
     mode: Option<Mode>,
     current: Mutex<Current>,
     /// Rises whenever open connections are to be checked again.
@@ -41,25 +41,26 @@ struct Shared {
 
 struct Current {
     configs: Arc<Configs>,
-    /// What was read last, whether it was of use or not.
+    /// The file contents last read, whether valid or not.
     texts: Result<Texts, String>,
     read_at: Instant,
     checked_at: Instant,
 }
 
 impl Tls {
-    /// That of a client.
+    /// Loads the TLS settings of a client.
     ///
     /// # Errors
-    /// Which file cannot be used, and why.
+    /// If a file cannot be used. The error names it.
     pub fn client(files: Files) -> io::Result<Self> {
         Self::open(files, None)
     }
 
-    /// That of a node: it accepts connections, and makes them to nodes only, by whatever name.
+    /// Loads the TLS settings of a node. A node accepts connections, and dials only nodes, without
+    /// checking host names.
     ///
     /// # Errors
-    /// Which file cannot be used, and why; also if other nodes would refuse its certificate.
+    /// If a file cannot be used, or other nodes would refuse this certificate.
     pub fn node(files: Files, mode: Mode) -> io::Result<Self> {
         Self::open(files, Some(mode))
     }
@@ -74,7 +75,7 @@ impl Tls {
         Ok(Self(Arc::new(Shared { files, mode, current, generation })))
     }
 
-    /// What it does about plain connections.
+    /// The policy for plain connections.
     #[must_use]
     pub fn mode(&self) -> Mode {
         self.0.mode.unwrap_or_default()
@@ -84,8 +85,9 @@ impl Tls {
         &self.0.files
     }
 
-    /// Reads the files again. `None` if they are as they were; else whether the new ones are in use. If not, the old
-    /// ones stay. A node calls this every second, and so ends connections whose certificates count no more.
+    /// Reloads the files. Returns `None` if they are unchanged. On an error the old ones stay in
+    /// use. A node calls this every second, which ends connections whose certificates are no longer
+    /// valid.
     pub fn refresh(&self) -> Option<io::Result<()>> {
         let Shared { files, mode, generation, .. } = &*self.0;
         let texts = Texts::read(files);
@@ -104,7 +106,7 @@ impl Tls {
         news
     }
 
-    /// Of its own certificate and those of the authorities, the one that ends first.
+    /// The certificate that expires first, among this side's own and the authorities'.
     #[must_use]
     pub fn first_to_expire(&self) -> Certificate {
         self.configs().first_to_expire.clone()
@@ -116,7 +118,7 @@ impl Tls {
         self.configs().is_for(host)
     }
 
-    /// How many certificates its revocation lists name.
+    /// The number of certificates in the revocation lists.
     #[must_use]
     pub fn revoked(&self) -> usize {
         self.configs().revoked
@@ -128,7 +130,7 @@ impl Tls {
 
     fn configs(&self) -> Arc<Configs> {
         if self.0.mode.is_none() && self.current().read_at.elapsed() > STALE {
-            // If the new files are of no use, a connection that fails says so.
+            // If the new files are invalid, the old ones stay in use.
             self.refresh();
         }
         self.current().configs.clone()

@@ -32,7 +32,7 @@ impl Stream {
         Self(Kind::Secure(Box::new(session)))
     }
 
-    /// What is beneath, for its options and addresses.
+    /// The underlying socket, for its options and addresses.
     #[must_use]
     pub fn socket(&self) -> &TcpStream {
         match &self.0 {
@@ -56,10 +56,10 @@ impl Stream {
         }
     }
 
-    /// Writes what can be written without waiting.
+    /// Writes as much as possible without waiting.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] if that is nothing; those of the connection.
+    /// [`io::ErrorKind::WouldBlock`] if nothing can be written, or an error of the connection.
     pub fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if let Kind::Plain(socket) = &self.0 {
             return socket.try_write(bytes);
@@ -70,10 +70,10 @@ impl Stream {
         }
     }
 
-    /// The same connection, for a thread.
+    /// Converts the stream to blocking I/O.
     ///
     /// # Errors
-    /// What the system says.
+    /// Any error from the socket.
     pub fn into_blocking(self) -> io::Result<Blocking> {
         let (socket, secure) = match self.0 {
             Kind::Plain(socket) => (socket.into_std()?, None),
@@ -136,12 +136,12 @@ impl AsyncWrite for Stream {
     }
 }
 
-/// What a thread reads and writes.
+/// A blocking stream for reading and writing.
 pub(crate) trait Duplex: Read + Write + Send {}
 
 impl<T: Read + Write + Send> Duplex for T {}
 
-/// A connection on which a thread waits.
+/// A blocking connection.
 pub struct Blocking {
     pub(crate) socket: std::net::TcpStream,
     /// TLS, over a copy of the socket.
@@ -149,7 +149,7 @@ pub struct Blocking {
 }
 
 impl Blocking {
-    /// What is beneath, for its time-outs.
+    /// The underlying socket, for its timeouts.
     #[must_use]
     pub fn socket(&self) -> &std::net::TcpStream {
         &self.socket

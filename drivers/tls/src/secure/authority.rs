@@ -31,14 +31,14 @@ pub const CA: &str = "ca.pem";
 pub const REVOKED: &str = "revoked.pem";
 const KEY: &str = "ca.key";
 const ISSUED: &str = "issued";
-/// How the name of every authority begins that is made here.
+/// The name prefix of every authority that this module creates.
 const MADE_HERE: &str = "synod authority ";
 
-/// Certificates count from so long ago, for clocks that are behind.
+/// Time by which certificates are backdated, for clocks that are behind.
 const SKEW: Duration = Duration::from_secs(3_600);
 const CENTURY: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// Whom a certificate is for.
+/// The subject of a certificate.
 #[derive(Clone, Copy, Debug)]
 pub enum Subject<'a> {
     /// A node that clients reach by these names and addresses.
@@ -50,9 +50,9 @@ pub enum Subject<'a> {
 /// A certificate that was issued.
 #[derive(Clone, Debug)]
 pub struct Issued {
-    /// What its files are called.
+    /// The base name of its files.
     pub name: String,
-    /// What it says.
+    /// The certificate's fields.
     pub certificate: Certificate,
     /// Whether the list names it.
     pub is_revoked: bool,
@@ -66,7 +66,7 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Makes one in `dir`, unless there is one.
+    /// Creates an authority in `dir`. Fails if there is one.
     pub fn create(dir: &Path, valid: Duration) -> Result<Self, String> {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(dir.join(ISSUED));
         made.map_err(|error| about(dir, error))?;
@@ -85,7 +85,7 @@ impl Authority {
         Ok(authority)
     }
 
-    /// The one in `dir`.
+    /// Opens the authority in `dir`.
     pub fn open(dir: &Path) -> Result<Self, String> {
         let (path, key_path) = (dir.join(CA), dir.join(KEY));
         if !key_path.exists() {
@@ -147,7 +147,7 @@ impl Authority {
         Ok(certificate)
     }
 
-    /// All that it has issued, by name and age.
+    /// All issued certificates, sorted by name and expiry.
     pub fn issued(&self) -> Result<Vec<Issued>, String> {
         let (dir, revoked, mut issued) = (self.dir.join(ISSUED), self.revoked()?, Vec::new());
         for entry in fs::read_dir(&dir).map_err(|error| about(&dir, error))? {
@@ -166,7 +166,8 @@ impl Authority {
         Ok(issued)
     }
 
-    /// Revokes the certificate of this serial number, or all that were issued under this name; how many that are.
+    /// Revokes the certificate with this serial number, or all issued under this name. Returns
+    /// their number.
     pub fn revoke(&self, which: &str) -> Result<usize, String> {
         let is_meant =
             |it: &Issued| it.name == which || hexadecimal(&it.certificate.serial) == which;
@@ -207,7 +208,7 @@ impl Authority {
     }
 }
 
-/// Bytes as people read them.
+/// Formats bytes as hexadecimal digits.
 #[must_use]
 pub fn hexadecimal(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -252,7 +253,7 @@ fn failed(error: impl std::fmt::Display) -> String {
     format!("no certificate can be made: {error}")
 }
 
-/// Two commands at a time would each write a list without what the other has revoked.
+/// Locks the directory. Two concurrent commands would otherwise lose each other's revocations.
 fn lock(dir: &Path) -> Result<File, String> {
     File::open(dir).and_then(|file| file.lock().map(|()| file)).map_err(|error| about(dir, error))
 }

@@ -1,4 +1,4 @@
-//! Files become configurations of rustls. Whatever is wrong is said with the name of its file.
+//! Builds rustls configurations from files. Every error names its file.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -24,12 +24,12 @@ use rustls::{
 use super::{der, explain};
 use crate::{Certificate, Files, NODE};
 
-/// No file is longer. A revocation list of this size names 100,000 certificates.
+/// Maximum size of a file. A revocation list of this size names 100,000 certificates.
 const MAX_BYTES: u64 = 8 << 20;
 
 const HAS_VERSIONS: &str = "ring has cipher suites for TLS 1.3";
 
-/// What is in the files; nothing of one that is not named.
+/// The contents of the files; empty for a file that is not configured.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Texts {
     ca: Vec<u8>,
@@ -50,7 +50,7 @@ impl Texts {
     }
 }
 
-/// What is in a file, without the mark that some editors begin it with.
+/// Reads a file, without a leading byte order mark.
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes)) {
@@ -64,7 +64,7 @@ pub(super) fn about(path: &Path, why: impl Display) -> String {
     format!("{}: {why}", path.display())
 }
 
-/// All that a file has of one kind, which is one at least.
+/// Parses all PEM objects of one kind. Fails if there are none.
 pub(super) fn all<T: PemObject>(path: &Path, text: &[u8], what: &str) -> Result<Vec<T>, String> {
     let all: Result<Vec<T>, _> = T::pem_slice_iter(text).collect();
     let all = all.map_err(|error| about(path, format!("it is damaged: {error}")))?;
@@ -86,10 +86,10 @@ pub(super) fn check_unencrypted(path: &Path, key: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-/// What connections are made with.
+/// The rustls configurations for new connections.
 pub(super) struct Configs {
     pub(super) client: Arc<ClientConfig>,
-    /// A node's: how it accepts, and what judges certificates of clients and nodes alike.
+    /// For a node: the server configuration, and the verifier for client and node certificates.
     pub(super) server: Option<(Arc<ServerConfig>, Arc<dyn ClientCertVerifier>)>,
     own: Option<CertificateDer<'static>>,
     pub(super) first_to_expire: Certificate,
@@ -175,7 +175,7 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
-/// Whom to believe.
+/// The trusted authorities.
 struct Trust {
     provider: Arc<CryptoProvider>,
     roots: Arc<RootCertStore>,
@@ -201,7 +201,7 @@ impl Trust {
         servers.and_then(|servers| Ok((servers, clients?))).map_err(|error| error.to_string())
     }
 
-    /// Whether other nodes take it, from a dialler and from a listener.
+    /// Checks that other nodes would accept this chain, both as client and as server.
     fn check_node(&self, chain: &[CertificateDer<'_>]) -> Result<(), String> {
         let name = der::certificate(&chain[0]).map(|it| it.name).unwrap_or_default();
         if name != NODE {
@@ -250,7 +250,8 @@ impl Trust {
     }
 }
 
-/// Takes the certificate of any node, for whatever host it is: nodes move, and find each other by what they are told.
+/// Accepts any node's certificate regardless of host name, because nodes move and learn addresses
+/// from each other.
 #[derive(Debug)]
 struct AnyNode(Arc<WebPkiServerVerifier>);
 

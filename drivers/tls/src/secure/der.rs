@@ -49,7 +49,7 @@ pub(super) fn certificate(bytes: &[u8]) -> Option<Certificate> {
         let mut parts = values(attribute).map(|(_, part)| part);
         (parts.next()? == COMMON_NAME).then(|| parts.next())?
     });
-    // Whoever has two names has none: the authority may have looked at the other.
+    // A certificate with two names gets none, since the authority may have checked only the other.
     let name = names.next().filter(|_| names.next().is_none()).unwrap_or_default();
     Some(Certificate {
         name: String::from_utf8_lossy(name).into(),

@@ -1,4 +1,4 @@
-//! Why there was no handshake, in words that say what to look at.
+//! Turns handshake failures into messages that say what to check.
 
 use std::io::{self, ErrorKind};
 
@@ -8,7 +8,7 @@ use rustls::{AlertDescription, CertificateError, Error};
 pub(super) const KEY_TYPES: &str =
     "use ECDSA P-256 or P-384 (not P-521), Ed25519, or RSA of 2048 to 4096 bits";
 
-/// The same error in words. What TLS refuses is [`ErrorKind::PermissionDenied`].
+/// Rewords a TLS error and gives it the kind [`ErrorKind::PermissionDenied`].
 pub(super) fn refusal(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(error) => io::Error::new(ErrorKind::PermissionDenied, words(error)),
@@ -16,8 +16,8 @@ pub(super) fn refusal(error: io::Error) -> io::Error {
     }
 }
 
-/// The same for the first read: in TLS 1.3 only that tells a client what the server thinks of its certificate. Any other
-/// failure may have come after a request was served, and stays what it is.
+/// Like `refusal`, for the first read, where a TLS 1.3 client learns that its certificate was
+/// rejected. Other failures may follow a served request, and stay unchanged.
 pub(super) fn verdict(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(Error::AlertReceived(_)) => refusal(error),

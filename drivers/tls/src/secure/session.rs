@@ -24,7 +24,7 @@ pub(crate) struct Session {
     tls: Tls,
     /// The generation of the files by which the other side's certificate was judged.
     checked: u64,
-    /// Whether the other side has said anything, and so has accepted this one.
+    /// Whether the other side has sent data, which shows that it accepted this side.
     is_accepted: bool,
 }
 
@@ -133,7 +133,7 @@ impl AsyncRead for Session {
             // If that fails, so does the read, after what has come before.
             let _: Poll<_> = Pin::new(&mut self.stream).poll_flush(context);
         }
-        // All records that are at hand, so that the reader has a batch.
+        // Read all available records, so that the caller gets a batch.
         let before = buffer.filled().len();
         while buffer.remaining() > 0 {
             let filled = buffer.filled().len();

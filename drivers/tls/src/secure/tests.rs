@@ -1,4 +1,4 @@
-//! Both ends of connections over loopback, and what each says when there is none.
+//! Tests of loopback connections, and of both sides' error messages.
 
 use std::io::{ErrorKind, Read};
 use std::path::PathBuf;
@@ -51,7 +51,7 @@ fn client(files: Files) -> Connector {
     Connector::new(Tls::client(files).unwrap())
 }
 
-/// The ends of a connection on which the server has said a byte, or what each says instead.
+/// Connects and exchanges a byte. Returns both streams, or both error messages.
 async fn meet(client: &Connector, server: Option<&Tls>) -> Result<(Stream, Stream), [String; 2]> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
