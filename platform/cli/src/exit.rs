@@ -1,5 +1,5 @@
-//! How commands end: an exit code for each kind of failure, and words that say what happened,
-//! whether anything changed, and what to do.
+//! Exit codes and failures of commands. A failure's message says what happened, whether anything
+//! changed, and what to do.
 
 use std::fmt;
 use std::process::ExitCode;
@@ -35,7 +35,7 @@ Exit codes:
  14  a simulation, a check or a torture could not decide
  15  a simulation: the same run took two ways";
 
-/// How a command ends; [`CODES`] says what each means.
+/// The exit code of a command. [`CODES`] explains each.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the help explains them")]
 pub enum Exit {
@@ -64,7 +64,7 @@ impl From<Exit> for ExitCode {
 }
 
 impl Exit {
-    /// The exit code of a node, taken over.
+    /// Maps a node's exit code to this process's.
     pub fn of_node(code: Option<i32>) -> Self {
         let known = [Self::Done, Self::Usage, Self::Data, Self::Address];
         known.into_iter().find(|exit| Some(*exit as i32) == code).unwrap_or(Self::Fatal)
@@ -74,24 +74,24 @@ impl Exit {
 /// A command that failed.
 #[derive(Debug)]
 pub struct Failure {
-    /// Of which kind.
+    /// The exit code.
     pub exit: Exit,
-    /// What happened, whether anything changed, and what to do.
+    /// The message: what happened, whether anything changed, and what to do.
     pub what: String,
-    /// Whether a program is to be told, on standard output, and not a person.
+    /// Whether to report it as JSON on standard output.
     json: bool,
 }
 
-/// What a command, or a step of it, comes to.
+/// The result of a command or one of its steps.
 pub type Result<T> = std::result::Result<T, Failure>;
 
 impl Failure {
-    /// A failure that is told to a person.
+    /// Creates a failure that is reported as text.
     pub fn new(exit: Exit, what: impl fmt::Display) -> Self {
         Self { exit, what: what.to_string(), json: false }
     }
 
-    /// What was typed or configured is wrong.
+    /// A failure caused by wrong arguments or configuration.
     pub fn usage(what: impl fmt::Display) -> Self {
         Self::new(Exit::Usage, what)
     }
@@ -104,19 +104,19 @@ impl Failure {
         Self::new(Exit::Unreachable, what)
     }
 
-    /// Tells a program, if `json`.
+    /// Sets whether the failure is reported as JSON.
     pub fn in_json(self, json: bool) -> Self {
         Self { json, ..self }
     }
 
-    /// Tells a program, on standard output, that what was typed makes no sense.
+    /// Prints a usage error as JSON on standard output.
     pub fn tell_usage(said: &str) {
         let first = said.split("\n\n").next().unwrap_or_default();
         let what = first.trim_start_matches("error: ").trim();
         tell(&json!({ "error": format!("{what}; nothing was changed"), "kind": "usage" }));
     }
 
-    /// Says it: to a program in JSON on standard output, and nowhere else, or to a person.
+    /// Prints the failure: as JSON on standard output, or as text on standard error.
     pub fn report(&self) {
         if !self.json {
             let red = anstyle::AnsiColor::Red.on_default().bold();

@@ -1,4 +1,4 @@
-//! What commands read: files and standard input, never more than makes sense.
+//! Reads files and standard input, with size limits.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -8,7 +8,8 @@ use rustix::fs::{OFlags, fcntl_getfl, fstat, stat};
 
 use crate::exit::{Failure, Result};
 
-/// Most of any text that a command reads whole: a configuration, a scenario, a transaction.
+/// Maximum size of a text that a command reads whole, such as a configuration, scenario or
+/// transaction.
 pub const MAX_TEXT_BYTES: usize = 16 << 20;
 
 /// The text of a file; `-` is standard input.
@@ -41,7 +42,7 @@ pub fn stdin(max_bytes: usize) -> io::Result<Vec<u8>> {
     whole(io::stdin().lock(), max_bytes)
 }
 
-/// All that `from` has, if that is no more than `max_bytes`.
+/// Reads `from` to its end. Fails beyond `max_bytes`.
 fn whole(from: impl Read, max_bytes: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
@@ -52,8 +53,8 @@ fn whole(from: impl Read, max_bytes: usize) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Whether this process was started without a standard input (`<&-`). Rust opens `/dev/null` in its place, for
-/// reading and writing; whoever means an empty input opens it for reading.
+/// Whether this process was started without a standard input (`<&-`). Rust then opens `/dev/null`
+/// for reading and writing, whereas `</dev/null` opens it read-only.
 fn is_closed() -> io::Result<bool> {
     let stdin = io::stdin();
     let is_null = fstat(&stdin)?.st_rdev == stat("/dev/null")?.st_rdev;

@@ -1,7 +1,8 @@
-//! Being asked to stop.
+//! Handling of stop signals.
 //!
-//! A command that waits selects on [`Stop`]. One that computes, and has something to tell before it is through,
-//! [`listen`]s: the first Ctrl-C ends its work, and what was found so far is told; the second ends the program.
+//! A command that waits selects on [`Stop`]. A command that computes and has partial results calls
+//! [`listen`]. The first Ctrl-C then ends its work and prints the results, and the second ends the
+//! program.
 
 use std::sync::LazyLock;
 use std::thread;
@@ -16,7 +17,7 @@ use crate::note;
 pub struct Stop([Signal; 3]);
 
 impl Stop {
-    /// Hears them from now on.
+    /// Installs the signal handlers.
     pub fn listen() -> Result<Self> {
         let listen = |kind| signal(kind).map_err(|error| cannot_listen(&error));
         let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
@@ -24,7 +25,7 @@ impl Stop {
         Ok(Self([interrupt?, terminate?, hangup?]))
     }
 
-    /// Waits for the next one.
+    /// Waits for the next stop signal.
     pub async fn asked(&mut self) {
         let [interrupt, terminate, hangup] = &mut self.0;
         loop {
@@ -41,8 +42,8 @@ fn cannot_listen(error: &std::io::Error) -> Failure {
     Failure::new(Exit::Fatal, format!("cannot listen for signals: {error}"))
 }
 
-/// Waits for SIGTERM or SIGINT, or until the terminal is closed that shows the log. SIGHUP ends nothing from here on,
-/// the others do before anybody waits.
+/// Waits for SIGTERM or SIGINT, or until the terminal that shows the log is closed. SIGHUP is
+/// handled from this call on. The other two kill the process until the future is polled.
 pub fn asked_to_stop() -> Result<impl Future<Output = Result<&'static str>>> {
     let listen = |kind| signal(kind).map_err(|error| cannot_listen(&error));
     let mut hangup = listen(SignalKind::hangup())?;
@@ -59,12 +60,12 @@ pub fn asked_to_stop() -> Result<impl Future<Output = Result<&'static str>>> {
     })
 }
 
-/// What shells say of a program that Ctrl-C has ended.
+/// The shell's exit code for a program ended by Ctrl-C.
 const ENDED: i32 = 130;
 
 static ASKED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
 
-/// From now on, the first signal is only a wish.
+/// Makes the first stop signal a request to finish. The second exits the process.
 pub fn listen() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| cannot_listen(&error))?;
@@ -88,7 +89,7 @@ pub fn is_asked() -> bool {
     *ASKED.borrow()
 }
 
-/// True once the work is to end: for those who do it elsewhere.
+/// A receiver that turns true when a stop is requested, for work on other threads.
 pub fn wish() -> watch::Receiver<bool> {
     ASKED.subscribe()
 }

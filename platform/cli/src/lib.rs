@@ -1,16 +1,16 @@
-//! What all commands of `synod` share, so that they read, print, fail and stop alike.
+//! Shared helpers that make all `synod` commands read, print, fail and stop alike.
 //!
-//! | module | what it says |
+//! | module | contents |
 //! |---|---|
-//! | [`exit`] | how a command ends: exit codes and failures |
-//! | [`output`], [`say!`], [`note!`] | how it prints, for people and for programs |
-//! | [`input`] | how it reads files and standard input, within bounds |
-//! | [`interrupt`] | how it hears Ctrl-C |
-//! | [`place`] | which cluster it is about |
-//! | [`program`] | how it prints a command that runs as it is printed |
+//! | [`exit`] | exit codes and failures |
+//! | [`output`], [`say!`], [`note!`] | text and JSON output |
+//! | [`input`] | bounded reads of files and standard input |
+//! | [`interrupt`] | Ctrl-C and other stop signals |
+//! | [`place`] | selection of the cluster |
+//! | [`program`] | printing commands that can be pasted into a shell |
 //!
-//! The commands of a service are a crate on top of this one: a type that clap fills in, and a function that runs it.
-//! `synod-job-cli` is one to copy from.
+//! A service's commands are a crate on top of this one, with a clap type and a function that runs
+//! it. `synod-job-cli` is a good example to copy.
 
 pub mod exit;
 pub mod input;
@@ -28,7 +28,7 @@ pub fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| cannot_start(&error))?;
     let result = runtime.block_on(future);
-    // A name that is being looked up takes its time, though nobody waits for it any more.
+    // Do not wait for abandoned name lookups.
     runtime.shutdown_background();
     result
 }

@@ -1,4 +1,4 @@
-//! What commands print: tables for people, one JSON value per line for programs.
+//! Command output: tables for people, and one JSON value per line for programs.
 
 use std::borrow::Cow;
 use std::io::{IsTerminal, Write};
@@ -25,7 +25,7 @@ pub enum LogFormat {
 }
 
 impl LogFormat {
-    /// As it is typed.
+    /// The name used on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Text => "text",
@@ -65,7 +65,8 @@ pub fn tell(value: &Value) {
     write_line(format_args!("{}", as_text(value)));
 }
 
-/// JSON leaves some characters as they are that terminals take for commands.
+/// Serializes JSON, and also escapes the control characters that JSON allows but terminals
+/// interpret.
 pub fn as_text(value: &Value) -> String {
     let text = value.to_string();
     match text.contains(char::is_control) {
@@ -80,16 +81,16 @@ pub fn as_text(value: &Value) -> String {
     }
 }
 
-/// Whether something that was to be told could not be written.
+/// Whether any output could not be written.
 static IS_LOST: AtomicBool = AtomicBool::new(false);
 
-/// Writes lines to standard output for a command that must not wait for who reads them.
+/// The background writer of standard output, for commands that must not block on it.
 static ASIDE: OnceLock<Aside> = OnceLock::new();
 
-/// How long such a command waits for its reader in the end.
+/// Time to wait at exit for the background writer.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// From now on nobody waits for who reads standard output: for commands that others rely on.
+/// Makes later lines to standard output non-blocking, for commands that other processes depend on.
 pub fn never_wait() -> Result<()> {
     let write = |lines: &[u8]| {
         let mut out = anstream::stdout().lock();
@@ -103,8 +104,7 @@ pub fn never_wait() -> Result<()> {
     Ok(())
 }
 
-/// From now on standard error has the log of this process: what is at least of this `level`, unless SYNOD_LOG asks
-/// for something else.
+/// Starts logging to standard error at `level`, unless SYNOD_LOG overrides it.
 pub fn start_logging(format: LogFormat, level: &str) -> Result<()> {
     let format = match format {
         LogFormat::Text => Format::Text,
@@ -113,12 +113,12 @@ pub fn start_logging(format: LogFormat, level: &str) -> Result<()> {
     synod_logging::start(format, level).map_err(|error| cannot_start(&error))
 }
 
-/// The system refuses what every program needs.
+/// The failure for a basic resource, such as a thread, that the system refused.
 pub fn cannot_start(error: &std::io::Error) -> Failure {
     Failure::new(Exit::Fatal, format!("cannot start: {error}"))
 }
 
-/// Whether output was lost, to a full device for one.
+/// Flushes the output and returns whether any was lost, for example on a full device.
 pub fn is_lost() -> bool {
     if let Some(aside) = ASIDE.get() {
         aside.finish(PATIENCE);
@@ -129,8 +129,8 @@ pub fn is_lost() -> bool {
     IS_LOST.load(Ordering::Relaxed)
 }
 
-/// Whoever reads may have gone (`| head`); that is no failure of the command. Whatever else is, is told in
-/// the end: what a command did, it did.
+/// Records a write error, to be reported at exit without interrupting the command. A closed pipe
+/// (`| head`) is not an error.
 fn written(result: std::io::Result<()>) {
     if result.is_err_and(|error| error.kind() != std::io::ErrorKind::BrokenPipe) {
         IS_LOST.store(true, Ordering::Relaxed);
@@ -145,7 +145,7 @@ pub fn write_line(line: std::fmt::Arguments<'_>) {
     }
 }
 
-/// Writes a line to standard error, behind the log if there is one. If nobody hears it, so be it.
+/// Writes a line to standard error, through the log's queue if there is one. Errors are ignored.
 pub fn write_note(line: std::fmt::Arguments<'_>) {
     let mut line = format!("{line}\n");
     if !std::io::stderr().is_terminal() {
@@ -156,15 +156,14 @@ pub fn write_note(line: std::fmt::Arguments<'_>) {
     }
 }
 
-/// Writes what the store holds, and ends the line: as it is, but not to a terminal, which might obey it.
+/// Writes stored bytes and a newline. Control characters are escaped on a terminal.
 pub fn write_bytes(bytes: &[u8]) {
     let bytes = shown(bytes);
     let mut out = std::io::stdout().lock();
     written(out.write_all(&bytes).and_then(|()| out.write_all(b"\n")));
 }
 
-/// These bytes as standard output should get them: a terminal sees what would move its cursor or change its colours
-/// in words.
+/// Returns the bytes for standard output, with control characters escaped if it is a terminal.
 pub fn shown(bytes: &[u8]) -> Cow<'_, [u8]> {
     match std::io::stdout().is_terminal() {
         true => Cow::Owned(harmless(bytes).into_bytes()),

@@ -1,4 +1,5 @@
-//! Which cluster a command is about: named by the user, or that of the running `synod up`.
+//! Selects the cluster of a command: the one that the user names, or that of the running `synod
+//! up`.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -13,10 +14,10 @@ use synod_tls::Connector;
 
 use crate::exit::{Exit, Failure, Result};
 
-/// How long a command waits for a cluster, unless it is told.
+/// Default timeout of a command, in milliseconds.
 const USUAL_TIMEOUT_MS: u64 = 5_000;
 
-/// Longer than anybody waits, and short enough to be added to any instant.
+/// Upper limit on timeouts, so that adding one to an instant cannot overflow.
 const YEAR_MS: u64 = 365 * 86_400_000;
 
 /// Which cluster a command is about.
@@ -36,15 +37,15 @@ pub struct ClusterArgs {
 /// A cluster that a client can call.
 #[derive(Debug)]
 pub struct Target {
-    /// Where its nodes serve clients.
+    /// The client addresses of the nodes.
     pub addresses: Vec<String>,
     /// Known if a file described it.
     pub cluster: Option<Cluster>,
     /// The `synod up` that runs it, as far as that can be seen from here.
     pub runner: Option<Holder>,
-    /// How a client calls them.
+    /// The client options.
     pub options: Options,
-    /// When the command must be done with the cluster.
+    /// The deadline for the command's requests.
     pub deadline: Instant,
 }
 
@@ -55,7 +56,7 @@ impl Target {
         Ok(clerk.with_deadline(self.deadline))
     }
 
-    /// Who looks after it.
+    /// Creates a client for operator requests.
     pub fn operator(&self) -> Operator {
         let configured = self.cluster.iter().flat_map(|cluster| &cluster.nodes);
         let known = configured.map(|node| (node.client.clone(), NodeId(node.id)));
@@ -65,7 +66,8 @@ impl Target {
 }
 
 impl ClusterArgs {
-    /// Finds the cluster, and [installs](Connector::install) the way to it for all clients of this process.
+    /// Finds the cluster, and [installs](Connector::install) its connector for all clients of this
+    /// process.
     pub fn target(&self) -> Result<Target> {
         self.find().map_err(|failure| failure.in_json(self.json))
     }
@@ -104,8 +106,8 @@ impl ClusterArgs {
     }
 }
 
-/// The address that somebody typed, `host:port`; they also come with `http://`. Whether TLS is spoken, `[tls]` or the
-/// environment says.
+/// Parses a typed `host:port`, with an optional `http://`. TLS is selected by `[tls]` or the
+/// environment, not by the address.
 pub fn address(typed: &str) -> Result<String> {
     let typed = typed.trim();
     let bare = typed.strip_prefix("http://").unwrap_or(typed).trim_end_matches('/');

@@ -1,4 +1,4 @@
-//! How this program is called: printed commands run as they are printed.
+//! This program's name and shell quoting, so that printed commands can be run as printed.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
