@@ -9,23 +9,23 @@ use serde_json::Value;
 
 use crate::processes::Program;
 
-/// Where it tells what happens, an object a line.
+/// The file that receives the events, one JSON object per line.
 const LOG_FILE: &str = "up.log";
 
-/// A `synod up` that was started, and what it tells.
+/// A `synod up` in the background, and its event stream.
 #[derive(Debug)]
 pub struct Background {
     process: Child,
     events: BufReader<File>,
-    /// What there is of the next one.
+    /// The part of the next line read so far.
     line: Vec<u8>,
 }
 
 impl Background {
-    /// Starts one for the cluster in `dir`, whose files are there.
+    /// Starts `synod up` for the existing cluster in `dir`.
     ///
     /// # Errors
-    /// If what it tells cannot be written, or the system starts no process.
+    /// If its log cannot be written, or the process cannot be started.
     pub fn start(dir: &Path, program: &Program, restart: bool) -> io::Result<Self> {
         use std::os::unix::process::CommandExt;
         let log = dir.join(LOG_FILE);
@@ -46,20 +46,20 @@ impl Background {
         Ok(Self { process, events: BufReader::new(events), line: Vec::new() })
     }
 
-    /// How it ended, if it has.
+    /// The exit status, if the process has ended.
     ///
     /// # Errors
-    /// What the system says.
+    /// Any error from the system call.
     pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         self.process.try_wait()
     }
 
-    /// What it told next, if that is there by now.
+    /// The next event, if one has been written.
     pub fn next_event(&mut self) -> Option<Value> {
         while self.events.read_until(b'\n', &mut self.line).is_ok() && self.line.ends_with(b"\n") {
             let event = serde_json::from_slice(&self.line);
             self.line.clear();
-            // What it says to people it says to programs too.
+            // Lines that are not JSON can be skipped: the same information comes as an event.
             if let Ok(event) = event {
                 return Some(event);
             }

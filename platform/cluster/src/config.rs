@@ -1,8 +1,7 @@
 //! The files that describe a cluster and its nodes.
 //!
-//! `cluster.toml` says who the nodes are and where to find them; clients read it. A node's own file
-//! repeats that and adds which of them it is, where its data is, and the knobs. Both refuse keys that
-//! they do not know.
+//! `cluster.toml` lists the nodes and their addresses, for clients. A node's own file repeats that
+//! and adds its id, data directory and settings. Both refuse unknown keys.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -30,10 +29,10 @@ pub use limits::LimitKnobs;
 pub use services::{AUTH, STORE, Services};
 pub use tls::TlsKnobs;
 
-/// No file is longer.
+/// Maximum size of a configuration file.
 const MAX_BYTES: u64 = 16 << 20;
 
-/// A cluster: what clients need.
+/// The contents of `cluster.toml`, which clients read.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
@@ -43,7 +42,7 @@ pub struct Cluster {
     /// The replicated log that its nodes run.
     #[serde(default, skip_serializing_if = "EngineName::is_default")]
     pub engine: EngineName,
-    /// Whom clients trust, and who they are, if its nodes speak TLS.
+    /// The clients' TLS settings, if the nodes use TLS.
     pub tls: Option<TlsKnobs>,
     /// The nodes that clients find.
     #[serde(rename = "node")]
@@ -64,43 +63,43 @@ pub struct Member {
     pub http: Option<String>,
 }
 
-/// One node's own file.
+/// The contents of a node's configuration file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Node {
-    /// Which of the nodes below it is.
+    /// This node's id, which must be in `nodes`.
     pub id: u64,
-    /// Where its data is; relative to this file.
+    /// The data directory, relative to this file.
     pub dir: PathBuf,
     /// The id of its cluster, in hexadecimal digits.
     #[serde(with = "hexadecimal")]
     pub cluster: u64,
-    /// The replicated log that it runs: the same on all nodes of its cluster, for ever.
+    /// The replicated log. Equal on all nodes of a cluster, and cannot be changed.
     #[serde(default, skip_serializing_if = "EngineName::is_default")]
     pub engine: EngineName,
-    /// The services that it hosts. One that joins and names none hosts those that its cluster has.
+    /// The hosted services. A joining node that names none hosts those of its cluster.
     #[serde(default, skip_serializing_if = "Services::is_default")]
     pub services: Services,
-    /// Whether it joins a cluster that runs, as `synod members add` says, and founds none.
+    /// Whether the node joins a running cluster (`synod members add`) instead of founding one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub join: bool,
-    /// Where it listens, if not where others reach it (behind a translated address).
+    /// Listen addresses that differ from the advertised ones, as behind NAT.
     #[serde(default, skip_serializing_if = "Listen::is_empty")]
     pub listen: Listen,
-    /// The knobs of its log. Their first name was that of the only engine there was.
+    /// The settings of the log. `raft` is the section's old name.
     #[serde(default, alias = "raft", skip_serializing_if = "LogKnobs::is_default")]
     pub log: LogKnobs,
-    /// Its bounds.
+    /// The node's limits.
     #[serde(default, skip_serializing_if = "LimitKnobs::is_default")]
     pub limits: LimitKnobs,
-    /// Its certificates. With them it hosts the users too, and checks their rights.
+    /// The TLS settings. With them the node also hosts the user service and checks permissions.
     pub tls: Option<TlsKnobs>,
     /// The nodes that clients find.
     #[serde(rename = "node")]
     pub nodes: Vec<Member>,
 }
 
-/// Where a node listens, if not where others reach it.
+/// Listen addresses that differ from those by which others reach the node.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Listen {
@@ -137,15 +136,15 @@ impl Node {
     /// Reads and checks a node's file.
     ///
     /// # Errors
-    /// If it cannot be read, or makes no sense.
+    /// If it is unreadable or invalid.
     pub fn read(path: &Path) -> Result<Self> {
         Self::of(path, &read_text(path)?)
     }
 
-    /// The node of this text, which was read from `path`: where its data is, is said from there.
+    /// Parses and checks `text`. Relative paths are resolved against the directory of `path`.
     ///
     /// # Errors
-    /// If it makes no sense.
+    /// If the text is invalid.
     pub fn of(path: &Path, text: &str) -> Result<Self> {
         let mut node: Self = parse(path, text)?;
         check_nodes(path, &node.nodes)?;
@@ -184,26 +183,27 @@ impl Node {
         ClusterId(self.cluster)
     }
 
-    /// How it takes part in the group, as which life of its directory.
+    /// The node's part in its group, under this incarnation.
     #[must_use]
     pub fn part(&self, incarnation: Option<Incarnation>) -> Part {
         let voters = || self.nodes.iter().map(|member| NodeId(member.id)).collect();
         Part { node: self.id(), initial_voters: (!self.join).then(voters), incarnation }
     }
 
-    /// Whether it takes part in every service that its cluster has: it joins, and names none but the store.
+    /// Whether the node hosts every service of its cluster: it joins, and names only the key-value
+    /// store.
     #[must_use]
     pub fn joins_all_services(&self) -> bool {
         self.join && self.services.is_default()
     }
 
-    /// The knobs of its log.
+    /// The settings of the log.
     #[must_use]
     pub fn knobs(&self) -> LogKnobs {
         LogKnobs { max_command_bytes: Some(MAX_COMMAND_BYTES), ..self.log.clone() }
     }
 
-    /// Names the knob of the log that makes no sense.
+    /// Checks the log settings. The error names the invalid one.
     fn check_log(&self) -> std::result::Result<(), String> {
         let set = toml::Table::try_from(&self.log).expect("knobs are a table");
         with_engine!(self.engine, Log => {
@@ -215,7 +215,7 @@ impl Node {
         })
     }
 
-    /// Where it listens for clients, peers and, if at all, metrics.
+    /// The listen addresses for clients, peers and, optionally, HTTP.
     #[must_use]
     pub fn listen(&self) -> (&str, &str, Option<&str>) {
         let me = self.me();
@@ -225,28 +225,28 @@ impl Node {
         (client, peer, http.map(String::as_str))
     }
 
-    /// Where the other nodes are, as it is written: names are looked up when they are dialled.
+    /// The peer addresses of the other nodes, unresolved. Names are resolved at each dial.
     #[must_use]
     pub fn peers(&self) -> BTreeMap<NodeId, String> {
         let others = self.nodes.iter().filter(|member| member.id != self.id);
         others.map(|member| (NodeId(member.id), member.peer.clone())).collect()
     }
 
-    /// How it is found and known.
+    /// The node's advertised addresses, with this incarnation.
     #[must_use]
     pub fn contact(&self, incarnation: Incarnation) -> Contact {
         let me = self.me();
         Contact { incarnation, address: me.peer.clone(), client_address: me.client.clone() }
     }
 
-    /// What others are told of it.
+    /// This node's entry in the list of nodes.
     #[must_use]
     pub fn me(&self) -> &Member {
         let me = self.nodes.iter().find(|member| member.id == self.id);
         me.expect("checked when the file was read")
     }
 
-    /// Where clients find each node.
+    /// The client address of each node.
     #[must_use]
     pub fn clients(&self) -> BTreeMap<NodeId, String> {
         self.nodes.iter().map(|member| (NodeId(member.id), member.client.clone())).collect()
@@ -258,7 +258,7 @@ impl Listen {
         *self == Self::default()
     }
 
-    /// Names the key that makes no sense.
+    /// Checks the addresses. The error names the invalid key.
     fn check(&self) -> std::result::Result<(), String> {
         let keys = [("client", &self.client), ("peer", &self.peer), ("http", &self.http)];
         for (key, address) in keys {
@@ -287,7 +287,7 @@ fn parse<T: for<'de> Deserialize<'de>>(path: &Path, text: &str) -> Result<T> {
     toml::from_str(text).map_err(|error| faulty(path, error.to_string().trim_end()))
 }
 
-/// The text of a file, if it is no longer than any file that makes sense.
+/// Reads a file of at most `MAX_BYTES`.
 fn read_text(path: &Path) -> Result<String> {
     let mut text = String::new();
     let read = File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_string(&mut text));
@@ -396,7 +396,7 @@ mod tests {
         assert_eq!(Node { dir: node.dir.clone(), ..again }, node);
     }
 
-    /// People copy it, and change what is theirs.
+    /// Users copy this sample, so it must be valid.
     #[test]
     fn the_file_in_the_guide_is_whole() {
         let guide =

@@ -1,7 +1,7 @@
-//! Says when nodes are so far apart that a lost packet looks like a dead leader.
+//! Warns when nodes are so far apart that a lost packet looks like a dead leader.
 //!
-//! A packet that TCP sends again arrives two or three round trips late. A log whose time-outs are shorter than a
-//! few of them elects again and again where packets are lost, though nobody is down.
+//! A TCP retransmission arrives two or three round trips late. With timeouts shorter than a few
+//! round trips, packet loss causes repeated elections although no node is down.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -12,16 +12,16 @@ use synod_engines::knobs::LogKnobs;
 use synod_engines::{EngineName, Wired, with_engine};
 use synod_log::Part;
 
-/// A leader may be silent for so many round trips, at least.
+/// Minimum leader timeout, in round trips.
 const PATIENCE_ROUND_TRIPS: u32 = 5;
 
 /// Watches how far away the peers of a node are.
 #[derive(Debug)]
 pub struct Distance {
     engine: EngineName,
-    /// How long its log waits for a silent leader.
+    /// The log's leader timeout.
     patience: Duration,
-    /// What was told of each peer.
+    /// The round-trip time of the last warning about each peer.
     told: Mutex<BTreeMap<NodeId, Duration>>,
 }
 
@@ -29,13 +29,13 @@ impl Distance {
     /// For a node on this log.
     #[must_use]
     pub fn new(engine: EngineName, knobs: &LogKnobs) -> Self {
-        // Who takes part makes no difference.
+        // The membership does not affect the timeout.
         let part = Part::founder(NodeId(1), [NodeId(1)]);
         let patience = with_engine!(engine, Log => Log::patience(&Log::config(part, knobs, Sound)));
         Self { engine, patience, told: Mutex::default() }
     }
 
-    /// A round trip to `peer` takes so long: tells what to do about it, once unless it gets much worse.
+    /// Records a round-trip time to `peer`. Warns if it is too long, and again only if it doubles.
     pub fn hear(&self, peer: NodeId, round_trip: Duration) {
         let Some(advice) = self.advice(round_trip) else { return };
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
@@ -46,7 +46,7 @@ impl Distance {
         tracing::warn!(%peer, round_trip_ms = round_trip.as_millis() as u64, "{advice}");
     }
 
-    /// What would suit a round trip of this length, if what is configured does not.
+    /// Suggests settings for this round-trip time, if the configured ones are too short.
     fn advice(&self, round_trip: Duration) -> Option<String> {
         if self.patience >= PATIENCE_ROUND_TRIPS * round_trip {
             return None;

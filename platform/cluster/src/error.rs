@@ -1,34 +1,34 @@
-//! Why something could not be done.
+//! The error type of this crate.
 
 use std::fmt;
 
-/// In words that say whether anything changed, and what to do.
+/// An error whose message says whether anything changed, and what to do.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Error {
-    /// Whose fault it is.
+    /// The cause.
     pub kind: Kind,
-    /// The words.
+    /// The message.
     pub what: String,
 }
 
-/// What has to change before it is tried again.
+/// The thing that must change before a retry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// What was asked for, or what a file says.
+    /// The arguments or a configuration file.
     Usage,
     /// A directory or the file system beneath it.
     Data,
     /// An address that is in use or cannot be used.
     Address,
-    /// The system, which refuses what every program needs.
+    /// The system refused a basic resource.
     System,
 }
 
-/// What came of it.
+/// A result with this crate's error.
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    /// With these words.
+    /// Creates an error with this message.
     pub fn new(kind: Kind, what: impl fmt::Display) -> Self {
         Self { kind, what: what.to_string() }
     }

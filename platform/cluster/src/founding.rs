@@ -1,9 +1,8 @@
-//! With whom a service begins that is added to a cluster: with the members that the cluster has then, not with those that
-//! founded it.
+//! Founds a service that is added to a running cluster, with the cluster's current members.
 //!
-//! All nodes must begin it with the same members, or two halves would each take themselves for the whole. So one list is
-//! written into the store, under `synod/services/NAME`, by whoever finds first that every member hosts the service and none
-//! has begun it. All read it there.
+//! All nodes must found it with the same members, or two groups could form. One list is therefore
+//! stored under the key `synod/services/NAME`, and all nodes read it. It is written by the first
+//! node that sees that every member hosts the service and none has founded it.
 
 use std::time::Duration;
 
@@ -15,11 +14,11 @@ use tokio::time::sleep;
 
 use crate::config::Node;
 
-/// How soon it is looked again; the pause grows.
+/// The first pause between checks. It doubles up to `LATER`.
 const SOON: Duration = Duration::from_millis(100);
 const LATER: Duration = Duration::from_secs(5);
 
-/// Has `node` begin those of these services that have no members here, for as long as there are any.
+/// Founds those of `services` that have no members on `node`, retrying until none is left.
 pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, GroupId)]) {
     let addresses: Vec<String> = config.clients().into_values().collect();
     let cluster = Some(config.cluster());
@@ -41,7 +40,7 @@ pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, Gr
         if waiting.is_empty() {
             return;
         }
-        // Where nobody else hosts any of it, there is nobody to begin with.
+        // Wait until another node hosts one of these services.
         let others = nodes.iter().filter(|it| it.id != own.id);
         let mut hosted = others.flat_map(|it| &it.services);
         if nodes.members.iter().count() > 1
@@ -67,13 +66,14 @@ pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, Gr
     }
 }
 
-/// With whom the service begins, once that is written down. Who hosts whatever there is, and wishes for nothing, does not.
+/// Reads the service's founding members, or stores them. A node stores them only if its file names
+/// the service (`is_wished`).
 async fn founders(clerk: &Clerk, nodes: &Nodes, name: &str, is_wished: bool) -> Option<Membership> {
     let key = format!("synod/services/{name}");
     let written = clerk.get(key.clone()).await.ok()?;
     let known =
         written.as_ref().and_then(|it| serde_json::from_slice::<Membership>(&it.value).ok());
-    // Of those whose nodes have all gone since, nothing is left.
+    // A list whose nodes have all left is obsolete.
     let is_left = |founder: &Member| {
         let member = nodes.members.member(founder.node);
         // The list may have come with a backup of another cluster, whose founders had the same ids.
@@ -89,13 +89,14 @@ async fn founders(clerk: &Clerk, nodes: &Nodes, name: &str, is_wished: bool) -> 
     let value = serde_json::to_vec(&founders).ok()?;
     match clerk.cas(key, expect, value).await {
         Ok(Swap::Stored { .. }) => Some(founders),
-        // Another was sooner, or nobody knows: it is looked again.
+        // Another node was first, or the outcome is unknown. The next round checks again.
         Ok(Swap::Differs { .. }) | Err(_) => None,
     }
 }
 
-/// The members of the cluster, if each of them hosts the service and has no members there. What is said of founders is
-/// what they say of themselves. Who hides from clients cannot be asked, and has begun nothing that the others have not.
+/// The cluster's members, if each hosts the service and has not founded it. Founding members supply
+/// their own contacts. Members hidden from clients cannot be asked, and cannot have founded it
+/// without the others.
 fn all_who_wait(nodes: &Nodes, name: &str) -> Option<Membership> {
     let cluster = &nodes.leader()?.log;
     if !cluster.members_settled || cluster.members.is_joint() {

@@ -1,4 +1,4 @@
-//! Who runs a cluster: the process that holds its directory.
+//! The lock on a cluster's directory, held by the process that runs the cluster.
 
 use std::fs::{File, TryLockError};
 use std::io::{Read, Write};
@@ -10,19 +10,19 @@ use rustix::process::{Pid, test_kill_process};
 use crate::error::{Error, Kind, Result};
 use crate::layout::cannot;
 
-/// Locked while a process runs the cluster, and says which.
+/// The lock file. It holds the pid of the process that runs the cluster.
 pub(crate) const HOLD_FILE: &str = "up.lock";
-/// In it, if killed nodes are started again.
+/// The word in the lock file that marks automatic restarts.
 const RESTARTS: &str = "restarts";
 
 /// Keeps others from running the cluster in this directory for as long as it is held.
 #[derive(Debug)]
 pub struct Hold(File);
 
-/// Takes the directory for this process, and says so there.
+/// Locks the directory and records this process in the lock file.
 ///
 /// # Errors
-/// If another process has it, or it cannot be written to.
+/// If another process holds the lock, or the directory is not writable.
 pub fn hold(dir: &Path, restarts: bool) -> Result<Hold> {
     let mut hold = take(dir)?;
     hold.tell(restarts).map_err(|error| cannot(dir, &error))?;
@@ -54,7 +54,8 @@ pub(crate) fn take(dir: &Path) -> Result<Hold> {
 }
 
 impl Hold {
-    /// Says who runs the cluster: always as much, over what was there, which a full disk takes too.
+    /// Writes the pid and the restart flag. The text has a fixed length and overwrites the old one,
+    /// so it works on a full disk.
     pub(crate) fn tell(&mut self, restarts: bool) -> std::io::Result<()> {
         let said = if restarts { RESTARTS } else { "" };
         let said = format!("{:<10}\n{said:<10}\n", std::process::id());
@@ -72,7 +73,7 @@ pub struct Holder {
     pub restarts: bool,
 }
 
-/// Who runs the cluster in this directory, if a `synod up` does.
+/// The `synod up` that runs the cluster in `dir`, if any.
 #[must_use]
 pub fn holder(dir: &Path) -> Option<Holder> {
     let mut file = File::open(dir.join(HOLD_FILE)).ok()?;
@@ -80,7 +81,7 @@ pub fn holder(dir: &Path) -> Option<Holder> {
     file.read_to_string(&mut said).ok()?;
     let mut said = said.split_whitespace();
     let pid = said.next()?.parse().ok().and_then(Pid::from_raw)?;
-    // The lock is tried only where a process of that name lives: it is in nobody's way then.
+    // Try the lock only if that pid is alive, so that the probe cannot block a new `synod up`.
     let is_held = test_kill_process(pid) != Err(Errno::SRCH)
         && matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
     is_held.then(|| Holder { pid, restarts: said.next() == Some(RESTARTS) })

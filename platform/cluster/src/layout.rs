@@ -14,35 +14,36 @@ use crate::ports;
 
 /// Describes the cluster to clients.
 pub const CLUSTER_FILE: &str = "cluster.toml";
-/// What becomes of it once the cluster is complete.
+/// The name of the cluster file until all other files are written.
 const BEGUN_FILE: &str = "cluster.toml.new";
 /// Nodes of a new cluster unless told otherwise.
 const NODES: u64 = 3;
-/// Where its first node serves clients.
+/// The default client port of the first node.
 const PORT: u16 = 7101;
 /// Peers listen on ports so much higher than clients, and HTTP twice as much.
 const PORT_STEP: u16 = 100;
 
-/// What is asked of a cluster. One that exists has its own nodes, log and ports.
+/// Options for a local cluster. An existing cluster keeps its nodes, log and ports.
 #[derive(Clone, Debug, Default)]
 pub struct Wish {
-    /// Services besides those that are there; a new cluster has the store.
+    /// Services to add. A new cluster starts with the key-value store.
     pub services: Vec<String>,
-    /// How many nodes; else three.
+    /// The number of nodes. The default is three.
     pub nodes: Option<u64>,
     /// The replicated log; else Raft.
     pub engine: Option<EngineName>,
-    /// Where the first node serves clients, else 7101: the others follow, peers are reached 100 higher, HTTP 200
-    /// higher. 0 takes free ports.
+    /// The first node's client port, 7101 by default. Other nodes use the next ports. Peer ports
+    /// are 100 higher and HTTP ports 200 higher. 0 takes free ports.
     pub port: Option<u16>,
     /// Whether nodes are started again that were killed.
     pub restart: bool,
 }
 
-/// The cluster of `dir`, which is this process's to run; a new one if the directory is empty or missing.
+/// Locks and reads the cluster in `dir`. Creates one if the directory is empty or missing.
 ///
 /// # Errors
-/// If the cluster that is there is not as wished, or is in use; if a new one cannot have its directory or ports.
+/// If the existing cluster contradicts `wish` or is in use, or a new one cannot get its directory
+/// or ports.
 pub fn prepare(dir: &Path, wish: &Wish) -> Result<(Cluster, Hold)> {
     if dir.join(CLUSTER_FILE).exists() {
         let (cluster, hold) = (existing(dir, wish)?, hold(dir, wish.restart)?);
@@ -65,7 +66,7 @@ pub fn prepare(dir: &Path, wish: &Wish) -> Result<(Cluster, Hold)> {
         written.map(|()| hold).map_err(|error| cannot(dir, &error))
     });
     if made.is_err() {
-        // Those that somebody else has put something into stay.
+        // Directories that are not empty stay.
         missing.iter().for_each(|dir| drop(std::fs::remove_dir(dir)));
     }
     Ok((cluster, made?))
@@ -76,7 +77,7 @@ pub(crate) fn cannot(dir: &Path, error: &std::io::Error) -> Error {
     Error::new(Kind::Data, what)
 }
 
-/// The cluster that is there, if it is as wished.
+/// Reads the existing cluster and checks it against `wish`.
 fn existing(dir: &Path, wish: &Wish) -> Result<Cluster> {
     let cluster = Cluster::read(&dir.join(CLUSTER_FILE))?;
     let refuse = |is: String, flag: &str| {
@@ -97,8 +98,8 @@ fn existing(dir: &Path, wish: &Wish) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Whether a cluster may be made here. What a `synod up` began and did not finish is in nobody's way: no node has
-/// run on it.
+/// Checks that a cluster may be created here. Files of an unfinished `synod up` may be overwritten,
+/// since no node has run on them.
 fn is_blank(dir: &Path) -> Result<()> {
     if !dir.exists() || dir.join(BEGUN_FILE).exists() {
         return Ok(());
@@ -188,7 +189,7 @@ pub fn node_dir(dir: &Path, node: u64) -> PathBuf {
     dir.join(format!("node{node}"))
 }
 
-/// What a node says while it runs.
+/// A node's log file.
 #[must_use]
 pub fn log_file(dir: &Path, node: u64) -> PathBuf {
     dir.join(format!("node{node}.log"))
@@ -205,13 +206,13 @@ pub(crate) fn open_log(path: &Path) -> std::io::Result<File> {
     Ok(file)
 }
 
-/// Where a node's log is put aside once it is long.
+/// The path to which a long log is rotated.
 #[must_use]
 pub fn old_log(log: &Path) -> PathBuf {
     log.with_extension("log.1")
 }
 
-/// The last that a node said, if it said anything: its error, which may take some lines, or else one line.
+/// The last message in a node's log: its error, which may span lines, or else the last line.
 #[must_use]
 pub fn last_line(file: &Path) -> Option<String> {
     const TAIL_BYTES: u64 = 4 << 10;

@@ -1,4 +1,5 @@
-//! A cluster of processes on this machine, for programs, tests and benchmarks that need one: what `synod up` runs.
+//! A cluster of processes on this machine, as `synod up` runs it. Also for programs, tests and
+//! benchmarks.
 //!
 //! ```no_run
 //! use synod_cluster::{Local, Program, Wish};
@@ -14,18 +15,19 @@
 //! # }
 //! ```
 //!
-//! # In its directory
+//! # Files in the cluster's directory
 //!
-//! | file | what it is |
+//! | file | contents |
 //! |---|---|
-//! | `cluster.toml` | who the nodes are, for clients ([`config::Cluster`]) |
-//! | `nodeN.toml` | all that a node is told ([`config::Node`]) |
-//! | `nodeN.log`, `nodeN.log.1` | what it tells; the older part once that is long |
+//! | `cluster.toml` | the list of nodes, for clients ([`config::Cluster`]) |
+//! | `nodeN.toml` | a node's configuration ([`config::Node`]) |
+//! | `nodeN.log`, `nodeN.log.1` | its log, and the rotated older part |
 //! | `nodeN/` | its data |
-//! | `up.lock` | which process runs them ([`hold`](mod@hold)) |
+//! | `up.lock` | the process that runs the nodes ([`hold`](mod@hold)) |
 //!
-//! Read on: [`config`], [`layout`], [`hold`](mod@hold), [`processes`], [`sign`] (how commands find the cluster that
-//! runs), [`ports`]; for the node itself [`listening`], [`distance`], [`founding`] and [`notify`].
+//! Read on: [`config`], [`layout`], [`hold`](mod@hold), [`processes`], [`sign`] (discovery of the
+//! running cluster), [`ports`]; for the node itself [`listening`], [`distance`], [`founding`] and
+//! [`notify`].
 
 mod background;
 pub mod config;

@@ -1,9 +1,9 @@
-//! Where a node listens: at every address of the names by which others reach it, all of them taken before
-//! anything is written.
+//! A node's listen addresses: every address of its advertised names, all reserved before anything
+//! is written.
 //!
-//! Some systems (Debian, for one) have a host's own name mean 127.0.1.1 to the host itself. Whoever listens
-//! there and nowhere else is found by nobody. So a name that means this host alone, while other nodes are
-//! elsewhere, stands for the address from which this host reaches them too.
+//! Some systems, such as Debian, resolve the host's own name to 127.0.1.1, where no other host can
+//! connect. If a name resolves only to loopback and other nodes are remote, the node therefore also
+//! listens on the address from which it reaches them.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 use crate::config::Node;
 use crate::error::{Error, Kind, Result};
 
-/// Addresses that nobody else can take any more. Whoever connects is refused until the node serves.
+/// A node's reserved addresses. Connections are refused until the node serves.
 #[derive(Debug)]
 pub struct Listening {
     /// For clients.
@@ -60,10 +60,10 @@ impl Listening {
     }
 }
 
-/// Listens, within a runtime.
+/// Starts listening on the reserved addresses. Must be called within a runtime.
 ///
 /// # Errors
-/// What the system says.
+/// Any error from a socket.
 pub fn listen(taken: Vec<Reserved>) -> Result<Vec<TcpListener>> {
     let listen = |taken: Reserved| {
         let address = taken.address();
@@ -157,7 +157,7 @@ fn take(
 /// From which address this host reaches the other nodes.
 enum Outward {
     From(IpAddr),
-    /// There are none elsewhere.
+    /// All other nodes are on this host.
     Nobody,
     Unknown,
 }

@@ -15,20 +15,20 @@ use crate::hold::Hold;
 use crate::layout::{self, Wish};
 use crate::processes::{Processes, Program};
 
-/// How often the nodes are asked whether they are ready.
+/// Interval between readiness checks.
 const ASK_EVERY: Duration = Duration::from_millis(50);
-/// How long a cluster that has a leader waits for all nodes to be ready: one whose disk is low is not before there is
-/// room, and answers with the reason.
+/// Time after which a cluster with a leader counts as ready even if some nodes are not. A node with
+/// a low disk stays unready, and tells clients why.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A cluster that runs for as long as this value lives.
 #[derive(Debug)]
 pub struct Local {
-    /// Who the nodes are, and where clients find them.
+    /// The nodes and their addresses.
     pub described: Cluster,
-    /// Those that run.
+    /// The running nodes.
     pub nodes: Processes,
-    /// How the nodes are reached: make clients in its [scope](Connector::scope).
+    /// The connector for the nodes. Create clients in its [scope](Connector::scope).
     pub connector: Connector,
     _hold: Hold,
 }
@@ -48,8 +48,8 @@ impl Local {
         Ok(Self { described, nodes, connector, _hold: hold })
     }
 
-    /// Waits until a node leads and every one that can be reached is ready; which leads. Whatever else answers at an
-    /// address is not meant.
+    /// Waits until a node leads and every reachable node is ready, and returns the leader. Other
+    /// processes at these addresses are ignored.
     pub fn ready(&self) -> impl Future<Output = u64> + use<> {
         let (members, pids) = (self.described.nodes.clone(), self.nodes.pids());
         let cluster = Some(ClusterId(self.described.cluster));

@@ -1,7 +1,7 @@
-//! Tells systemd how a node is, where that has started it as a unit of `Type=notify`.
+//! Reports a node's state to systemd, if it runs as a unit of `Type=notify`.
 //!
-//! The whole protocol is one datagram to the socket that `NOTIFY_SOCKET` names: a path, or `@` and an abstract name
-//! (sd_notify(3)).
+//! The protocol is one datagram to the socket in `NOTIFY_SOCKET`: a path, or `@` and an abstract
+//! name (sd_notify(3)).
 
 use std::ffi::OsStr;
 use std::io;
@@ -10,7 +10,7 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// How long a manager that does not read may hold up the node.
+/// Timeout for sending a notification.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The node has read its log and listens. It does not wait for a leader: the first node of three would wait for ever.

@@ -5,19 +5,19 @@ use std::net::{TcpListener, UdpSocket};
 
 use crate::error::{Error, Kind, Result};
 
-/// Below those that the system gives to connections: a node that is down for a moment finds its own free
-/// again.
+/// The first port. The range is below the ephemeral ports, so that a restarted node finds its ports
+/// free.
 const FIRST: usize = 10_000;
 const COUNT: usize = 22_000;
 
-/// Rows that are tried before it is given up.
+/// Maximum number of ranges tried.
 const TRIES: u32 = 10_000;
 
-/// So many free ports in a row. Nobody else who asks here gets one of them before this process ends, even
-/// while no node listens there.
+/// Finds `count` consecutive free ports. No other caller of this function gets them until this
+/// process ends, even while no node listens there.
 ///
-/// Each row is looked for at a random place. Who went on behind another's ports would take just those that the
-/// other wants next, and lose them to it once this process has ended and its cluster is down for a moment.
+/// Ranges are chosen at random. A sequential search would hand out the ports that another process
+/// wants next, and lose them to it while this cluster is briefly down.
 ///
 /// # Errors
 /// If there are none.
@@ -39,8 +39,8 @@ pub fn free(count: usize) -> Result<Vec<u16>> {
     Err(Error::new(Kind::Address, what))
 }
 
-/// Nobody else gets these ports from [`free`] before this process ends, if nobody has them yet: for a cluster
-/// that got its ports from an earlier process.
+/// Keeps [`free`] from handing out these ports until this process ends, unless they are claimed
+/// already. Meant for a cluster whose ports an earlier process chose.
 pub fn keep(ports: impl IntoIterator<Item = u16>) {
     ports.into_iter().filter_map(claim).for_each(std::mem::forget);
 }
@@ -50,8 +50,8 @@ fn is_free(port: u16) -> bool {
     TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
 }
 
-/// The port is this process's as long as that is held. Linux has names for sockets that are no files, as many worlds
-/// of them as of ports, and frees them when their owner ends.
+/// Claims a port while the result is held. Uses an abstract socket name, which Linux scopes like
+/// ports and frees when the owner exits.
 #[cfg(target_os = "linux")]
 fn claim(port: u16) -> Option<impl Sized> {
     use std::os::linux::net::SocketAddrExt;
@@ -61,7 +61,7 @@ fn claim(port: u16) -> Option<impl Sized> {
     name.and_then(|name| UnixListener::bind_addr(&name)).ok()
 }
 
-/// The port is this process's now: elsewhere only this process knows.
+/// Claims a port. Outside Linux, only this process sees the claim.
 #[cfg(not(target_os = "linux"))]
 fn claim(port: u16) -> Option<impl Sized> {
     use std::collections::BTreeSet;

@@ -16,40 +16,40 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::error::{Error, Kind, Result};
 use crate::layout;
 
-/// How long nodes may take to stop before they are killed. Killing loses nothing either.
+/// Time that nodes get to stop before they are killed. Killing loses no data.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Time between SIGINT and SIGTERM.
 const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long to wait before a node is started again.
+/// Pause before a node is restarted.
 const RESTART_PAUSE: Duration = Duration::from_millis(500);
-/// A longer log is put aside, in place of the one that was put aside before.
+/// Size at which a log is rotated, replacing the previous rotated file.
 const MAX_LOG_BYTES: u64 = 64 << 20;
-/// How often its length is looked at.
+/// Interval between checks of the log file's size.
 const LOOK_AT_LOG: Duration = Duration::from_secs(1);
 
-/// Exit codes of a node that cannot go on as things are: it was asked to stop, or its configuration, its data or its
-/// addresses are of no use. It is not started again.
+/// Exit codes after which a node is not restarted: a requested stop, or unusable configuration,
+/// data or addresses.
 const FINAL: [i32; 4] = [0, 2, 6, 7];
 
 /// The program whose command `node` runs a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Program {
-    /// Where it is.
+    /// The path of the executable.
     pub path: PathBuf,
-    /// What stands before `node`.
+    /// Arguments before `node`.
     pub arguments: Vec<OsString>,
 }
 
 impl Program {
-    /// The one of this process.
+    /// The program of this process.
     ///
     /// # Errors
-    /// If the system does not say where that is.
+    /// If its path cannot be determined.
     pub fn this() -> io::Result<Self> {
         std::env::current_exe().map(Self::from)
     }
 
-    /// With this before `node`.
+    /// Adds arguments before `node`.
     #[must_use]
     pub fn with<T: Into<OsString>>(mut self, arguments: impl IntoIterator<Item = T>) -> Self {
         self.arguments.extend(arguments.into_iter().map(T::into));
@@ -79,18 +79,18 @@ pub struct Processes {
 /// A node that ended.
 #[derive(Clone, Debug)]
 pub struct Ended {
-    /// Which.
+    /// The node's id.
     pub node: u64,
     /// Its process.
     pub pid: u32,
-    /// In words; with the last of its log if it ended by itself.
+    /// A description of the exit, with the log's last message unless the node was killed.
     pub how: String,
     /// Its exit code; `None` if it was killed.
     pub code: Option<i32>,
 }
 
 impl Processes {
-    /// None yet; those of the cluster in `dir` will run this program. With `restart`, killed ones are started again.
+    /// Creates an empty set for the cluster in `dir`. With `restart`, killed nodes are restarted.
     #[must_use]
     pub fn new(dir: &Path, program: Program, restart: bool) -> Self {
         let (ending, ends) = mpsc::channel(16);
@@ -142,7 +142,7 @@ impl Processes {
             if restart && !ended.is_final() {
                 sleep(RESTART_PAUSE).await;
             }
-            // Nobody listens once the cluster is being stopped.
+            // The receiver is gone once the cluster is being stopped.
             ending.send(ended).await.ok();
         });
         Ok(())
@@ -160,13 +160,13 @@ impl Processes {
         self.pids.clone()
     }
 
-    /// How many run.
+    /// The number of running nodes.
     #[must_use]
     pub fn len(&self) -> usize {
         self.pids.len()
     }
 
-    /// How many the cluster has.
+    /// The number of nodes started, not counting restarts.
     #[must_use]
     pub fn started(&self) -> usize {
         self.started
@@ -233,16 +233,17 @@ impl Drop for Processes {
 
 fn send(pid: u32, signal: Signal) {
     if let Some(pid) = Pid::from_raw(pid as i32) {
-        // It may have ended by itself meanwhile.
+        // The process may have exited meanwhile.
         kill_process(pid, signal).ok();
     }
 }
 
-/// Puts a log aside that is longer than `max_bytes`; its node goes on in a new file. Until it does, nothing is lost.
+/// Rotates a log longer than `max_bytes` and signals the node to reopen it. No lines are lost
+/// meanwhile.
 fn rotate(log: &Path, pid: u32, max_bytes: u64) {
     let is_due = match std::fs::metadata(log) {
         Ok(file) => file.len() > max_bytes && std::fs::rename(log, layout::old_log(log)).is_ok(),
-        // The node has not heard yet, or somebody else has moved it.
+        // The node has not reopened it yet, or another program moved it.
         Err(error) => error.kind() == ErrorKind::NotFound,
     };
     if is_due {
@@ -273,8 +274,8 @@ impl Ended {
     }
 }
 
-/// Has the system, where it can (Linux), kill this process when `parent` dies, which it may have done
-/// already. Nodes of [`Processes`] are told by `--parent` whose they are.
+/// On Linux, makes the system kill this process when `parent` dies. Also checks that it is still
+/// alive. Nodes of [`Processes`] get the pid through `--parent`.
 ///
 /// # Errors
 /// If the parent is gone.

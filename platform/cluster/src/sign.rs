@@ -1,6 +1,7 @@
-//! Which cluster of this machine is meant where none is named.
+//! Finds the default cluster of this machine, for commands that name none.
 //!
-//! A `synod up` that runs leaves a sign for the commands of the same user, wherever they are typed.
+//! A running `synod up` leaves a discovery file (`Sign`) for the same user's commands in any
+//! directory.
 
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -10,24 +11,24 @@ use rustix::process::getuid;
 use crate::config::Cluster;
 use crate::hold::{Holder, holder};
 
-/// Where `synod up` puts its data unless told otherwise.
+/// The default cluster file of `synod up`.
 const USUAL: &str = "synod-data/cluster.toml";
 
-/// The cluster that is meant where none is named: the one of this directory if it runs, else that of the running
-/// `synod up`, else the one that would be started again here. Named by its `cluster.toml`.
+/// The `cluster.toml` of the default cluster. Prefers a running cluster in this directory, then
+/// that of any running `synod up`, then a stopped one in this directory.
 #[must_use]
 pub fn local() -> Option<PathBuf> {
     let here = || Some(PathBuf::from(USUAL)).filter(|file| file.exists());
     here().filter(|file| runner_of(file).is_some()).or_else(signed).or_else(here)
 }
 
-/// Where the local cluster has its files.
+/// The directory of the default cluster.
 #[must_use]
 pub fn local_dir() -> Option<PathBuf> {
     local()?.parent().map(Path::to_owned)
 }
 
-/// Whether this cluster is meant where none is named, here and in other directories.
+/// Whether this cluster is the default, in this directory and in others.
 #[must_use]
 pub fn is_default(cluster: &Path) -> bool {
     let is_same = |file: PathBuf| file.canonicalize().ok() == cluster.canonicalize().ok();
@@ -49,18 +50,17 @@ pub fn serves(cluster: &Path, addresses: &[String]) -> bool {
     Cluster::read(cluster).is_ok_and(is_one)
 }
 
-/// The sign that a running `synod up` leaves for the commands of the same user; taken down when
-/// dropped.
+/// The discovery file of a running `synod up`, for the same user's commands. Removed when dropped.
 #[derive(Debug)]
 pub struct Sign(Option<PathBuf>);
 
 impl Sign {
-    /// Puts up the sign. Without a place for it, commands must be told of the cluster.
+    /// Writes the discovery file. If that fails, commands must name the cluster.
     #[must_use]
     pub fn put_up(cluster: &Path) -> Self {
         let (mut path, pid) = (sign(), std::process::id());
         if signed().is_some() {
-            // Whoever came first is meant for as long as it runs; this cluster is named by its file.
+            // The first cluster stays the default while it runs.
             path.set_file_name(format!("up-{pid}"));
         }
         let cluster = cluster.canonicalize().unwrap_or(cluster.to_owned());
@@ -77,7 +77,7 @@ impl Sign {
 
 impl Drop for Sign {
     fn drop(&mut self) {
-        // Another `synod up` may have put up its own, had it found this one stale.
+        // Another `synod up` may have replaced the file after finding it stale.
         if let Some(path) = &self.0
             && read_sign(path).is_some_and(|(pid, _)| pid == std::process::id() as i32)
         {
@@ -86,7 +86,8 @@ impl Drop for Sign {
     }
 }
 
-/// The cluster whose sign is up, if it runs; of several the one that came first, once that has gone any other.
+/// The running cluster that has a discovery file. Of several, the first one started, or any after
+/// it has stopped.
 fn signed() -> Option<PathBuf> {
     let first = sign();
     let others = std::fs::read_dir(first.parent()?).ok()?.flatten().map(|entry| entry.path());
@@ -105,7 +106,7 @@ fn sign() -> PathBuf {
     dir.join("up")
 }
 
-/// The process that put up the sign, and the cluster file. A sign of another user is not believed.
+/// Reads the pid and cluster path from a discovery file. Another user's file is ignored.
 fn read_sign(path: &Path) -> Option<(i32, PathBuf)> {
     if std::fs::metadata(path).ok()?.uid() != getuid().as_raw() {
         return None;

@@ -1,4 +1,4 @@
-//! What the runtime is told of a node.
+//! Converts a node's file into the runtime's configuration.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,7 +10,8 @@ use super::Node;
 use crate::distance::Distance;
 
 impl Node {
-    /// The node and its endpoints; peers reach it at these addresses, of which there is one at least.
+    /// The runtime's configuration and endpoints. `peers` holds the reserved peer addresses and
+    /// must not be empty.
     #[must_use]
     pub fn hosted(&self, peers: Vec<Reserved>) -> (NodeConfig, Endpoints) {
         let (distance, me) = (Distance::new(self.engine, &self.log), self.me());
@@ -35,11 +36,11 @@ impl Node {
         }
     }
 
-    /// How it takes part as the life that its directory has now.
+    /// The node's part in its group, under the directory's current incarnation.
     #[must_use]
     pub fn part_as(&self, identity: &Identity) -> Part {
         let part = self.part(Some(identity.incarnation));
-        // One that was repaired may have promised what it no longer knows.
+        // A repaired node may have lost its promises.
         if identity.is_repaired() { part.reborn(identity.incarnation) } else { part }
     }
 }

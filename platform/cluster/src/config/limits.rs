@@ -1,4 +1,4 @@
-//! The bounds in a node's file, each with the default of the crate that it belongs to.
+//! The limits in a node's file. Each default comes from the crate that enforces it.
 
 use serde::{Deserialize, Serialize};
 use synod_engines::knobs::turn;
@@ -28,7 +28,7 @@ impl LimitKnobs {
         *self == Self::default()
     }
 
-    /// Those of the runtime.
+    /// The limits of the runtime.
     #[must_use]
     pub fn runtime(&self) -> synod_runtime::Limits {
         let mut limits =
@@ -52,7 +52,7 @@ impl LimitKnobs {
         self.peer_version.map_or(PeerVersion::NEWEST, PeerVersion)
     }
 
-    /// Those of what serves clients.
+    /// The limits of the client protocol's server.
     #[must_use]
     pub fn native(&self) -> synod_native::Limits {
         let mut limits = synod_native::Limits::default();
@@ -68,7 +68,7 @@ impl LimitKnobs {
         limits
     }
 
-    /// Names the knob that makes no sense.
+    /// Checks the limits. The error names the invalid setting.
     pub(super) fn check(&self) -> Result<(), String> {
         if let Some(bytes) = self.log_segment_bytes
             && !((16 << 20..=1 << 30).contains(&bytes) && bytes.is_multiple_of(4096))

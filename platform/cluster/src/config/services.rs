@@ -1,4 +1,4 @@
-//! The services that a node hosts, by name. Who starts it knows what each is.
+//! The names of the services that a node hosts. The program that starts the node interprets them.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ pub const STORE: &str = "kv";
 /// Users and roles, which every node with TLS hosts.
 pub const AUTH: &str = "auth";
 
-/// Their names.
+/// A list of service names.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Services(Vec<String>);
@@ -29,7 +29,7 @@ impl Services {
         self.0.iter().map(String::as_str)
     }
 
-    /// These, and others that may be among them.
+    /// Returns the union of these services and `others`.
     #[must_use]
     pub fn with(&self, others: &[String]) -> Self {
         let mut all = self.0.clone();
@@ -57,7 +57,7 @@ impl Services {
         lines.join("\n") + "\n"
     }
 
-    /// Names the service that is there twice, or must be there.
+    /// Checks that no service is repeated and that the key-value store is present.
     pub(super) fn check(&self) -> Result<(), String> {
         let is_twice = |name: &&String| self.0.iter().filter(|it| it == name).count() > 1;
         if let Some(name) = self.0.iter().find(is_twice) {

@@ -11,19 +11,20 @@ use synod_tls::{Connector, Files, Mode, Tls};
 use super::{AUTH, Cluster, Node};
 use crate::error::{Error, Kind, Result};
 
-/// Where the files of TLS are, from the file that says so.
+/// The TLS settings. Paths are relative to the configuration file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsKnobs {
     /// The certificates of the authorities.
     pub ca: PathBuf,
-    /// An own certificate; a client may do without.
+    /// This side's certificate. Optional for a client.
     pub cert: Option<PathBuf>,
     /// Its key; else the file beside it that ends in `.key`.
     pub key: Option<PathBuf>,
     /// Revocation lists.
     pub revoked: Option<PathBuf>,
-    /// Whether a node serves plain connections too, and lets them do all: while a cluster becomes secure.
+    /// Whether a node also serves plain connections, without permission checks. Meant for migrating
+    /// a cluster to TLS.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_plain: bool,
 }
@@ -58,7 +59,7 @@ fn unusable(error: impl std::fmt::Display) -> Error {
 }
 
 impl Cluster {
-    /// How its clients connect: as its `[tls]` and [the environment](Connector::from_environment) say.
+    /// The connector for clients, from `[tls]` and [the environment](Connector::from_environment).
     ///
     /// # Errors
     /// If a file cannot be used.
@@ -66,7 +67,7 @@ impl Cluster {
         Connector::from_environment(self.tls.as_ref().map(TlsKnobs::files)).map_err(unusable)
     }
 
-    /// How whoever runs it connects: as its `[tls]` alone says.
+    /// The connector for the process that runs the cluster, from `[tls]` alone.
     pub(crate) fn own_connector(&self) -> Result<Connector> {
         let tls =
             self.tls.as_ref().map(|tls| Tls::client(tls.files())).transpose().map_err(unusable)?;
@@ -105,14 +106,14 @@ impl Node {
         lacking.chain(public).collect()
     }
 
-    /// How it connects to other nodes, with the TLS that it also accepts by, if it has any.
+    /// The node's connector for other nodes. Its TLS settings, if any, are also used for accepting.
     ///
     /// # Errors
-    /// If a file cannot be used, or it has users and no TLS.
+    /// If a file cannot be used, or the node has users but no TLS.
     pub fn connector(&self) -> Result<Connector> {
         let knobs = match &self.tls {
             Some(knobs) => knobs,
-            // What was restored from a secure cluster must not come up open by an oversight.
+            // A restore of a secure cluster must not start unprotected by accident.
             None if self.has_users() => {
                 return Err(unusable(
                     "`services` has \"auth\", whose users count only with a [tls]: add that, or take it out",
