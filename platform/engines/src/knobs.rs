@@ -1,11 +1,10 @@
-//! What a replicated log is configured by: the same knobs with the same names for all engines, as far as
-//! they have them.
+//! The settings of replicated logs. Engines that have the same setting use the same name.
 
 use serde::{Deserialize, Serialize};
 use synod_log::{Bounds, Lease, Timing};
 
-/// How a node takes part in its group; `None` leaves a knob at its engine's default. See [`Bounds`],
-/// [`Timing`] and [`synod_raft::Config`] for what each means, [`synod_zab::Config`] for ZAB's own.
+/// The settings of a replicated log. `None` keeps the engine's default. See [`Bounds`], [`Timing`]
+/// and [`synod_raft::Config`] for their meanings, and [`synod_zab::Config`] for ZAB's own.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 #[allow(missing_docs, reason = "each is documented where it is used")]
@@ -22,25 +21,25 @@ pub struct LogKnobs {
     pub max_cached_log_bytes: Option<usize>,
     pub max_log_bytes: Option<usize>,
     pub max_uncommitted_bytes: Option<usize>,
-    /// 0: never.
+    /// 0 disables takeover by priority.
     pub priority_takeover_ms: Option<u64>,
-    /// Never, if it is not set.
+    /// Unset disables hibernation.
     pub hibernate_after_heartbeats: Option<u32>,
     pub forward_proposals: Option<bool>,
     pub max_forwarded_bytes: Option<usize>,
     pub max_in_flight_appends: Option<usize>,
     pub max_in_flight_bytes: Option<usize>,
-    /// No leases, if it is not set.
+    /// Unset disables leases.
     pub lease_max_drift_percent: Option<u8>,
-    /// Drawn in simulations; no file sets it.
+    /// Randomized in simulations. Not settable in files.
     #[serde(skip)]
     pub max_append_bytes: Option<usize>,
-    /// What the service bounds its commands by; no file sets it.
+    /// The service's limit on command size. Not settable in files.
     #[serde(skip)]
     pub max_command_bytes: Option<usize>,
 }
 
-/// Takes over the knobs that are set.
+/// Copies the listed settings that are set from `$knobs` to `$target`.
 #[macro_export]
 macro_rules! turn {
     ($target:expr, $knobs:expr, $($knob:ident),+ $(,)?) => {
@@ -50,7 +49,7 @@ macro_rules! turn {
 pub use turn;
 
 impl LogKnobs {
-    /// How much a node takes, sends, and keeps.
+    /// The limits on what a node accepts, sends and keeps.
     pub(crate) fn bounds(&self) -> Bounds {
         let mut bounds = Bounds::default();
         turn!(
@@ -72,7 +71,7 @@ impl LogKnobs {
         bounds
     }
 
-    /// When a node is silent, impatient and trusting, where a group elects by timeouts.
+    /// The heartbeat, election and lease timing, for engines that elect by timeout.
     pub(crate) fn timing(&self) -> Timing {
         let mut timing = Timing::default();
         turn!(timing, self, election_timeout_min_ms, election_timeout_max_ms, heartbeat_ms);
@@ -81,7 +80,7 @@ impl LogKnobs {
         timing
     }
 
-    /// When a voter of higher priority leads, if an engine's default is this.
+    /// The delay before a voter of higher priority takes over, given the engine's default.
     pub(crate) fn takeover_ms(&self, default: Option<u64>) -> Option<u64> {
         match self.priority_takeover_ms {
             Some(0) => None,
@@ -90,7 +89,7 @@ impl LogKnobs {
         }
     }
 
-    /// Whether all are as their engine has them.
+    /// Whether all settings are unset.
     #[must_use]
     pub fn is_default(&self) -> bool {
         *self == Self::default()

@@ -1,8 +1,8 @@
-//! The replicated logs, each by its name.
+//! Selects a replicated log by name.
 //!
-//! Services, drivers and servers name none of them; here they are bound. What must be known of one besides
-//! what it shows itself ([`Scripted`]) is [`Wired`], with a file for each engine; [`knobs`] are what all of them
-//! are configured by. To add one: a name, an arm in `with_engine!`, a file.
+//! Services, drivers and servers name no log; this crate binds them. [`Wired`] extends [`Scripted`]
+//! with what programs need to know about a log, with one file per engine. [`knobs`] holds the
+//! settings of all engines. To add an engine, add a name, an arm in `with_engine!`, and a file.
 
 pub mod knobs;
 mod paxos;
@@ -82,44 +82,44 @@ macro_rules! with_engine {
     };
 }
 
-/// A replicated log, and what this program must know of it besides its face.
+/// A replicated log with its configuration and simulation metadata.
 pub trait Wired: Scripted {
     /// The names of its safety rules.
     const RULES: &'static [&'static str];
 
-    /// What each of them says.
+    /// The description of each safety rule.
     const MEANINGS: &'static [&'static str];
 
-    /// What a thousand simulations must have met of what is its own.
+    /// The engine's own coverage points, which a thousand simulations must reach.
     const POINTS: &'static [&'static str];
 
     /// Whether a voter may be without the log.
     const ARBITERS: bool;
 
-    /// The knobs that it does not have: a file that sets one is refused.
+    /// The settings that the engine lacks. A file that sets one is refused.
     const LACKS: &'static [&'static str];
 
-    /// A node that takes part like this.
+    /// Builds the configuration of a node with this part in its group.
     fn config(part: Part, knobs: &LogKnobs, rules: Self::Rules) -> Self::Config;
 
-    /// How long it waits for a silent leader, at least.
+    /// The minimum time for which a node waits for a silent leader.
     fn patience(config: &Self::Config) -> Duration;
 
-    /// Checks the knobs against each other.
+    /// Checks the settings against each other.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the knob.
+    /// [`ConfigError`], naming the setting.
     fn check(config: &Self::Config) -> Result<(), ConfigError>;
 
-    /// How a node takes part.
+    /// The node's part in its group.
     fn part(config: &Self::Config) -> &Part;
 
-    /// The same node, if it takes part like this.
+    /// Copies the configuration with another part.
     fn with_part(config: &Self::Config, part: Part) -> Self::Config;
 }
 
 impl EngineName {
-    /// Whether it does not have this knob.
+    /// Whether the engine lacks this setting.
     #[must_use]
     pub fn lacks(self, knob: &str) -> bool {
         with_engine!(self, Log => Log::LACKS.contains(&knob))
@@ -131,13 +131,13 @@ impl EngineName {
         with_engine!(self, Log => Log::RULES)
     }
 
-    /// What each of them says.
+    /// The description of each safety rule.
     #[must_use]
     pub fn meanings(self) -> &'static [&'static str] {
         with_engine!(self, Log => Log::MEANINGS)
     }
 
-    /// What a thousand simulations must have met of what is its own.
+    /// The engine's own coverage points, which a thousand simulations must reach.
     #[must_use]
     pub fn points(self) -> &'static [&'static str] {
         with_engine!(self, Log => Log::POINTS)
@@ -155,8 +155,8 @@ impl EngineName {
         Self::value_variants().iter().copied().find(|engine| engine.name() == name)
     }
 
-    /// What directories and hellos call it. Raft was there before engines had names: it has none there, so
-    /// that programs of that time understand it.
+    /// The name stored in directories and sent in handshakes. Raft has none, for compatibility with
+    /// releases before engines had names.
     #[must_use]
     pub fn written(self) -> Option<&'static str> {
         Some(self.name()).filter(|_| !self.is_default())
@@ -168,7 +168,7 @@ impl EngineName {
         name.map_or(Some(Self::default()), Self::named)
     }
 
-    /// Whether it is the one that is meant where none is named.
+    /// Whether this is the default engine.
     #[must_use]
     pub fn is_default(&self) -> bool {
         *self == Self::default()
@@ -185,7 +185,7 @@ impl fmt::Display for EngineName {
 mod tests {
     use super::*;
 
-    /// What is typed, what is written in files and what nodes tell each other is one name.
+    /// The command line, files and handshakes use the same name.
     #[test]
     fn an_engine_has_one_name() {
         for engine in EngineName::value_variants() {

@@ -1,4 +1,4 @@
-//! Multi-Paxos, bound.
+//! `Wired` for Multi-Paxos.
 
 use std::time::Duration;
 

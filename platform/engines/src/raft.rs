@@ -1,4 +1,4 @@
-//! Raft, bound.
+//! `Wired` for Raft.
 
 use std::time::Duration;
 

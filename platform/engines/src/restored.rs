@@ -1,4 +1,4 @@
-//! How each log begins with a state that it never carried: that of a backup.
+//! Founds each kind of log on the state from a backup.
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ pub trait Restorable: Wired {
     /// The latest epoch that it can begin in. A node that joins later, in epoch 0, must still believe its leader.
     const LATEST_EPOCH: Epoch;
 
-    /// The first record of each of these founders. The snapshot holds one entry at least; all who lead from here on do
-    /// so in later epochs than its own.
+    /// The first record of each founding member. The snapshot must hold at least one entry. All
+    /// later leaders have higher epochs than the snapshot.
     fn restored(members: Arc<Membership>, snapshot: Snapshot) -> Self::Record;
 }
 

@@ -1,4 +1,4 @@
-//! ZAB, bound.
+//! `Wired` for ZAB.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ impl<R: Rules> Wired for Zab<R> {
         let mut config = Config::of(part, rules);
         config.bounds = knobs.bounds();
         if let Some(patience_ms) = knobs.election_timeout_min_ms {
-            // Only simulations draw it. It is how long a leader may be silent, here as there.
+            // Only simulations set this. Both settings are the timeout for a silent leader.
             config.sync_limit_ms = patience_ms;
             config.init_limit_ms = config.init_limit_ms.max(2 * patience_ms);
         }
