@@ -1,6 +1,6 @@
-//! Lets clients in, whatever protocol they speak: each gets a place, or is told that there is none.
+//! Accepts clients of any protocol. Each gets a connection slot (`Place`) or an error.
 //!
-//! A client whose host has vanished is noticed by the system, whether it was asked anything or not.
+//! TCP keepalive and the user timeout detect vanished hosts, whether or not data is in flight.
 
 use std::io;
 use std::sync::Arc;
@@ -11,23 +11,23 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::places::{Place, Places};
 
-/// How long accepting pauses when the process has run out of sockets or memory.
+/// Pause in accepting when the process has run out of sockets or memory.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// How often a host is asked whether it is there until it is gone.
+/// Number of keepalive intervals within the silence timeout.
 const PROBES: u64 = 3;
 
-/// How the clients of one protocol are served. Each connection is a task.
+/// Serves the clients of one protocol. Each connection is a task.
 pub trait Protocol: Clone + Send + 'static {
-    /// Serves a client until either side leaves, or somebody else [wants](Place::wanted) its place while it
-    /// rests. Whoever says nothing at first, or no more, is to be left in bounded time.
+    /// Serves a client until either side closes, or another client [wants](Place::wanted) the slot
+    /// while this one is idle. Must close a silent connection after a timeout.
     fn serve(self, stream: TcpStream, place: Place) -> impl Future<Output = ()> + Send;
 
-    /// Tells a client that there is no place.
+    /// Tells a client that no slot is free.
     fn turn_away(self, stream: TcpStream) -> impl Future<Output = ()> + Send;
 }
 
-/// Serves whoever connects, for as long as this is polled; connections go on without it.
+/// Accepts connections while this future is polled. Open connections continue without it.
 pub async fn accept(listener: TcpListener, places: &Arc<Places>, protocol: impl Protocol) {
     loop {
         match listener.accept().await {
@@ -40,7 +40,7 @@ pub async fn accept(listener: TcpListener, places: &Arc<Places>, protocol: impl 
     }
 }
 
-/// Serves who comes, if there is a place or somebody gives way.
+/// Serves a new connection if a slot is free or an idle client gives one up.
 fn admit(stream: TcpStream, places: &Arc<Places>, protocol: impl Protocol) {
     if let Some(place) = places.free() {
         tokio::spawn(serve(stream, place, protocol));
@@ -62,15 +62,14 @@ fn admit(stream: TcpStream, places: &Arc<Places>, protocol: impl Protocol) {
 }
 
 async fn serve(stream: TcpStream, place: Place, protocol: impl Protocol) {
-    // Whoever cannot be tuned has gone.
+    // If the options cannot be set, the client has disconnected.
     if tune(&stream, Duration::from_millis(place.silence_ms())).is_ok() {
         protocol.serve(stream, place).await;
     }
 }
 
-/// Has small answers sent at once, and the connection broken when nothing was heard of the client's host for as long
-/// as `silence`: what it was sent is not acknowledged, or, if there is nothing, it does not answer when it is asked
-/// whether it is there.
+/// Disables Nagle's algorithm, and breaks the connection after `silence` without an acknowledgement
+/// of data or keepalives.
 fn tune(stream: &TcpStream, silence: Duration) -> io::Result<()> {
     let socket = SockRef::from(stream);
     socket.set_tcp_nodelay(true)?;
@@ -116,7 +115,7 @@ mod tests {
         }
     }
 
-    /// A listener with so many places, and where it is.
+    /// Starts a listener with these limits. Returns its slots and address.
     async fn serving(limits: PlaceLimits) -> (Arc<Places>, std::net::SocketAddr) {
         let places = Places::new(limits);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -126,7 +125,7 @@ mod tests {
         (places, address)
     }
 
-    /// What comes back for a word; at the end of the connection, its last words.
+    /// Sends `word` and returns the reply, or the final message of a closed connection.
     async fn say(stream: &mut TcpStream, word: &str) -> String {
         stream.write_all(word.as_bytes()).await.ok();
         let mut said = [0; 64];
@@ -150,13 +149,13 @@ mod tests {
         places.all_free().await;
     }
 
-    /// Their hosts vanish: whatever is sent to them is swallowed, and nothing comes back.
+    /// The clients' hosts vanish: all packets to them are dropped.
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn clients_that_vanish_without_a_word_give_back_their_places() {
         const CLIENTS: usize = 64;
         let max = CLIENTS as u32;
-        // Nobody rests long enough to give way.
+        // No connection is idle long enough to be evicted.
         let limits = PlaceLimits { max, min_rest_ms: 600_000, patience_ms: 100, silence_ms: 1_000 };
         let (places, address) = serving(limits).await;
         let mut clients = Vec::new();

@@ -1,5 +1,5 @@
-//! Who may ask what over HTTP. A route that says nothing of itself needs a right to all of its service: `read` for a
-//! plain `GET` or `HEAD`, else `write`.
+//! Authorization of HTTP requests. By default a route needs a right to its whole service: `read`
+//! for a plain `GET` or `HEAD`, otherwise `write`.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -13,19 +13,19 @@ use synod_auth::{CLUSTER, Kind, Names};
 
 use crate::{Caller, Denial, Origin, Security, Service, Unidentified, Visit, refuse};
 
-/// What a route needs of its caller.
+/// The permission that a route requires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Needs {
-    /// To be a user. The route gets the [`Caller`], and sees for itself to what more it takes.
+    /// Any authenticated user. The route gets the [`Caller`] and makes further checks itself.
     User,
     /// This right to all of the service.
     Right(Kind),
 }
 
-/// Who calls on one connection.
+/// The authentication state of one connection.
 pub(crate) struct Line {
     origin: Origin,
-    /// Who asked last, with which header: a password is looked at once.
+    /// The last header and its caller, cached so that a password is verified only once.
     last: Mutex<Option<(Option<HeaderValue>, Caller)>>,
 }
 
@@ -64,11 +64,11 @@ pub(crate) async fn admit(
         (Some(service), path) => {
             (service.name(), service.needs(path).unwrap_or_else(|| usual(&request)))
         }
-        // Those who balance load have no passwords.
+        // Load balancers have no passwords.
         (None, "/healthz" | "/readyz") => return next.run(request).await,
         (None, "/status" | "/members" | "/health/services") => (CLUSTER, Needs::User),
         (None, "/metrics") => (CLUSTER, Needs::Right(Kind::Read)),
-        // It holds all data, and the hashes of all passwords.
+        // A backup holds all data and all password hashes.
         (None, "/backup") => ("*", Needs::Right(Kind::Admin)),
         (None, _) => (CLUSTER, Needs::Right(Kind::Admin)),
     };

@@ -29,22 +29,22 @@ use crate::HttpServer;
 use crate::visit::{Visit, refuse};
 use format::{Encoder, Held, LeftOut, Manifest};
 
-/// Backups that a node sends at a time. Each keeps in memory what is overwritten meanwhile.
+/// Maximum number of concurrent backups. Each keeps data in memory that is overwritten meanwhile.
 const AT_A_TIME: usize = 2;
 /// Pieces that wait for the client.
 const AHEAD: usize = 4;
-/// How soon a service is asked again that knew no leader.
+/// Pause before a freeze is retried.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// What a backup of this node is made of.
+/// The inputs for a backup of this node.
 pub struct Sources {
     /// The name of the replicated log.
     pub engine: &'static str,
     /// The services that it holds, by name.
     pub held: Vec<(&'static str, Freezer)>,
-    /// Those that it does not.
+    /// The services that the backup leaves out.
     pub left_out: Vec<LeftOut>,
-    /// What people want to know of a state, such as how many keys it has.
+    /// Summarizes a state for people, for example its number of keys.
     pub facts: fn(&Frozen) -> Map<String, Value>,
 }
 
@@ -119,7 +119,7 @@ impl Sources {
     }
 }
 
-/// Sits out an election.
+/// Freezes a state, retrying through an election for up to `patience`.
 async fn freeze(freezer: &Freezer, patience: Duration) -> Result<Option<Frozen>, String> {
     let mut why = "its leader does not answer, or this node has not caught up".to_owned();
     let insist = async {

@@ -1,5 +1,5 @@
-//! Who asks, and what they may do. A caller has a copy of its own permissions, so a request is checked without a lock;
-//! that the rights have changed, one atomic load tells.
+//! The identity and permissions of a caller. Each caller has a copy of its permissions, so requests
+//! are checked without a lock. One atomic load detects changes.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::{Gate, Origin, Security};
 
-/// Who asks. A route of HTTP gets it as an `Extension`.
+/// An identified caller. HTTP routes receive it as an `Extension`.
 #[derive(Clone)]
 pub struct Caller {
     security: Arc<Security>,
@@ -23,7 +23,7 @@ pub struct Caller {
 
 #[derive(Clone)]
 enum Who {
-    /// Nobody in particular, at a node that lets such a one in.
+    /// An anonymous caller, on a node that allows them.
     Anybody,
     /// Root or a node, by a certificate. That needs no log, so it works while there is no majority.
     Almighty(Arc<str>),
@@ -39,7 +39,7 @@ struct User {
     standing: Option<Arc<Standing>>,
 }
 
-/// Says who lacks which right.
+/// An error that names the caller and the missing right.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Denial(String);
 
@@ -93,7 +93,7 @@ impl Caller {
         }
     }
 
-    /// Where it calls from.
+    /// The caller's IP address.
     #[must_use]
     pub fn address(&self) -> IpAddr {
         self.address
@@ -117,13 +117,13 @@ impl Caller {
         matches!(self.who, Who::User(_))
     }
 
-    /// Whether what it has shown counts still.
+    /// Whether the caller's credential is still valid.
     #[must_use]
     pub fn counts(&self) -> bool {
         !matches!(self.who, Who::User(User { standing: None, .. }))
     }
 
-    /// What it was granted.
+    /// The caller's permissions.
     #[must_use]
     pub fn permissions(&self) -> Vec<Permission> {
         match &self.who {
@@ -132,7 +132,8 @@ impl Caller {
         }
     }
 
-    /// Takes over what has changed of its rights; whether anything may have. Call it before each batch of requests.
+    /// Reloads the caller's rights and returns whether they may have changed. Call it before each
+    /// batch of requests.
     pub fn refresh(&mut self) -> bool {
         let Who::User(user) = &mut self.who else { return false };
         let Some(standing) = &user.standing else { return false };
@@ -168,7 +169,7 @@ impl Caller {
     #[must_use]
     pub fn has(&self, need: Need<'_>) -> bool {
         match &self.who {
-            // A user whom anybody had added would outlast the time in which anybody is let in.
+            // Anonymous callers may not add users, who would remain after anonymous access ends.
             Who::Anybody => need.service != AUTH,
             Who::Almighty(_) => true,
             Who::User(user) => {
@@ -177,7 +178,7 @@ impl Caller {
         }
     }
 
-    /// The same for a request that needs it.
+    /// Checks that the caller has a right.
     ///
     /// # Errors
     /// [`Denial`], which leaves a line in the audit log.
@@ -202,7 +203,7 @@ impl Caller {
         Denial(why)
     }
 
-    /// What hides numbers from other users; root and nodes have none.
+    /// The permutation that hides this user's numbers from others. Root and nodes have none.
     #[must_use]
     pub fn veil(&self) -> Option<Veil> {
         let Who::User(user) = &self.who else { return None };
@@ -210,25 +211,25 @@ impl Caller {
     }
 }
 
-/// A secret permutation of numbers, one for each user. A service that numbers its sessions in order shows them
-/// through it: whatever another user guesses then stands for a number at random, which is no session.
+/// A secret permutation of numbers, one per user. A service with sequential session ids exposes
+/// them through it. Another user's guess then maps to a random number, which is not a session.
 #[derive(Clone)]
 pub struct Veil {
     gate: Arc<dyn Gate>,
     key: Digest,
 }
 
-/// Of a Feistel network. They are computed once for each session, so there can be plenty.
+/// Rounds of the Feistel network. It runs once per session, so many are affordable.
 const ROUNDS: u8 = 10;
 
 impl Veil {
-    /// The number as the user is told it.
+    /// Maps an internal number to the one that the user sees.
     #[must_use]
     pub fn hide(&self, number: u64) -> u64 {
         self.permute(number, 0..ROUNDS)
     }
 
-    /// The number that the user means.
+    /// Maps a user's number back to the internal one.
     #[must_use]
     pub fn reveal(&self, number: u64) -> u64 {
         self.permute(number, (0..ROUNDS).rev())

@@ -36,13 +36,13 @@ use crate::visit::{Visit, refuse};
 
 const WAITED: HeaderName = HeaderName::from_static("synod-waited-ms");
 
-/// How soon it tries again when nobody says that somebody else leads.
+/// Pause before a retry when no leadership change is reported.
 const AGAIN: Duration = Duration::from_millis(100);
 
 /// Makes routes of the commands and queries of one group. Clones are for the same group.
 pub struct Calls<S: StateMachine> {
     handle: Handle<S, Oneshot<S>>,
-    /// Those who wait for the state to change, in the order in which they came: the first watches it.
+    /// The FIFO queue of requests that wait for a state change. The first one watches the state.
     line: Arc<Mutex<()>>,
 }
 
@@ -52,7 +52,7 @@ impl<S: StateMachine> Clone for Calls<S> {
     }
 }
 
-/// What requests wait for that found nothing.
+/// The condition that a long-polling request waits for.
 pub struct Awaited<S: StateMachine> {
     /// Whether a response says that there is nothing yet. The command is then made again.
     pub is_nothing: fn(&S::Response) -> bool,
@@ -99,9 +99,9 @@ where
         })
     }
 
-    /// The same, for a command that may find nothing: then the request waits for so many milliseconds as `command`
-    /// says too, and its command is made again once there may be something. First come, first served. The header
-    /// `synod-waited-ms` says how long after the request the command was made that is answered.
+    /// Like `write`, for a command that may find nothing. `command` also returns the milliseconds
+    /// to wait. The command is repeated when there may be a result, in arrival order. The header
+    /// `synod-waited-ms` gives the delay before the command that was answered.
     pub fn write_when<Q, C>(
         &self,
         awaited: Awaited<S>,
@@ -126,7 +126,7 @@ where
                 waited = begin.elapsed();
                 response = asked.carry(&calls.handle, write).await?;
                 if (awaited.is_nothing)(&response) {
-                    // It is not for this one.
+                    // The available item does not suit this request.
                     sleep(AGAIN).await;
                 }
                 drop(turn);
@@ -148,7 +148,8 @@ where
         self.read_of_leader(|_| false, query)
     }
 
-    /// The same, for a query that the leader alone can answer; the others' answers are `no_answer`.
+    /// Like `read`, for a query that only the leader can answer. `no_answer` recognises the answers
+    /// of other nodes.
     pub fn read_of_leader<Q>(
         &self,
         no_answer: fn(&S::Answer) -> bool,
@@ -219,7 +220,7 @@ impl<T: Send + Sync> FromRequest<T> for Asked {
 }
 
 impl Asked {
-    /// What it says. One without a body says `null`.
+    /// Parses the JSON body. An empty body counts as `null`.
     #[allow(clippy::result_large_err, reason = "it is the answer, and moved once")]
     fn parse<Q: DeserializeOwned>(&self) -> Result<Q, Response> {
         let text = if self.body.is_empty() { &b"null"[..] } else { &self.body };
@@ -228,14 +229,14 @@ impl Asked {
         })
     }
 
-    /// Until when it may wait: somewhat shorter than any request may take.
+    /// The deadline for waiting, somewhat before the request timeout.
     fn deadline(&self, wait_ms: u64) -> Instant {
         let most = self.visit.server.common.limits.request_timeout_ms;
         Instant::now() + Duration::from_millis(wait_ms.min(most - most / 8))
     }
 
-    /// Makes the call here, or has whoever leads answer, however long that takes to find out within bounds. `Err` is
-    /// an answer too: that of the leader, or a refusal.
+    /// Runs the call locally or forwards it to the leader, retrying until the leader timeout. `Err`
+    /// holds a finished response: the leader's, or a refusal.
     async fn carry<S, T, F>(
         &self,
         handle: &Handle<S, Oneshot<S>>,
@@ -272,7 +273,8 @@ impl Asked {
         }
     }
 
-    /// Has the leader answer, which is `Err`; `Ok` says why it did not. It `says` where it is, or else the configuration.
+    /// Forwards the request to the leader. `Err` is its response, and `Ok` the reason why there is
+    /// none. `says` is its advertised address, which overrides the configured one.
     async fn ask(&self, leader: NodeId, says: Option<String>) -> Result<String, Response> {
         let configured = || self.visit.server.nodes.get(&leader)?.http.clone();
         let Some(address) = says.or_else(configured) else {
@@ -292,7 +294,7 @@ impl Asked {
     }
 }
 
-/// What is said of a request whose end nobody knows.
+/// The message for a request with an unknown outcome.
 const UNKNOWN: &str = "it may or may not take effect";
 
 fn refused(refusal: Refusal) -> Response {

@@ -14,7 +14,7 @@ use prometheus_client::registry::Registry;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Format {
     OpenMetrics,
-    /// Also what people read.
+    /// The older Prometheus format, also served to browsers and curl.
     Plain,
 }
 

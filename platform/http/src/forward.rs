@@ -1,4 +1,4 @@
-//! Hands a request on to the node that can answer it, over HTTP: clients need not know who leads, nor reach it.
+//! Forwards a request over HTTP to the leader, so that clients need not know or reach it.
 
 use std::time::Duration;
 
@@ -12,22 +12,23 @@ use hyper_util::rt::TokioIo;
 use synod_tls::Connector;
 use tokio::time::timeout;
 
-/// Says that a request was handed on already: it is answered here or refused.
+/// Marks a forwarded request, which must not be forwarded again.
 pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("synod-forwarded");
 
-/// How long it may take to reach the other node.
+/// Timeout for connecting to the other node.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Why a request was not answered by another node.
+/// The reason why a forwarded request got no answer.
 #[derive(Debug)]
 pub(crate) enum Failed {
-    /// It never arrived, or was sent back: nothing was changed.
+    /// The request never arrived or was refused; nothing was changed.
     Unheard(String),
     /// The connection broke before the answer came.
     Unknown(String),
 }
 
-/// Asks the node at `address`, `host:port`, as this one was asked, and in this one's name: the caller's rights are checked.
+/// Repeats the request at `address` (`host:port`) under this node's identity. The caller's rights
+/// must already be checked.
 pub(crate) async fn forward(address: &str, uri: &Uri, body: Bytes) -> Result<Response, Failed> {
     let unheard = |why: String| Failed::Unheard(format!("{address} cannot be reached: {why}"));
     let stream = timeout(PATIENCE, Connector::current().connect(address)).await;
@@ -44,7 +45,7 @@ pub(crate) async fn forward(address: &str, uri: &Uri, body: Bytes) -> Result<Res
         (CONTENT_TYPE, HeaderValue::from_static("application/json")),
         (FORWARDED, HeaderValue::from_static("1")),
     ]);
-    // It ends with the answer, or when nobody waits for that any more.
+    // The task ends with the response, or when the request is dropped.
     tokio::spawn(connection);
     match sender.send_request(request).await {
         Ok(answer) if answer.status() == StatusCode::MISDIRECTED_REQUEST => {

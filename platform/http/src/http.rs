@@ -1,10 +1,10 @@
-//! The HTTP server of a node: one for all services that it hosts.
+//! The HTTP server of a node, shared by all its services.
 //!
-//! A connection is at rest while none of its requests to a [`Service`](crate::Service) is under way, and then gives
-//! way to whoever comes. So neither connections that idle nor requests that wait keep a health check out: the
-//! latter may have three of four places at most.
+//! A connection is idle while it has no request to a [`Service`](crate::Service) in flight, and may
+//! then be evicted by a new one. Service requests may use at most three quarters of the slots.
+//! Neither idle connections nor waiting requests can thus keep a health check out.
 //!
-//! Next: `pages`, what every node answers; [`Visit`], what a service's requests are given.
+//! Next: `pages`, the routes of every node; [`Visit`], the context of a service's requests.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -41,33 +41,33 @@ use crate::security::{Origin, Security};
 use crate::visit::{Visit, in_time, within};
 use crate::{machine, pages};
 
-/// What one connection keeps of what it reads and writes, in bytes; also the longest head of a request.
+/// Size of a connection's buffers in bytes. Also limits the head of a request.
 const MAX_BUFFER_BYTES: usize = 64 << 10;
 
-/// How long a connection has to say what it wants before it may have to give way, in milliseconds.
+/// Time that a new connection has to send a request before it can be evicted, in milliseconds.
 const MIN_REST_MS: u64 = 20;
 /// Silence after which a client's host counts as gone.
 pub(crate) const SILENCE_MS: u64 = if cfg!(test) { 1_000 } else { 15_000 };
-/// How long one that must give way may take for an answer that every node has.
+/// Time that an evicted connection has to finish a response from the node's own routes.
 const PARTING: Duration = Duration::from_secs(1);
 
-/// Bounds on who asks over HTTP, with what happens beyond them.
+/// The limits of the HTTP server, and the behaviour beyond them.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpLimits {
-    /// Connections at a time; one more takes the place of the one that has been at rest for the longest time. Three
-    /// of four may wait for a service; one more request is told to come again.
+    /// Maximum number of connections. A further one evicts the longest idle one. Three quarters may
+    /// wait for a service; further requests are told to retry.
     pub max_connections: u32,
-    /// How long a client may take until it has said what it wants, at first and after each answer, in milliseconds;
-    /// then its connection is closed.
+    /// Time that a client has to send a request, at first and after each response, in milliseconds.
+    /// The connection is then closed.
     pub idle_timeout_ms: u64,
     /// Longest body of a request; a route that takes more says so by a `DefaultBodyLimit` of its own.
     pub max_request_bytes: usize,
-    /// How long a service may take to answer, in milliseconds. Then the client is told that nobody knows.
+    /// Time that a service has to answer, in milliseconds. The outcome is then reported as unknown.
     pub request_timeout_ms: u64,
-    /// How long a request that only a leader can answer waits until there is one that can be reached, in milliseconds:
-    /// longer than elections take.
+    /// Time that a request waits for a reachable leader, in milliseconds. Should exceed an
+    /// election.
     pub leader_timeout_ms: u64,
-    /// How long requests under way are waited for when the server stops, in milliseconds.
+    /// Time to wait for requests in flight when the server stops, in milliseconds.
     pub drain_ms: u64,
 }
 
@@ -84,22 +84,22 @@ impl Default for HttpLimits {
     }
 }
 
-/// Where a node is found, `host:port`, as far as this one was told.
+/// The known addresses of a node, as `host:port`.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Located {
-    /// By clients of its services.
+    /// The address for clients.
     pub client: Option<String>,
-    /// By other nodes.
+    /// The address for other nodes.
     pub peer: Option<String>,
-    /// Over HTTP.
+    /// The HTTP address.
     pub http: Option<String>,
 }
 
-/// What a node shows over HTTP. Clones are the same server.
+/// A node's HTTP server. Clones refer to the same server.
 #[derive(Clone)]
 pub struct HttpServer {
     pub(crate) common: Arc<Common>,
-    /// One at least; what `/status` says of a log is said of the first.
+    /// Never empty. The top-level log fields of `/status` describe the first.
     pub(crate) services: Arc<Vec<Hosted>>,
     pub(crate) nodes: Arc<BTreeMap<NodeId, Located>>,
     /// The routes that are for operators.
@@ -171,7 +171,7 @@ impl HttpServer {
         }
     }
 
-    /// The same server, which shows one service more, of another name than those before.
+    /// Adds a service. Its name must be new.
     #[must_use]
     pub fn with(mut self, service: Hosted) -> Self {
         if let Some(gate) = service.service.gate() {
@@ -181,42 +181,42 @@ impl HttpServer {
         self
     }
 
-    /// The same server, with more routes for operators, such as that of [backups](crate::backup). They have no limit on
-    /// time.
+    /// Adds routes for operators, such as that of [backups](crate::backup). They have no timeout.
     #[must_use]
     pub fn operated(self, routes: Router) -> Self {
         Self { operated: self.operated.merge(routes), ..self }
     }
 
-    /// Has all protocols of the node speak TLS and check rights. Say it before any of them serves.
+    /// Enables TLS and permission checks for all protocols of the node. Call it before any of them
+    /// serves.
     ///
     /// # Errors
-    /// If the system starts no thread to follow the files.
+    /// If the thread that reloads the files cannot be started.
     pub fn secure(&self, tls: Tls) -> io::Result<()> {
         let mut registry = self.common.registry.lock().unwrap_or_else(PoisonError::into_inner);
         self.common.security.begin(tls, &mut registry)
     }
 
-    /// Who is let in, by any protocol of the node.
+    /// The authentication state shared by all protocols of the node.
     #[must_use]
     pub fn security(&self) -> &Arc<Security> {
         &self.common.security
     }
 
-    /// What it shows: the names of services, and how each is here.
+    /// The name and local status of each service.
     pub fn services(&self) -> impl Iterator<Item = (&str, NodeStatus)> {
         self.services.iter().map(|hosted| (hosted.service.name(), hosted.service.status()))
     }
 
-    /// What is asked whether the node is ready: not what waits to be taken in by a group that the cluster may not have.
+    /// The services that count for readiness. Those without members are left out, since the cluster
+    /// may not have them.
     pub(crate) fn present(&self) -> impl Iterator<Item = &Hosted> {
         let first = self.services.first();
         let others = self.services.iter().skip(1);
         first.into_iter().chain(others.filter(|it| !it.service.status().log.members.is_empty()))
     }
 
-    /// The same server, which knows where nodes are found: requests that only a leader can answer are handed on to
-    /// it.
+    /// Sets the addresses of the nodes, for forwarding requests to the leader.
     #[must_use]
     pub fn located(self, nodes: BTreeMap<NodeId, Located>) -> Self {
         Self { nodes: Arc::new(nodes), ..self }
@@ -227,7 +227,7 @@ impl HttpServer {
         self.common.serving.get_or_init(|| thread);
     }
 
-    /// Serves who connects until the server is stopped.
+    /// Serves connections until the server is stopped.
     pub async fn serve(&self, listener: TcpListener) {
         let http = Http { server: self.clone(), routes: TowerToHyperService::new(self.routes()) };
         tokio::select! {
@@ -240,7 +240,7 @@ impl HttpServer {
     pub async fn stop(&self) {
         self.common.stopping.send_replace(true);
         let patience = Duration::from_millis(2 * self.common.limits.drain_ms);
-        // Whoever has not gone by then is cut off with the process.
+        // Remaining connections are closed when the process exits.
         timeout(patience, self.common.places.all_free()).await.ok();
     }
 
@@ -335,7 +335,7 @@ impl Http {
         let mut connection =
             pin!(http.serve_connection(TokioIo::new(stream), answer).with_upgrades());
         tokio::select! {
-            // Who left in the middle of something knows it.
+            // An error here means that the client left mid-request, and needs no report.
             _ = connection.as_mut() => return Ended::ByProtocol,
             () = place.wanted() => {}
             () = stopping => {}
@@ -382,7 +382,7 @@ impl Protocol for Http {
     }
 }
 
-/// An answer to whatever is asked.
+/// A complete HTTP response that closes the connection, whatever the request.
 fn last_words(code: StatusCode, headers: &str, what: &str) -> Vec<u8> {
     let length = what.len();
     format!(

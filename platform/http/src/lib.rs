@@ -1,4 +1,4 @@
-//! What a node shows, whatever services it hosts.
+//! A node's HTTP server and client connection handling, shared by all services.
 //!
 //! ```text
 //!  clients of any protocol ──▶ accept ──▶ Places: who is served, who gives way to whom
@@ -6,9 +6,9 @@
 //!                                          └─▶ /NAME/…: the routes of each Service
 //! ```
 //!
-//! A wire protocol is a [`Protocol`]: [`accept()`] gives each of its clients a [`Place`], and notices hosts that
-//! vanish. A service is shown by a [`Service`]; one that is a state machine and nothing else is [`Small`], and has its
-//! commands and queries made into routes by [`Calls`]:
+//! A wire protocol implements [`Protocol`]. [`accept()`] gives each of its clients a connection
+//! slot ([`Place`]) and detects vanished hosts. A service implements [`Service`]. One that is only
+//! a state machine can use [`Small`], with [`Calls`] turning its commands and queries into routes:
 //!
 //! ```no_run
 //! # use synod_consensus::StateMachine;
@@ -25,8 +25,9 @@
 //! # }
 //! ```
 //!
-//! and now `curl -d '"resize cat.jpg"' http://any-node/queue/push` is answered. Where the node has TLS, that takes
-//! the right to write to `queue`: see [`Security`] for who a caller is, and [`Needs`] for what a route needs.
+//! Now `curl -d '"resize cat.jpg"' http://any-node/queue/push` is answered. With TLS, the caller
+//! needs the right to write to `queue`. See [`Security`] for authentication and [`Needs`] for a
+//! route's permissions.
 
 mod accept;
 mod admission;

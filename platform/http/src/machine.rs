@@ -1,4 +1,4 @@
-//! `GET /machine`: what only the node can tell of the machine that it runs on.
+//! `GET /machine`: facts about the machine that the node runs on.
 
 use std::time::SystemTime;
 
@@ -9,14 +9,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::pages::json;
 
-/// How the machine is.
+/// The clock and open files of a node's machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Machine {
     /// Its clock, in milliseconds since 1970.
     pub time_ms: u64,
-    /// How many files and sockets the node has open, where the system tells.
+    /// The number of files and sockets that the node has open, if known.
     pub open_files: Option<u64>,
-    /// How many it may have open; `None`: any number.
+    /// The limit on open files; `None` if unlimited.
     pub max_open_files: Option<u64>,
 }
 

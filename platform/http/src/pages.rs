@@ -83,7 +83,8 @@ async fn metrics(State(server): State<HttpServer>, headers: HeaderMap) -> Respon
     }
 }
 
-/// How the node is. What is said of a log is said of its first service, as are `ready` and `reason` of all.
+/// The `/status` document. The log fields describe the first service; `ready` and `reason` cover
+/// all.
 #[derive(Serialize)]
 struct Document {
     cluster: String,
@@ -92,7 +93,7 @@ struct Document {
     #[serde(flatten)]
     log: Log,
     ready: bool,
-    /// Why it is not ready.
+    /// The reason why the node is not ready.
     reason: Option<String>,
     disk: &'static str,
     peers: Vec<Peer>,
@@ -109,7 +110,7 @@ struct Document {
     services: BTreeMap<String, Own>,
 }
 
-/// How one service is.
+/// The status of one service.
 #[derive(Serialize)]
 struct Own {
     #[serde(flatten)]
@@ -142,7 +143,7 @@ struct Peer {
     doubled: bool,
 }
 
-/// Who belongs to the cluster, as `synod members list` says it; who leads, and where each is over HTTP.
+/// A member as in `synod members list`, with its leadership and HTTP address.
 #[derive(Serialize)]
 pub(crate) struct Member {
     pub(crate) node: u64,
@@ -244,7 +245,7 @@ pub(crate) fn list_members(server: &HttpServer) -> Vec<Member> {
     members.collect()
 }
 
-/// A value as a page.
+/// Builds a JSON response.
 pub(crate) fn json(value: &impl Serialize) -> Response {
     match serde_json::to_string(value) {
         Ok(json) => ([(header::CONTENT_TYPE, "application/json")], json + "\n").into_response(),
@@ -253,7 +254,7 @@ pub(crate) fn json(value: &impl Serialize) -> Response {
 }
 
 impl HttpServer {
-    /// Why the node is not ready, found out now: the first reason of any of its services.
+    /// Checks readiness now. Returns the first reason why any service is not ready.
     pub(crate) async fn look(&self) -> Option<String> {
         if !self.serves().await {
             return Some(Unready::Stuck.to_string());

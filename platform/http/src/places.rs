@@ -1,10 +1,9 @@
-//! The places of clients: so many connections of one protocol there are at a time.
+//! Connection slots (`Places`), which limit the concurrent connections of one protocol.
 //!
-//! When all are taken, the one on which nothing happened for the longest time gives way to whoever comes:
-//! its client connects again when it has something to ask. What counts as rest, the protocol knows
-//! ([`Place::rests`]).
+//! When all are taken, a new connection evicts the longest idle one, whose client reconnects when
+//! needed. The protocol defines what counts as idle ([`Place::rests`]).
 //!
-//! Next: [`accept`](crate::accept()), which lets clients in.
+//! Next: [`accept`](crate::accept()), which admits clients.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -16,42 +15,42 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-/// Connections at a time that wait for the place of somebody else, or are told that there is none. Those
-/// beyond are closed without a word.
+/// Maximum number of connections that wait for a slot or are being refused. Further ones are closed
+/// silently.
 const MAX_FAREWELLS: usize = 256;
 
-/// How often who waits looks whether somebody rests by now.
+/// Interval at which a waiting connection looks for an idle one.
 const AGAIN: Duration = Duration::from_millis(20);
 
-/// In place of a time: the connection does not rest.
+/// The idle-since value of a busy connection.
 const BUSY: u64 = u64::MAX;
 
 /// Bounds on the connections of one protocol.
 #[derive(Clone, Copy, Debug)]
 pub struct PlaceLimits {
-    /// So many at a time.
+    /// Maximum number of concurrent connections.
     pub max: u32,
-    /// How long a connection rests before it may have to give way, in milliseconds.
+    /// Minimum idle time before a connection can be evicted, in milliseconds.
     pub min_rest_ms: u64,
-    /// How long who comes waits for the place of somebody who is asked to leave, in milliseconds.
+    /// Time that a new connection waits for an eviction, in milliseconds.
     pub patience_ms: u64,
-    /// A host from which nothing was heard for so long is gone, and its connections with it, in milliseconds. It is
-    /// asked three times meanwhile. The system counts a client that does not read as gone too, so the
+    /// Silence after which a host's connections are closed, in milliseconds. The host is probed
+    /// three times meanwhile. The system also applies it to a client that does not read, so the
     /// HTTP server allows more time for downloads.
     pub silence_ms: u64,
 }
 
-/// Who has a place.
+/// The connection slots of one protocol.
 #[derive(Debug)]
 pub struct Places {
     pub(crate) limits: PlaceLimits,
     free: Arc<Semaphore>,
-    /// Those who wait for a place, or are told that there is none, at a time.
+    /// Limits the connections that wait for a slot or are being refused.
     pub(crate) farewells: Arc<Semaphore>,
     /// Connections that were turned away.
     pub refused: Counter,
     guests: Mutex<BTreeMap<u64, Arc<Guest>>>,
-    /// How many wait for one of them to leave.
+    /// The number of connections that wait for a slot.
     waiting: AtomicUsize,
     names: AtomicU64,
     began: Instant,
@@ -68,14 +67,14 @@ pub struct Place {
 
 #[derive(Debug)]
 struct Guest {
-    /// Since when it rests, in milliseconds since the places are there.
+    /// The start of the idle period, in milliseconds since `Places::began`.
     rests_since: AtomicU64,
     is_wanted: AtomicBool,
     wanted: Notify,
 }
 
 impl Places {
-    /// So many places, all free.
+    /// Creates the slots, all free.
     #[must_use]
     pub fn new(limits: PlaceLimits) -> Arc<Self> {
         Arc::new(Self {
@@ -90,12 +89,13 @@ impl Places {
         })
     }
 
-    /// A place that is free.
+    /// Takes a free slot, if any.
     pub(crate) fn free(self: &Arc<Self>) -> Option<Place> {
         self.free.clone().try_acquire_owned().ok().map(|permit| self.place(permit))
     }
 
-    /// The place of somebody who rests, once he has left, first come, first served; `None` if nobody does, or will soon.
+    /// Evicts an idle connection and takes its slot, in arrival order. `None` if none is idle or
+    /// will be soon.
     pub(crate) async fn take_over(self: &Arc<Self>) -> Option<Place> {
         self.waiting.fetch_add(1, Ordering::Relaxed);
         let permit = self.next_to_leave().await;
@@ -114,7 +114,7 @@ impl Places {
         None
     }
 
-    /// Whether there is none for who comes now, since nobody rests either.
+    /// Whether all slots are taken and none can be evicted.
     #[must_use]
     pub fn are_taken(&self) -> bool {
         let before = self.now().saturating_sub(self.limits.min_rest_ms);
@@ -138,8 +138,8 @@ impl Places {
         Place { places: self.clone(), name, guest, _permit: permit }
     }
 
-    /// Asks the one who has been resting for the longest time to leave, if more are waiting than leave already. Whether
-    /// somebody leaves, or may have to until then.
+    /// Asks the longest idle connection to close, if more are waiting than closing. Returns whether
+    /// a slot may become free by `until`.
     fn ask_to_leave(&self, now: u64, until: u64, waiting: usize) -> bool {
         let guests = self.lock();
         let (leaving, others): (Vec<_>, Vec<_>) =
@@ -169,7 +169,7 @@ impl Places {
 }
 
 impl Place {
-    /// The connection rests now, or does not.
+    /// Marks the connection as idle or busy.
     pub fn rests(&self, rests: bool) {
         let since = &self.guest.rests_since;
         match (rests, since.load(Ordering::Relaxed)) {
@@ -179,7 +179,7 @@ impl Place {
         }
     }
 
-    /// Whether it does.
+    /// Whether the connection is idle.
     #[must_use]
     pub fn is_at_rest(&self) -> bool {
         self.guest.rests_since.load(Ordering::Relaxed) != BUSY
@@ -189,7 +189,7 @@ impl Place {
         self.places.limits.silence_ms
     }
 
-    /// Waits until somebody else needs the place.
+    /// Waits until another connection needs the slot.
     pub async fn wanted(&self) {
         self.guest.wanted.notified().await;
     }

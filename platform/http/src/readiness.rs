@@ -1,7 +1,7 @@
-//! Whether a service of a node is to be sent traffic, and if not, why.
+//! Decides whether a service is ready for traffic, and if not, why.
 //!
-//! The node is asked, by a read like any client's: it answers one once it has applied all that was committed when
-//! it was asked. So neither a node that lags far behind is ready, nor one whose threads are stuck.
+//! The probe is a linearizable read, which a node answers once it has applied everything committed
+//! before. A node that lags far behind or has stuck threads is therefore not ready.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,23 +15,23 @@ use tokio::time::timeout;
 use crate::lifecycle::DynLifecycle;
 use crate::{Lifecycle, Neutral, Service};
 
-/// A node that takes longer to answer is not ready. Those who ask over HTTP often wait for a second themselves.
+/// Timeout of a probe. HTTP health checkers often time out after one second.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(800);
-/// How soon it is asked again when a question came to nothing.
+/// Pause before a failed probe is repeated.
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// Why a service is not to be sent traffic.
+/// The reason why a service is not ready.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Unready {
     /// The thread that serves clients does not answer.
     Stuck,
-    /// It knows no leader.
+    /// No leader is known.
     Leaderless,
-    /// It has yet to apply what is committed.
+    /// Committed entries are not applied yet.
     Behind { applied: Index, commit: Index },
-    /// It refuses writes, and leads only if nobody else can.
+    /// Disk space is low: the node refuses writes, and leads only if no other can.
     DiskLow,
-    /// It turns clients away, and says why.
+    /// The service refuses clients, for this reason.
     Full(String),
 }
 
@@ -51,7 +51,7 @@ impl fmt::Display for Unready {
     }
 }
 
-/// A service, and how its node answers when it is asked. Clones are the same.
+/// A service with its lifecycle and readiness state. Clones share them.
 #[derive(Clone)]
 pub struct Hosted {
     pub(crate) service: Arc<dyn Service>,
@@ -84,28 +84,29 @@ impl Hosted {
         self.readiness.ask(Instant::now(), |question| self.service.ask(question));
     }
 
-    /// Asks again, for as long as the node owes an answer. One that rests is left in peace.
+    /// Repeats the probe if one is unanswered. An idle service is not probed.
     pub fn ask_again(&self) {
         if self.readiness.owes() {
             self.ask();
         }
     }
 
-    /// Whether it is ready, for who cannot wait: whoever asks again learns what came of it. One that is full is.
+    /// Starts a probe and returns the last known readiness without waiting. A full service counts
+    /// as ready.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.ask();
         matches!(self.unready(), None | Some(Unready::Full(_)))
     }
 
-    /// Why it is not ready, as far as is known.
+    /// The last known reason why the service is not ready.
     pub(crate) fn unready(&self) -> Option<Unready> {
         let status = self.service.status();
         let Status { leader, applied, commit, .. } = status.log;
         if leader.is_none() {
             Some(Unready::Leaderless)
         } else if status.disk == Disk::Low {
-            // It takes no entries either, and falls behind.
+            // A node with a low disk also accepts no entries, and falls behind.
             Some(Unready::DiskLow)
         } else if !self.readiness.0.borrow().answers(Instant::now()) {
             Some(Unready::Behind { applied, commit })
@@ -114,7 +115,7 @@ impl Hosted {
         }
     }
 
-    /// Why it is not ready, found out now.
+    /// Probes now, and returns the reason why the service is not ready.
     pub(crate) async fn look(&self) -> Option<Unready> {
         self.ask();
         if self.service.status().log.leader.is_some() {
@@ -123,7 +124,7 @@ impl Hosted {
         self.unready()
     }
 
-    /// Asks until the node owes no answer, but not for ever.
+    /// Probes until one is answered or the timeout passes.
     async fn settled(&self) {
         let mut asked = self.readiness.0.subscribe();
         let answered = async {
@@ -135,11 +136,11 @@ impl Hosted {
     }
 }
 
-/// The questions that a node is asked, one at a time.
+/// The probe state of a service. At most one probe is in flight.
 #[derive(Clone, Debug, Default)]
 struct Readiness(Arc<watch::Sender<Asked>>);
 
-/// A question under way. One that is dropped came to nothing.
+/// A readiness probe in flight. Dropping it counts as a failure.
 #[derive(Debug)]
 pub struct Question {
     readiness: Readiness,
@@ -150,7 +151,7 @@ pub struct Question {
 struct Asked {
     has_answered: bool,
     is_asked: bool,
-    /// When it was asked first since it answered last.
+    /// The time of the first probe since the last answer.
     since: Option<Instant>,
 }
 
@@ -161,7 +162,7 @@ impl Asked {
 }
 
 impl Readiness {
-    /// Has `ask` ask the node, unless a question is under way.
+    /// Starts a probe through `ask`, unless one is in flight.
     fn ask(&self, now: Instant, ask: impl FnOnce(Question)) {
         let is_new = self.0.send_if_modified(|asked| {
             asked.since.get_or_insert(now);
@@ -180,7 +181,7 @@ impl Readiness {
 }
 
 impl Question {
-    /// The node answered it.
+    /// Marks the probe as answered.
     pub fn answered(mut self) {
         self.is_answered = true;
     }

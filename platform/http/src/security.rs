@@ -1,7 +1,7 @@
-//! Who is let in: the node's TLS, and who a caller is. Every protocol of a node asks the one [`Security`] of its
-//! [`HttpServer`](crate::HttpServer).
+//! The node's TLS and the authentication of callers. All protocols of a node share the [`Security`]
+//! of its [`HttpServer`](crate::HttpServer).
 //!
-//! | the node's `[tls]` | who shows nothing | who shows a certificate, a password or a token |
+//! | the node's `[tls]` | anonymous caller | caller with a certificate, password or token |
 //! |---|---|---|
 //! | none | may do all but change users | the same |
 //! | `accept` | may do all but change users | has the rights of that user |
@@ -28,12 +28,12 @@ use tokio::time::timeout;
 
 use crate::Caller;
 
-/// How often the files of TLS are looked at.
+/// Interval between reloads of the TLS files.
 const REFRESH: Duration = Duration::from_secs(1);
-/// How often the log says that a certificate is about to expire.
+/// Interval between warnings about an expiring certificate.
 const REMIND: Duration = Duration::from_secs(6 * 3_600);
-/// How long a caller waits for a node that has just started to learn who its users are; and how long one that is turned
-/// away has for its handshake.
+/// Time that a caller waits for a starting node to load its users. Also the handshake timeout for a
+/// client that is being turned away.
 const PATIENCE: Duration = Duration::from_millis(800);
 /// More denials in a second are counted and not logged, so that they cannot push changes of rights out of the log.
 const MAX_DENIALS_LOGGED: u64 = 100;
@@ -49,11 +49,11 @@ pub trait Gate: Send + Sync + 'static {
     /// Finds out whose password or token this is.
     fn verify(&self, credential: Credential) -> Verified<'_>;
 
-    /// A number that nobody can tell who has not the key, and the same on every node.
+    /// A keyed hash: unpredictable without the key, and equal on every node.
     fn keyed_hash(&self, key: &Digest, bytes: &[u8]) -> u32;
 }
 
-/// What a node's protocols share of it.
+/// The authentication state shared by a node's protocols.
 #[derive(Default)]
 pub struct Security {
     tls: OnceLock<Tls>,
@@ -66,7 +66,7 @@ pub struct Security {
     logged: AtomicU64,
 }
 
-/// What a connection says about its caller.
+/// A connection's facts about its caller.
 #[derive(Clone, Debug)]
 pub struct Origin {
     pub(crate) address: IpAddr,
@@ -76,7 +76,7 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// That of a stream.
+    /// Reads the origin of a stream.
     #[must_use]
     pub fn of(stream: &Stream) -> Self {
         let name = stream.certificate().map(|certificate| certificate.name.clone());
@@ -88,10 +88,10 @@ fn address_of(socket: &TcpStream) -> IpAddr {
     socket.peer_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip())
 }
 
-/// Why a caller is nobody.
+/// The reason why a caller was not identified.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Unidentified {
-    /// It shows nothing, or something that does not count.
+    /// The credential is missing or invalid.
     Denied(String),
     /// This node cannot tell yet; another may.
     NotYet,
@@ -111,7 +111,7 @@ impl fmt::Display for Unidentified {
 }
 
 impl Security {
-    /// From now on there is TLS, which follows its files.
+    /// Enables TLS, and starts the thread that reloads its files.
     pub(crate) fn begin(self: &Arc<Self>, tls: Tls, registry: &mut Registry) -> io::Result<()> {
         for (name, help, counter) in [
             ("synod_requests_denied", "Requests and callers that lacked a right", &self.denied),
@@ -138,7 +138,7 @@ impl Security {
             .map(drop)
     }
 
-    /// Tells a caller for whom there is no place, in a way that it can read.
+    /// Sends `words` to a client that gets no slot, over TLS if the client uses it.
     pub async fn turn_away(&self, mut socket: TcpStream, words: &[u8]) {
         if self.tls.get().is_none() {
             return farewell(&mut socket, words).await;
@@ -150,7 +150,7 @@ impl Security {
         }
     }
 
-    /// What `/status` says.
+    /// The TLS section of `/status`.
     pub(crate) fn state(&self) -> Option<Value> {
         let tls = self.tls.get()?;
         let mode = if tls.mode() == Mode::Accept { "accept" } else { "require" };
@@ -177,7 +177,8 @@ impl Security {
         accepted
     }
 
-    /// Who calls. `authorization` is the value of the header of that name, and counts before a certificate.
+    /// Identifies the caller. `authorization` is the value of that header, and takes precedence
+    /// over a certificate.
     ///
     /// # Errors
     /// [`Unidentified`], which leaves a line in the audit log.
@@ -242,7 +243,7 @@ fn expires_s(tls: &Tls) -> i64 {
     tls.first_to_expire().expires.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64
 }
 
-/// Takes in new files, and warns of old ones, for as long as the node serves.
+/// Reloads changed TLS files and warns of expiring certificates while the node serves.
 fn follow(security: &Weak<Security>, tls: &Tls) {
     let mut reminded: Option<Instant> = None;
     while let Some(security) = security.upgrade() {

@@ -1,6 +1,6 @@
-//! What a node shows of a service that it hosts.
+//! The interface between a hosted service and the node's HTTP server.
 //!
-//! Next: [`Small`](crate::Small), a service whose clients speak JSON over HTTP and nothing else.
+//! Next: [`Small`](crate::Small), a service that has only a JSON API over HTTP.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use crate::{Gate, Needs};
 
 /// A service, as [`HttpServer`](crate::HttpServer) asks and shows it.
 pub trait Service: Send + Sync + 'static {
-    /// Its name: `/status` tells of it under that, and its own routes begin with it.
+    /// The service's name: its key in `/status` and the prefix of its routes.
     fn name(&self) -> &str;
 
-    /// How the log of its group is at this node.
+    /// The status of the service's group on this node.
     fn status(&self) -> NodeStatus;
 
     /// Peers that are two processes each: see [`Handle::twins`](synod_runtime::Handle::twins).
@@ -29,20 +29,20 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
-    /// Asks the node a read like any client's, and passes on whether it was answered.
+    /// Runs a linearizable read as a readiness probe, and marks `question` if it succeeds.
     fn ask(&self, question: Question);
 
-    /// Why clients are turned away at the moment, if they are.
+    /// The reason why clients are currently refused, if any.
     fn is_full(&self) -> Option<String> {
         None
     }
 
-    /// What `/status` says of it besides.
+    /// Additional fields for `/status`.
     fn state(&self) -> Map<String, Value> {
         Map::new()
     }
 
-    /// What clients may ask of it over HTTP. `/push` here is `/NAME/push` there; each request is within
+    /// The service's routes. `/push` is served as `/NAME/push`. Each request is subject to
     /// [`HttpLimits`](crate::HttpLimits).
     fn routes(&self) -> Router {
         Router::new()
@@ -54,8 +54,8 @@ pub trait Service: Send + Sync + 'static {
         Router::new()
     }
 
-    /// What a request for this whole path needs of its caller, if not the usual: the right to all of the service,
-    /// `read` for a plain `GET` or `HEAD` and else `write`.
+    /// The permission required for this full path. `None` means the default: a right to the whole
+    /// service, `read` for a plain `GET` or `HEAD` and otherwise `write`.
     fn needs(&self, path: &str) -> Option<Needs> {
         let _ = path;
         None

@@ -12,7 +12,7 @@ use synod_runtime::{Handle, NodeStatus, Oneshot, Outcome};
 use crate::readiness::Question;
 use crate::{Gate, Needs, Service};
 
-/// Such a service. Its routes are made by [`Calls`](crate::Calls).
+/// A service with only a JSON API. [`Calls`](crate::Calls) builds its routes.
 pub struct Small<S: StateMachine> {
     name: &'static str,
     handle: Handle<S, Oneshot<S>>,
@@ -32,7 +32,7 @@ impl<S: StateMachine> Small<S> {
         Self { name, handle, query, show: |_| Value::Null, shown, routes, streams, needs, gate }
     }
 
-    /// One route more: `/push` here is `/NAME/push` there.
+    /// Adds a route. `/push` is served as `/NAME/push`.
     #[must_use]
     pub fn route(self, path: &str, method: MethodRouter) -> Self {
         Self { routes: self.routes.route(path, method), ..self }
@@ -44,20 +44,20 @@ impl<S: StateMachine> Small<S> {
         Self { streams: self.streams.merge(routes), ..self }
     }
 
-    /// What requests need whose whole path is this one, or lies below it: see [`Service::needs`].
+    /// Sets the permission for this full path and those below it: see [`Service::needs`].
     #[must_use]
     pub fn needs(mut self, path: &'static str, needs: Needs) -> Self {
         self.needs.push((path, needs));
         self
     }
 
-    /// It is the service that knows the users.
+    /// Makes this the service that authenticates users.
     #[must_use]
     pub fn gate(self, gate: Arc<dyn Gate>) -> Self {
         Self { gate: Some(gate), ..self }
     }
 
-    /// What `/status` says of the state: an object.
+    /// Sets the function that summarizes the state for `/status`. It must return an object.
     #[must_use]
     pub fn shows(self, show: fn(&S) -> Value) -> Self {
         Self { show, ..self }

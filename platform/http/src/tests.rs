@@ -1,4 +1,4 @@
-//! Three nodes that share a tray: who puts something there, who takes it.
+//! Tests of three nodes that replicate a small queue (`Tray`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{SocketAddr, TcpListener as Free};
@@ -78,7 +78,7 @@ impl StateMachine for Tray {
     }
 }
 
-/// One that runs.
+/// A running node.
 struct Running {
     node: Node<Tray, Oneshot<Tray>>,
     http: HttpServer,
@@ -91,9 +91,11 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// So many nodes, of which these run. Returns once all know who leads, if one can.
+    /// Configures `size` nodes and starts those in `runs`. Returns once all know the leader, if
+    /// there can be one.
     ///
-    /// The leader stays: only the first of several has short timeouts, and it hands over once it is elected.
+    /// The leader is stable: only the first node has short timeouts, and it transfers leadership
+    /// once elected.
     async fn start(size: u64, runs: &[u64], limits: HttpLimits) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let free: Vec<_> = (0..size).map(|_| Free::bind("127.0.0.1:0").unwrap()).collect();

@@ -22,13 +22,13 @@ use crate::admission::Line;
 use crate::http::HttpServer;
 use crate::places::Place;
 
-/// What is known of a request besides what it says; a route gets it as an `Extension`.
+/// The context of a request. Routes receive it as an `Extension`.
 #[derive(Clone)]
 pub struct Visit {
     pub(crate) server: HttpServer,
     place: Arc<Place>,
     pub(crate) line: Arc<Line>,
-    /// As it was asked, with the service's name.
+    /// The original URI, including the service's name.
     pub(crate) uri: Uri,
 }
 
@@ -46,7 +46,7 @@ impl Visit {
         }
     }
 
-    /// Waits until the node is being stopped: who has nothing to tell until then says so.
+    /// Waits until the node is stopping, so that a waiting request can reply in time.
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
         self.server.stopping()
     }
@@ -105,7 +105,7 @@ pub(crate) async fn in_time(
     })
 }
 
-/// Whether a browser asks for a page that came from elsewhere. It would do so for any page that its user looks at.
+/// Whether this is a cross-site request, which any page open in the user's browser could send.
 fn is_of_another_site(headers: &HeaderMap) -> bool {
     let text = |name: HeaderName| headers.get(name).map(HeaderValue::to_str);
     match (text(ORIGIN), text(HOST)) {
@@ -129,7 +129,7 @@ impl Drop for UnderWay {
     }
 }
 
-/// What is sent.
+/// A response body that keeps its request in flight until it is sent.
 struct Answer {
     body: Body,
     _under_way: UnderWay,

@@ -1,4 +1,5 @@
-//! How `synod backup` and `synod restore --into` handle data that is outside the replicated log.
+//! The interface through which `synod backup` and `synod restore --into` handle data outside the
+//! replicated log.
 //!
 //! No node has all of such data. The commands therefore copy it through the service's client, and
 //! write it back through a running cluster.

@@ -19,7 +19,7 @@ use serde_json::{Map, Value};
 use synod_codec::Hash;
 use synod_codec::frame::{self, Frame};
 
-/// How every backup begins.
+/// The first bytes of every backup.
 pub const MAGIC: &[u8; 8] = b"synodbak";
 /// The format written; the only one read.
 const VERSION: u32 = 1;
@@ -33,32 +33,32 @@ const MISSING: u8 = 3;
 const MAX_MANIFEST_BYTES: usize = 1 << 20;
 /// As in a snapshot.
 const MAX_CHUNK_BYTES: usize = 64 << 20;
-/// No log comes so far; so no number that was read overflows.
+/// Limit on indexes and epochs. No real log reaches it, and it prevents overflows.
 const MAX_INDEX: u64 = 1 << 60;
 /// The end of the year 9999.
 const MAX_TIME_MS: u64 = 253_402_300_799_000;
 
-/// What a backup says of itself. Readers ignore keys that they do not know.
+/// The description of a backup. Readers ignore unknown keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Manifest {
     /// The cluster, in hexadecimal digits.
     pub cluster: String,
     /// The node that it was taken from.
     pub node: u64,
-    /// When, by that node's clock, in milliseconds since 1970.
+    /// The time of the backup by that node's clock, in milliseconds since 1970.
     pub taken_ms: u64,
     /// The version of that node's program.
     pub version: String,
     /// The replicated log of the cluster.
     pub engine: String,
-    /// How many voters it had.
+    /// The number of voters in the cluster.
     pub voters: u64,
     /// The services that it holds, in the order of their chunks.
     pub services: Vec<Held>,
     /// Services whose data lies outside the log, as their clients saw it. Their chunks follow, in this order.
     #[serde(default)]
     pub copied: Vec<String>,
-    /// The services that the cluster had besides.
+    /// The cluster's services that the backup leaves out.
     pub left_out: Vec<LeftOut>,
 }
 
@@ -71,7 +71,7 @@ pub struct Held {
     pub index: u64,
     /// The leaders of a restored cluster must be of later epochs.
     pub epoch: u64,
-    /// What people want to know of the state.
+    /// A summary of the state, for people.
     pub facts: Map<String, Value>,
 }
 
@@ -80,7 +80,7 @@ pub struct Held {
 pub struct LeftOut {
     /// Its name.
     pub name: String,
-    /// How to save it.
+    /// Advice on how to save it instead.
     pub instead: String,
 }
 
@@ -108,7 +108,7 @@ impl Missing {
 pub struct Encoder(Hash);
 
 impl Encoder {
-    /// Begins one; these are its first bytes.
+    /// Starts a backup. Also returns its first bytes.
     #[must_use]
     pub fn new(manifest: &Manifest) -> (Self, Vec<u8>) {
         let mut encoder = Self(Hash::default());
@@ -117,7 +117,7 @@ impl Encoder {
         (encoder, head)
     }
 
-    /// The next chunk of the service that has this place in the manifest.
+    /// Encodes a chunk. `service` is the service's index in the manifest.
     pub fn chunk(&mut self, service: u32, chunk: &[u8]) -> Vec<u8> {
         self.frame(CHUNK, service, chunk)
     }
@@ -146,16 +146,16 @@ fn sum_up(hash: &mut Hash, group: u32, payload: &[u8]) {
     hash.update(payload);
 }
 
-/// Bytes that are no whole backup.
+/// A defect in the bytes of a backup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Flaw {
-    /// They do not begin like one.
+    /// The magic is missing.
     Foreign,
-    /// They have this format, which this version does not read.
+    /// The format has this unsupported version.
     Version(u32),
-    /// What begins at this byte is not what was written, for this reason.
+    /// The data from this offset on is damaged, for this reason.
     Damaged(u64, String),
-    /// They end too early, after so many.
+    /// The data ends early, after this many bytes.
     CutShort(u64),
 }
 
@@ -198,7 +198,7 @@ impl Decoder {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// How many bytes were fed.
+    /// The number of bytes fed so far.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.size
