@@ -1,11 +1,11 @@
-//! Lines that a thread of their own writes: whoever has something to tell neither waits for who reads it nor
-//! fails with the device.
+//! A background thread that writes lines, so that callers neither block on the reader nor fail with
+//! the device.
 //!
-//! What waits is bounded; lines beyond, and lines that cannot be written, are lost and counted, and the log says
-//! how many once there is room. tracing-appender has such a writer; but it does not count what cannot be written,
-//! and where nobody reads, it ends with a line to standard output, which may wait for ever.
+//! The queue is bounded. Lines that overflow it or cannot be written are dropped and counted, and
+//! the count is logged later. The writer of tracing-appender does not count write failures, and at
+//! exit prints to standard output, which may block forever.
 //!
-//! Next: [`repeats`], which keeps a line that comes again and again from filling a disk.
+//! Next: [`repeats`], which keeps a repeated line from filling a disk.
 
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -21,10 +21,10 @@ use repeats::Repeats;
 /// Bytes of lines that may wait.
 const MAX_BYTES: usize = 4 << 20;
 
-/// How long a thread rests that writes to a device which does not let it wait.
+/// Pause before a write to a non-blocking device is retried.
 const REST: Duration = Duration::from_millis(10);
 
-/// Where lines wait for their thread. Clones lead to the same one.
+/// The line queue of a background writer. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Aside {
     desk: Arc<Desk>,
@@ -41,7 +41,7 @@ struct Desk {
 struct Waiting {
     lines: Lines,
     is_writing: bool,
-    /// Nothing is to be held back any more.
+    /// Whether a flush was requested, including the counts of repeated lines.
     is_ending: bool,
 }
 
@@ -49,7 +49,7 @@ struct Waiting {
 #[derive(Debug, Default)]
 struct Lines {
     bytes: Vec<u8>,
-    /// Where each ends, and whether it need not be told again and again.
+    /// The end offset of each line, and whether its repeats may be suppressed.
     ends: Vec<(usize, bool)>,
 }
 
@@ -70,17 +70,18 @@ impl Lines {
         ends.map(|(begin, (end, may_repeat))| (&self.bytes[begin..*end], *may_repeat))
     }
 
-    /// How many are not whole in the first `written` bytes.
+    /// The number of lines not fully within the first `written` bytes.
     fn beyond(&self, written: usize) -> usize {
         self.ends.len() - self.ends.partition_point(|(end, _)| *end <= written)
     }
 }
 
 impl Aside {
-    /// Starts the thread, which gives bytes to `write`, as often as it takes; `name` says what they are.
+    /// Starts the thread, which passes the lines to `write`. `name` names the thread and appears in
+    /// warnings.
     ///
     /// # Errors
-    /// If the system gives it no thread.
+    /// If the thread cannot be started.
     pub fn start(
         name: &'static str,
         write: impl FnMut(&[u8]) -> io::Result<usize> + Send + 'static,
@@ -92,7 +93,8 @@ impl Aside {
         Ok(aside)
     }
 
-    /// Leaves a line, with its end. One that `may_repeat` is counted, rather than told, if it comes again and again.
+    /// Queues a line, including its newline. With `may_repeat`, frequent repeats are counted
+    /// instead of written.
     pub fn put(&self, line: &[u8], may_repeat: bool) {
         let mut waiting = self.desk.lock();
         if waiting.lines.bytes.len() + line.len() > MAX_BYTES {
@@ -104,13 +106,13 @@ impl Aside {
         self.desk.changed.notify_all();
     }
 
-    /// How many lines were lost.
+    /// The number of lost lines.
     #[must_use]
     pub fn lost(&self) -> &Counter {
         &self.lost
     }
 
-    /// Waits until all is written, but not for ever.
+    /// Waits until everything is written, for at most `patience`.
     pub fn finish(&self, patience: Duration) {
         let mut waiting = self.desk.lock();
         waiting.is_ending = true;
@@ -173,9 +175,9 @@ struct Writer<W> {
     name: &'static str,
     write: W,
     lost: Counter,
-    /// How many of those the log tells of.
+    /// The number of lost lines already reported.
     told: u64,
-    /// Why the last could not be written.
+    /// The last write error.
     error: Option<io::Error>,
     /// The last line was written in part.
     is_torn: bool,
@@ -200,7 +202,7 @@ impl<W: FnMut(&[u8]) -> io::Result<usize>> Writer<W> {
         }
     }
 
-    /// How many of these bytes could be written, and why no more.
+    /// Returns the number of bytes written, and the error that stopped the write.
     fn write_bytes(&mut self, bytes: &[u8]) -> (usize, io::Result<()>) {
         let mut written = 0;
         while written < bytes.len() {
@@ -215,7 +217,8 @@ impl<W: FnMut(&[u8]) -> io::Result<usize>> Writer<W> {
         (written, Ok(()))
     }
 
-    /// There is room again: the log says what is missing. That line may be lost itself, and counts then.
+    /// Logs the number of lost lines after a successful write. That line may itself be lost and
+    /// counted.
     fn tell_losses(&mut self) {
         let lost = self.lost.get();
         let lines = lost - std::mem::replace(&mut self.told, lost);
@@ -241,7 +244,7 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_secs(60);
 
-    /// What was written so far.
+    /// The bytes written so far.
     type Page = Arc<Mutex<Vec<u8>>>;
 
     fn text(page: &Page) -> String {

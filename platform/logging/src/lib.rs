@@ -1,9 +1,8 @@
-//! The log of a process that others rely on: what [`tracing`] is told, written to standard error.
+//! Logging for server processes: writes [`tracing`] events and panic messages to standard error.
 //!
-//! A thread of its own writes it ([`Aside`]): a full disk, a closed pipe and a pipe that nobody reads cost lines, and
-//! nothing else. Lost lines are counted ([`lost`], a metric), and a line that comes again and again fills no disk. Where
-//! standard error is a file, it is opened anew under its name after [`hang_up`], as those expect who rotate logs. What
-//! panics say is in the log, too.
+//! A background thread writes the log ([`Aside`]), so a full disk or a closed or unread pipe only
+//! loses lines. Lost lines are counted ([`lost`], a metric), and repeated lines are suppressed. If
+//! standard error is a file, it is reopened by name after [`hang_up`], as log rotation expects.
 //!
 //! ```no_run
 //! use synod_logging::Format;
@@ -36,31 +35,31 @@ mod aside;
 
 pub use aside::Aside;
 
-/// How lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
     /// For people.
     Text,
-    /// An object each.
+    /// One JSON object per line.
     Json,
 }
 
-/// How long a command that ends waits for its last lines to be written.
+/// Time to wait at exit for the last lines to be written.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The log of this process, if it has one.
 static LOG: OnceLock<Aside> = OnceLock::new();
 
-/// Whether the file is to be opened anew before the next line.
+/// Whether to reopen the file before the next line.
 static IS_MOVED: AtomicBool = AtomicBool::new(false);
 
-/// Writes to standard error what SYNOD_LOG asks for, or else what is at least of this `level`; what panics say, too.
+/// Starts logging events and panics to standard error. SYNOD_LOG overrides `level`.
 ///
 /// # Errors
-/// If the system gives it no thread.
+/// If the writer thread cannot be started.
 ///
 /// # Panics
-/// If something else takes what this process tells [`tracing`].
+/// If a global [`tracing`] subscriber is already set.
 pub fn start(format: Format, level: &str) -> io::Result<()> {
     let (path, mut file) = (path(), None);
     let write = move |bytes: &[u8]| {
@@ -93,13 +92,13 @@ pub fn start(format: Format, level: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes a line behind the log, if there is one; whether there is.
+/// Queues a raw line in the log. Returns false if logging was not started.
 pub fn put(line: &str) -> bool {
     let log = LOG.get();
     log.inspect(|log| log.put(line.as_bytes(), false)).is_some()
 }
 
-/// How many lines of the log were lost.
+/// The number of lost log lines.
 #[must_use]
 pub fn lost() -> Counter {
     LOG.get().map(|log| log.lost().clone()).unwrap_or_default()
@@ -110,8 +109,8 @@ pub fn finish() {
     LOG.get().into_iter().for_each(|log| log.finish(PATIENCE));
 }
 
-/// SIGHUP came. From a terminal it says that nobody sees any more what happens here: `true`. Else it comes from those
-/// who have moved the log, or changed the configuration, which is read at the start only.
+/// Handles SIGHUP. Returns `true` if standard error is a terminal, which has then been closed.
+/// Otherwise reopens the log file. The configuration is not reloaded.
 #[must_use]
 pub fn hang_up() -> bool {
     if io::stderr().is_terminal() {
@@ -124,7 +123,7 @@ pub fn hang_up() -> bool {
     false
 }
 
-/// Where standard error goes, if that is a file.
+/// The path of standard error, if it is a file.
 fn path() -> Option<PathBuf> {
     let path = std::fs::read_link("/proc/self/fd/2").ok()?;
     path.is_file().then_some(path)
@@ -146,7 +145,7 @@ fn reopen(path: &Path) -> Option<File> {
 #[derive(Clone, Copy)]
 struct Lines(&'static Aside);
 
-/// Takes one, which is given whole.
+/// The writer for one line, which arrives in a single write.
 struct Line {
     log: &'static Aside,
     may_repeat: bool,
@@ -159,7 +158,7 @@ impl<'a> MakeWriter<'a> for Lines {
         Line { log: self.0, may_repeat: false }
     }
 
-    /// Who asks for more than the usual wants to see every step.
+    /// Debug and trace lines are never suppressed.
     fn make_writer_for(&'a self, metadata: &Metadata<'_>) -> Line {
         Line { log: self.0, may_repeat: *metadata.level() <= Level::INFO }
     }

@@ -1,27 +1,27 @@
-//! Lines that come again and again: the first few are told at once, then how many more there were.
+//! Suppresses repeated lines: the first few are written, then only their count.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-/// So many of the same are told at once.
+/// Number of identical lines written before suppression starts.
 const AT_ONCE: u64 = 3;
 
-/// After so long it is told how many more there were; if it goes on, after twice as long, and so on.
+/// Delay before the count of suppressed lines is written. It doubles while they continue.
 const PAUSE: Duration = Duration::from_secs(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(600);
 
-/// So many lines are remembered; others are told.
+/// Maximum number of tracked lines. Others are not suppressed.
 const MAX_KNOWN: usize = 256;
 
-/// Lines that were told lately.
+/// Recently written lines.
 #[derive(Default)]
 pub(super) struct Repeats {
     known: HashMap<Vec<u8>, Repeat>,
-    /// When the last line was told, in its own words.
+    /// The timestamp of the last line, as formatted there.
     stamp: Vec<u8>,
 }
 
-/// How often a line came.
+/// The repeat counts of one line.
 struct Repeat {
     until: Instant,
     pause: Duration,
@@ -29,7 +29,7 @@ struct Repeat {
     untold: u64,
 }
 
-/// When a line was told, and what: the time comes first, in text as in JSON.
+/// Splits a line into its timestamp and the rest. The timestamp comes first in both text and JSON.
 fn split(line: &[u8]) -> (&[u8], &[u8]) {
     let end = if line.starts_with(b"{") { b',' } else { b' ' };
     let end = line.iter().position(|byte| *byte == end).map_or(0, |end| end + 1);
@@ -37,7 +37,7 @@ fn split(line: &[u8]) -> (&[u8], &[u8]) {
 }
 
 impl Repeats {
-    /// Whether this line is to be told at once. Else it is counted.
+    /// Returns whether to write this line now. Otherwise counts it.
     pub(super) fn pass(&mut self, now: Instant, line: &[u8]) -> bool {
         let (stamp, what) = split(line);
         self.stamp.clear();
@@ -54,8 +54,7 @@ impl Repeats {
         true
     }
 
-    /// Tells how many more there were of what came too often, where it is time for that or `is_ending`. What has
-    /// stopped is forgotten.
+    /// Writes the counts that are due, or all if `is_ending`. Forgets lines that stopped repeating.
     pub(super) fn tell(&mut self, now: Instant, is_ending: bool, mut tell: impl FnMut(&[u8])) {
         let Self { known, stamp } = self;
         known.retain(|what, repeat| {
@@ -72,7 +71,7 @@ impl Repeats {
         });
     }
 
-    /// When there may be something to tell.
+    /// The time at which the next count may be due.
     pub(super) fn due(&self) -> Option<Instant> {
         self.known.values().map(|repeat| repeat.until).min()
     }
@@ -92,7 +91,7 @@ fn counted(stamp: &[u8], what: &[u8], times: u64) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    /// What is told of `line`, which comes at these seconds; `@` is when.
+    /// The output for `line` logged at these seconds. `@` stands for the time.
     fn told(line: &str, seconds: impl IntoIterator<Item = u64>) -> Vec<String> {
         let (start, mut repeats, mut told) = (Instant::now(), Repeats::default(), Vec::new());
         let mut second = 0;
