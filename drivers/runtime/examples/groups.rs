@@ -1,10 +1,10 @@
-//! Many groups on three nodes: what they cost while nobody asks anything, and what some of them do when
-//! somebody does.
+//! Measures many groups on three nodes: their idle cost, and the throughput of some busy ones.
 //!
-//! `cargo run --release --package synod-runtime --example groups -- [GROUPS [BUSY [IN_FLIGHT [SECONDS]]]]`
+//! `cargo run --release --package synod-runtime --example groups -- [GROUPS [BUSY [IN_FLIGHT
+//! [SECONDS]]]]`
 //!
-//! Three nodes in one process, with a log each, on loopback. Each of the BUSY groups has IN_FLIGHT writers,
-//! which write 256 bytes at a time and wait for the answer.
+//! Three nodes in one process, with a log each, on loopback. Each of the BUSY groups has IN_FLIGHT
+//! writers, which write 256 bytes at a time and wait for the answer.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -20,7 +20,7 @@ use synod_engine::{ClusterId, GroupId, NodeId};
 use synod_raft::{Config, Raft};
 use synod_runtime::{Handle, Node, NodeConfig, Oneshot, Seed, start_groups};
 
-/// Adds up what it is told.
+/// A state machine that keeps a sum.
 #[derive(Clone, Copy, Default)]
 struct Sum(u64);
 
@@ -111,7 +111,7 @@ fn led(node: &SumNode) -> usize {
     node.groups().filter(|(_, handle)| handle.status().log.role == Role::Leader).count()
 }
 
-/// What the nodes have used and done so far.
+/// The nodes' resource use and work so far.
 struct Reading {
     at: Instant,
     cpu: f64,
@@ -155,7 +155,7 @@ impl Reading {
     }
 }
 
-/// Everybody who writes.
+/// All writer tasks.
 struct Writers {
     written: Arc<AtomicU64>,
     stopped: Arc<AtomicBool>,
@@ -183,7 +183,7 @@ impl Writers {
     }
 }
 
-/// Writes to whoever leads, one write after the other.
+/// Writes to the current leader, one write at a time.
 async fn write(
     handles: Vec<Handle<Sum, Oneshot<Sum>>>,
     written: Arc<AtomicU64>,

@@ -1,4 +1,4 @@
-//! A story of nodes that keep lines and gossip: a log, and an engine that is none, over the same connections.
+//! Tests a log and a gossip engine that share a node's connections.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 
@@ -16,7 +16,7 @@ use synod_runtime::{
 
 const NEWS: GroupId = GroupId(3);
 
-/// Says what gossip it hears.
+/// Forwards gossip events to the test.
 struct Ear(Sender<gossip::Event>);
 
 impl User<Gossip> for Ear {
@@ -33,7 +33,7 @@ fn begin(config: &NodeConfig) -> (AnyNode, Receiver<gossip::Event>) {
         lines.part.incarnation = Some(identity.incarnation);
         lines.part.initial_voters.take_if(|_| config.joins);
         let mut news = gossip::Config::new(config.node, (1..=4).map(NodeId));
-        // The first news is still told when the fourth has joined, however long that takes.
+        // The first rumor keeps spreading until the fourth node has joined.
         (news.round_ms, news.stop) = (10, gossip::Stop::Counter(10_000));
         let lines = Seed { group: LINES, engine: lines, empty: Lines::default() };
         let news = AnySeed::engine::<Gossip, _>(NEWS, news, Ear(tell)).named("news", "gossip");

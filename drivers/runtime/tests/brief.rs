@@ -1,4 +1,4 @@
-//! What a state machine calls brief is applied by the core itself, as long as nothing else waits.
+//! Tests that the core applies brief commands itself when no other work is queued.
 
 use std::time::Instant;
 
@@ -64,7 +64,7 @@ async fn brief_work_is_done_by_the_core_and_other_work_is_not() {
         (Outcome::Done("synod-core".to_owned()), Outcome::Done("synod-apply".to_owned()));
     assert_eq!(write(&node, "long").await, apply);
     for _ in 0..50 {
-        // Whatever came before is done, though the thread that did it may not have put it away.
+        // Earlier work is done, but the apply thread may not have released the lane yet.
         let answer = write(&node, "brief").await;
         assert!(answer == core || answer == apply);
     }

@@ -1,4 +1,5 @@
-//! Stories of a snapshot on its way: broken off and resumed, damaged, sent twice, of a fake leader.
+//! Tests of snapshot transfers from a fake leader: interrupted and resumed, damaged, and sent
+//! twice.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -25,7 +26,7 @@ const CHUNK: u8 = 34;
 const DONE: u8 = 35;
 const FAILED: u8 = 36;
 
-/// A leader in name only: it speaks the protocol of bulk bytes.
+/// A fake leader that implements only the blob protocol.
 struct Fake {
     stream: TcpStream,
     buffer: BytesMut,
@@ -42,8 +43,8 @@ impl Fake {
         fake
     }
 
-    /// Connects and offers, until the node has noticed that an earlier connection is gone; returns from
-    /// where it is to be sent.
+    /// Connects and offers until the node has noticed that an earlier connection is gone. Returns
+    /// the resume offset.
     fn offer_anew(address: SocketAddr, message: &Message) -> (Self, u64) {
         let begin = Instant::now();
         loop {
@@ -100,7 +101,7 @@ impl Fake {
         String::from_utf8_lossy(&failed.payload).into_owned()
     }
 
-    /// Offers; returns from where it is to be sent.
+    /// Offers the blob and returns the resume offset.
     fn offer(&mut self, message: &Message) -> u64 {
         let resume = self.answer_to(message);
         assert_eq!(resume.kind, RESUME, "{:?}", resume.payload);
@@ -264,7 +265,7 @@ async fn a_snapshot_outlives_the_stop_of_its_node() {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(3);
     let mut config = config(2, dir.path(), &addresses);
-    // Somebody looks for what is to be removed all the time, and while the node stops.
+    // Sweep blobs constantly, also while the node stops.
     config.limits.disk_watch_ms = 1;
     let node = begin(&config).unwrap();
     let bytes = file(&lines());
@@ -304,7 +305,7 @@ async fn a_disk_that_gets_low_meanwhile_keeps_a_snapshot_and_no_piece_of_one() {
     free.store(u64::MAX, Ordering::Relaxed);
     until("the disk has room", || handle.status().disk == Disk::Ample).await;
     drop(fake);
-    // That of a leader who is none any more is not wanted.
+    // A snapshot from a deposed leader is not wanted.
     let (mut fake, offset) = Fake::offer_anew(addresses[1], &offer_of(6, 60, 4, &bytes));
     assert_eq!(offset, 0);
     for chunk in bytes.chunks(250_000) {
@@ -336,7 +337,7 @@ async fn a_stop_breaks_a_transfer_off_and_nothing_is_written_afterwards() {
     fake.send(CHUNK, &bytes[..1000]);
     let part = dir.path().join("blobs/000000000000b10b.part");
     until("a piece is there", || part.exists()).await;
-    // The fake says no more: its thread waits for `bulk_timeout_ms`.
+    // The fake goes silent, so the receiving thread waits for `bulk_timeout_ms`.
     let begun = Instant::now();
     node.shutdown().await;
     assert!(begun.elapsed() < Duration::from_secs(30), "{:?}", begun.elapsed());

@@ -1,4 +1,4 @@
-//! Stories of disks that fail and stall.
+//! Tests of disks that fail and stall.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -119,7 +119,7 @@ async fn a_leader_whose_disk_stalls_beyond_the_limit_hands_over_and_the_cluster_
     let epoch = cluster.nodes[old].handle().status().log.epoch;
     let _relief = cluster.rigs[old].relief();
     cluster.stall(old, true);
-    // Something that is not durable: without it nobody knows that the disk stalls, nor cares.
+    // A stall is only noticed while a record waits for the disk.
     write(&cluster.all(), "during").await;
     until("another leads", || {
         cluster.nodes.iter().enumerate().any(|(number, node)| number != old && leads(node))
@@ -172,7 +172,8 @@ async fn a_follower_whose_disk_stalls_costs_nothing() {
     .await;
 }
 
-/// The leader of three gets this `fault`, hands over and stops; why.
+/// Injects `fault` at the leader of three, which transfers leadership and stops. Returns the stop
+/// reason.
 async fn hands_over_and_stops(fault: impl Fn(&Rigged)) -> StopReason {
     let cluster = Rigged::cluster(60_000).await;
     let old = &cluster.nodes[cluster.leader];

@@ -1,4 +1,4 @@
-//! Stories of a service whose leader has duties: the work queue, on real clocks.
+//! Tests of leader duties, with the work queue on real clocks.
 
 use std::time::{Duration, Instant};
 
@@ -46,7 +46,7 @@ async fn take(nodes: &[AnyNode], worker: &mut Client, silence: Duration) -> Offe
     }
 }
 
-/// Reports, and hears what the leader says.
+/// Sends a worker's report and returns the leader's answer.
 async fn report(nodes: &[AnyNode], attempt: u64) -> Answer {
     loop {
         for door in doors(nodes) {

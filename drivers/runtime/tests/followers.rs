@@ -1,4 +1,4 @@
-//! Stories of a group that has the members of another: nobody changes them there.
+//! Tests of a group that copies the membership of another.
 
 use std::net::SocketAddr;
 
@@ -63,7 +63,7 @@ fn begin(config: &NodeConfig) -> AnyNode {
     start_mixed(config, Endpoints::default(), seeds).unwrap()
 }
 
-/// Changes the members of the cluster, through whoever leads it.
+/// Changes the cluster's membership through the current leader.
 pub(crate) async fn change(nodes: &[AnyNode], wish: Change) {
     let begin = std::time::Instant::now();
     while begin.elapsed() < PATIENCE {
@@ -113,7 +113,7 @@ async fn whoever_is_taken_in_goes_or_comes_back_does_so_in_the_group_that_follow
     nodes.remove(0).shutdown().await;
     write::<Length>(&nodes, LENGTH, "1", 6).await;
 
-    // The second comes back without its directory: another life, for which the first one's seat is given up.
+    // Node 2 returns without its directory. Its new incarnation replaces the old member.
     let two = NodeId(2);
     std::fs::remove_dir_all(world.dirs[1].path()).unwrap();
     let mut config = world.config(2);

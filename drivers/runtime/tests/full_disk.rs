@@ -1,5 +1,4 @@
-//! A story of a disk that is truly full: a small file system of its own, where the system lets us make
-//! one.
+//! Tests on a really full disk: a small file system, where the system allows mounting one.
 
 use std::fs::File;
 use std::io::Write;
@@ -19,7 +18,7 @@ struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// `None`, and a word on why, where only others may make one.
+    /// Mounts the file system. Prints the reason and returns `None` if that is not permitted.
     fn make(mebibytes: u32) -> Option<Self> {
         let dir = tempfile::tempdir().unwrap();
         let size = format!("size={mebibytes}m");
@@ -89,7 +88,7 @@ async fn write_until_refused(
             Ok(Ok(Outcome::Done(_))) => done.push(number),
             Ok(Ok(Outcome::Refused(Refusal::DiskFull { .. }))) => return (done, waiting),
             Ok(other) => panic!("{other:?}"),
-            // It was taken before the disk was known to be full, and is kept until there is space.
+            // The write was accepted before the disk was known to be full, and waits for space.
             Err(_) => waiting.push((number, writing)),
         }
     }
@@ -103,7 +102,7 @@ async fn numbers(node: &LineNode) -> Vec<usize> {
 
 fn limits(disk: &SmallDisk) -> NodeConfig {
     let mut config = config(1, &disk.node(), &addresses(1));
-    // Nothing is held in reserve: the log itself must notice.
+    // With no reserve, the log itself must notice the full disk.
     config.limits.disk_reserve_bytes = 0;
     config
 }

@@ -1,4 +1,4 @@
-//! Stories of strangers at the door: garbage, oversized frames, wrong cluster, wrong node, silence.
+//! Tests of bad handshakes: garbage, oversized frames, wrong cluster, wrong node, silence.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -101,7 +101,7 @@ async fn a_message_for_a_group_that_is_not_hosted_here_is_dropped_and_harms_no_o
     write(&[&node], "unharmed").await;
 }
 
-/// The hello of node 1 in a life in which it never was admitted.
+/// The hello of node 1 under an incarnation that was never added.
 fn reborn(life: Incarnation) -> Vec<u8> {
     let mut out = Vec::new();
     frame::write(HELLO, 0, &mut out, |out| {

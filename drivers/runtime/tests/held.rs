@@ -1,4 +1,4 @@
-//! What a node says and must hold until its disk has caught up.
+//! Tests of messages that are held until earlier records are durable.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Stories of the link between two nodes: a peer that falls silent, one that only says that it is
-//! there, one that has a name, and one that can dial and cannot be dialled.
+//! Tests of links: a silent peer, one that sends only keepalives, one with a host name, and one
+//! that can dial but cannot be dialled.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
@@ -26,7 +26,7 @@ const BEAT: u8 = 17;
 
 const PATIENCE: Duration = Duration::from_millis(400);
 
-/// Node 2 of two, alone, with little patience; so it hears of nobody, and asks for votes.
+/// Starts node 2 of two alone, with short timeouts, so that it keeps requesting votes.
 fn alone() -> (TempDir, LineNode, SocketAddr) {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(2);
@@ -43,7 +43,7 @@ fn introduce(kind: u8, body: &impl serde::Serialize, out: &mut Vec<u8>) {
     });
 }
 
-/// A link by node 1, which is in name only.
+/// Opens a link as a fake node 1.
 fn link(address: SocketAddr) -> TcpStream {
     let mut stream = TcpStream::connect(address).unwrap();
     let mut out = Vec::new();
@@ -96,13 +96,13 @@ async fn a_peer_that_says_that_it_is_there_is_not() {
     assert!(is_connected(&node));
 }
 
-/// Starts a node that is found, and finds others, so.
+/// Starts a node with these endpoints.
 fn begin_at(config: &NodeConfig, raft: Config, endpoints: Endpoints) -> LineNode {
     let seed = |_: &_| [Seed { group: GroupId(0), engine: raft, empty: Lines::default() }];
     start_at::<Raft, Lines, Oneshot<Lines>, _>(config, endpoints, seed).unwrap()
 }
 
-/// Where nobody listens.
+/// An address without a listener.
 const NOWHERE: &str = "127.0.0.1:1";
 
 #[tokio::test]
@@ -126,7 +126,7 @@ async fn a_peer_is_found_by_its_name_once_that_has_an_address_at_which_it_answer
     });
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert!(!is_connected(&nodes[1]));
-    // One that is dead, one that is this very node, and the right one.
+    // A dead address, this node's own, and the right one.
     let all = [NOWHERE.parse().unwrap(), addresses[0], addresses[1]];
     *found.lock().unwrap() = all.to_vec();
     write(&nodes.each_ref(), "they have met").await;
@@ -137,7 +137,8 @@ async fn a_peer_is_found_by_its_name_once_that_has_an_address_at_which_it_answer
     until("each knows where clients find the other", || told.iter().all(|is_told| is_told())).await;
 }
 
-/// Nodes 1 and 2, which look for node 3 where nobody is; it says itself that it is there.
+/// A cluster whose nodes 1 and 2 have a dead address for node 3, which also advertises that
+/// address.
 struct Firewall {
     dirs: [TempDir; 3],
     addresses: Vec<SocketAddr>,
@@ -182,7 +183,7 @@ async fn who_can_dial_and_cannot_be_dialled_gets_its_snapshot() {
     until("it has caught up", || handle.status().log.applied >= last).await;
 }
 
-/// It is told of one member, which does not lead: the leader cannot call it, and it has not heard of the leader.
+/// The newcomer knows only a follower. The leader cannot dial it, and it does not know the leader.
 #[tokio::test]
 async fn a_newcomer_that_cannot_be_dialled_hears_of_the_leader_from_others() {
     let firewall = Firewall::new();

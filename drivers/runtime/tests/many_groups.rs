@@ -1,4 +1,4 @@
-//! Stories of nodes that host many groups: one transport, one log, one wheel of timers for all.
+//! Tests of nodes whose groups share one transport, one log and one timer wheel.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Condvar, Mutex};
@@ -32,7 +32,7 @@ impl Gate {
         self.0.1.notify_all();
     }
 
-    /// How many state machines are stuck.
+    /// The number of blocked state machines.
     fn waiting(&self) -> usize {
         self.0.0.lock().unwrap().waiting
     }
@@ -47,7 +47,7 @@ impl Gate {
     }
 }
 
-/// A counter that adds up what it is told, and can be stuck.
+/// A state machine that keeps a sum and can be blocked.
 struct Sum {
     group: u32,
     gate: Gate,
@@ -142,8 +142,8 @@ async fn add(nodes: &[SumNode], group: u32, bytes: usize) -> u64 {
     }
 }
 
-/// The same among several nodes, for a group whose sum is `before`: what an election leaves unknown is not
-/// added twice.
+/// Like `add`, for a group whose sum is `before`. A write with an unknown outcome is not added
+/// twice.
 async fn add_once(nodes: &[SumNode], group: u32, before: u64, bytes: usize) -> u64 {
     let begin = std::time::Instant::now();
     loop {
@@ -207,7 +207,7 @@ async fn each_group_has_its_own_log_and_all_survive_a_restart() {
         "described once: {page}"
     );
     for group in &cluster.groups {
-        // Whoever follows learns a moment later what is committed.
+        // A follower learns the commit index a moment later.
         let mut changes = nodes[0].group(GroupId(*group)).unwrap().changes();
         changes.wait_for(|status| status.log.commit >= Index(5)).await.unwrap();
         assert!(metric(&nodes[0], &format!("synod_group_commit_index{{group=\"{group}\"}}")) >= 5);
@@ -411,7 +411,7 @@ async fn a_read_that_a_stop_leaves_unanswered_is_refused_and_a_write_unknown() {
     for both in asked {
         assert_eq!(both.await.unwrap(), (Outcome::Unknown, Outcome::Refused(refused)));
     }
-    // What the state machine was at is done and answered, whatever else stops.
+    // The command being applied is finished and answered despite the stop.
     cluster.gates[0].open();
     assert_eq!(write.await.unwrap(), Outcome::Done(6));
     stopping.join().unwrap();
@@ -441,7 +441,7 @@ async fn neither_an_idle_group_nor_one_without_a_snapshot_due_lets_the_shared_lo
         }
         most = most.max(log_bytes(&cluster));
     }
-    // How far it grows beyond its bound depends on how fast the snapshots are written.
+    // The overshoot depends on how fast the snapshots are written.
     assert!(most < written / 2, "{most} bytes of log for {written} written");
     assert_eq!(nodes[0].group(GroupId(3)).unwrap().status().log.snapshot, Index(0));
     let written = [sum(&nodes, 1).await, sum(&nodes, 2).await];

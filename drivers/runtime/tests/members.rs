@@ -1,4 +1,4 @@
-//! Stories of members that come and go while the cluster serves: no configuration names them.
+//! Tests of members that join and leave a running cluster without being in any configuration.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,7 +16,8 @@ struct World {
     dirs: Vec<TempDir>,
     addresses: Vec<SocketAddr>,
     founders: [u64; 2],
-    /// All but node 1 are [`patient`]: whoever else leads stays until it hands over.
+    /// All nodes but node 1 are [`patient`], so any other leader stays until it transfers
+    /// leadership.
     is_steady: bool,
 }
 
@@ -36,7 +37,7 @@ impl World {
         (world, [one, two])
     }
 
-    /// Nobody is told of others than the founders, and newcomers of nobody.
+    /// The founding members know only each other, and newcomers know no peers.
     fn config(&self, node: u64) -> NodeConfig {
         let mut config = config(node, self.dirs[node as usize - 1].path(), &self.addresses);
         let known = |node: &u64| (NodeId(*node), self.addresses[*node as usize - 1]);
@@ -72,7 +73,7 @@ impl World {
     }
 }
 
-/// Changes the members, through whoever leads, until it is done.
+/// Changes the membership through the current leader, retrying until it succeeds.
 pub(crate) async fn change(nodes: &[&LineNode], wish: Change) {
     let begin = std::time::Instant::now();
     while begin.elapsed() < PATIENCE {
@@ -110,7 +111,8 @@ async fn a_newcomer_is_dialled_by_the_members_and_becomes_one_of_them() {
     let world = World::new(4, [2, 3]);
     let [two, three] = [world.begin(2), world.begin(3)];
     write(&[&two, &three], "before").await;
-    // One with a higher id than the founders, and one with a lower: it knows nobody it could call.
+    // One newcomer has a higher id than the founders. The other has a lower one, but no address to
+    // dial.
     let [four, one] = [world.begin(4), world.begin(1)];
     add(&world, &[&two, &three], &four).await;
     add(&world, &[&two, &three], &one).await;
@@ -119,7 +121,7 @@ async fn a_newcomer_is_dialled_by_the_members_and_becomes_one_of_them() {
         all.iter().all(|node| peers(node).len() == 3 && peers(node).iter().all(|(_, open)| *open))
     })
     .await;
-    // It counts: of four, three decide.
+    // Three of the four voters form a majority.
     two.shutdown().await;
     let rest = [&one, &three, &four];
     write(&rest, "after").await;
@@ -150,7 +152,7 @@ async fn who_is_removed_is_told_and_let_go() {
 #[tokio::test]
 async fn a_stranger_whom_nobody_added_stays_one() {
     let world = World::new(3, [1, 2]);
-    // Who knows no leader hears strangers.
+    // A node without a known leader accepts unknown peers.
     let founders = steady(&[world.config(1), world.config(2)]).await;
     let (one, two) = (&founders[0], &founders[1]);
     write(&[one, two], "first").await;
@@ -166,7 +168,8 @@ async fn a_stranger_whom_nobody_added_stays_one() {
     write(&[one, two, &three], "now it is let in").await;
 }
 
-/// Found by churn of real processes: who was away knew one follower, and took the leader for a stranger.
+/// Found by churn of real processes: a returning node knew one follower, and refused the leader as
+/// unknown.
 #[tokio::test]
 async fn who_was_away_follows_a_leader_of_whom_it_never_heard() {
     let (world, [one, two]) = World::led_by_two(4).await;
@@ -196,14 +199,14 @@ async fn who_was_away_follows_a_leader_of_whom_it_never_heard() {
     assert_eq!(four.handle().status().log.role, Role::Leader);
 }
 
-/// Found by torture of real processes: the newcomer met the leader's new life first, took it for the older one
-/// when its way through the log came to the old, and let it in no more.
+/// Found by torture of real processes: the newcomer first saw the leader's new incarnation. When
+/// its catch-up reached a membership with the old one, it refused the leader.
 #[tokio::test]
 async fn a_newcomer_follows_its_leader_through_a_past_that_names_another_life_of_it() {
     let (world, [one, two]) = World::led_by_two(4).await;
     let three = world.begin(3);
     add(&world, &[&one, &two], &three).await;
-    // So many that they do not travel with what comes after them.
+    // Write enough that these entries are sent separately from later ones.
     for _ in 0..20 {
         write(&[&one, &two, &three], &"long ".repeat(50_000)).await;
     }

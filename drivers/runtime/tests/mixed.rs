@@ -1,5 +1,5 @@
-//! Stories of nodes whose groups are of different kinds: one runs Raft and keeps lines, another runs Multi-Paxos
-//! and adds up lengths.
+//! Tests of nodes with different kinds of groups: one keeps lines on Raft, another sums lengths on
+//! Multi-Paxos.
 
 use std::fmt::Debug;
 use std::net::SocketAddr;
@@ -97,7 +97,7 @@ fn length(config: &NodeConfig) -> AnySeed {
     AnySeed::new::<MultiPaxos, _, Oneshot<_>>(seed).named("length", "paxos")
 }
 
-/// Keeps no state that weighs anything, whatever it is told.
+/// A group whose state stays small whatever is written.
 fn bulk(config: &NodeConfig) -> AnySeed {
     let mut raft = raft(config);
     (raft.bounds.snapshot_every_bytes, raft.bounds.keep_log_bytes) = (4 << 20, 0);
@@ -228,7 +228,7 @@ async fn a_directory_says_what_a_group_is() {
     }
 }
 
-/// The nodes are started anew one by one, and two are up at any time.
+/// The nodes restart one by one, so two are up at any time.
 #[tokio::test]
 async fn a_service_is_added_while_another_serves() {
     let cluster = Cluster::new(3);

@@ -1,4 +1,4 @@
-//! Stories of a cluster of one: identity, restart, a kill in the middle, bounds, a full disk.
+//! Tests of a single-node cluster: identity, restart, a kill, limits, a full disk.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -332,7 +332,7 @@ async fn bounds_that_contradict_each_other_are_refused_before_anything_is_made()
     assert!(!home.exists());
 }
 
-/// What the node counts, as a scraper reads it.
+/// The node's metrics as text.
 fn metrics(node: &LineNode) -> String {
     let mut text = String::new();
     prometheus_client::encoding::text::encode(&mut text, &node.metrics)

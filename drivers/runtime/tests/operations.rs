@@ -1,4 +1,4 @@
-//! Stories of an operator: who belongs to a group is changed while the group serves.
+//! Tests of membership operations on a running group.
 
 use crate::story::{LineNode, addresses, config, lines, steady, until, write};
 use synod_consensus::{BadChange, Change, Outcome, Refusal, Role};

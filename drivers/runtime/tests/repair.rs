@@ -1,5 +1,5 @@
-//! Stories of a node that lost its data: nobody counts it until the members name its new life, and
-//! nobody listens to its old one from then on.
+//! Tests of a node that lost its data. It counts in no quorum until the membership names its new
+//! incarnation, and the old one is then refused.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use synod_runtime::{Lock, NodeConfig, Operation, repair};
 
 const LOST: NodeId = NodeId(3);
 
-/// Gives up what the node has, and starts it as the newcomer that it is.
+/// Gives up the node's data and starts it as a newcomer.
 fn reborn(config: &NodeConfig) -> (Incarnation, LineNode) {
     let lock = Lock::take_existing(&config.dir).unwrap();
     let renewed = repair::give_up(&lock, None).unwrap();
@@ -29,7 +29,7 @@ fn newcomer(config: &NodeConfig) -> LineNode {
     begin_with(config, raft).unwrap()
 }
 
-/// Operates on whoever leads, until it is done.
+/// Makes a change through the current leader, retrying until it succeeds.
 async fn operate(nodes: &[&LineNode], wish: Change) {
     let (begin, mut is_unknown) = (Instant::now(), false);
     while begin.elapsed() < PATIENCE {
@@ -81,7 +81,7 @@ async fn a_repaired_node_counts_once_it_is_admitted_and_its_old_life_never_again
     copy(dirs[2].path(), old.path());
     let (incarnation, three) = reborn(&configs[2]);
 
-    // One of the old ones, and the newcomer: no majority.
+    // An old node and the newcomer are not a majority.
     write(&[&one, &two], "by the two that remember").await;
     two.shutdown().await;
     let patience = Duration::from_millis(1500);
@@ -108,12 +108,12 @@ async fn a_repaired_node_counts_once_it_is_admitted_and_its_old_life_never_again
     assert_eq!(all.last().unwrap(), "with the newcomer");
     assert_eq!(all[0], "first");
 
-    // It starts again as what it is now.
+    // The node restarts under its new incarnation.
     three.shutdown().await;
     let three = newcomer(&configs[2]);
     write(&[&one, &three], "after a restart").await;
 
-    // Its old files come back from somewhere: nobody listens to them, not even who restarts.
+    // A node started from the old files is refused, even by a peer that restarts.
     three.shutdown().await;
     let mut ghost = configs[2].clone();
     ghost.dir = old.path().to_owned();
@@ -128,8 +128,8 @@ async fn a_repaired_node_counts_once_it_is_admitted_and_its_old_life_never_again
     write(&[&one, &two], "the end").await;
 }
 
-/// Found by churn in simulation, seed 286: who was away knows only followers, and took the leader for one
-/// whose directory was lost.
+/// Found by churn in simulation, seed 286: a returning node knew only followers, and refused the
+/// leader as one whose directory was lost.
 #[tokio::test]
 async fn who_was_away_follows_a_leader_in_a_life_that_it_never_heard_of() {
     let dirs: Vec<_> = (0..4).map(|_| tempfile::tempdir().unwrap()).collect();

@@ -1,4 +1,4 @@
-//! Stories of engines that run by themselves: Basic Paxos and gossip on sockets and disks.
+//! Tests of solo engines on real sockets and disks: Basic Paxos and gossip.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, UdpSocket};
@@ -20,7 +20,7 @@ use synod_runtime::{StartError, StopReason};
 const CLUSTER: ClusterId = ClusterId(7);
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Passes on what it is told.
+/// Forwards events to the test.
 struct Teller(Sender<Told>);
 
 #[derive(PartialEq, Debug)]
@@ -96,7 +96,7 @@ fn addresses(count: usize) -> Vec<SocketAddr> {
     free.take(count).collect()
 }
 
-/// A peer, node 2 of 3, whose words are put into its mouth.
+/// A fake node 2 of 3 whose messages the test writes.
 struct Puppet {
     socket: UdpSocket,
     to: SocketAddr,
@@ -243,7 +243,7 @@ async fn a_promise_outlives_kill_9_and_a_graceful_stop() {
     assert_eq!(puppet.hears(), refused(7));
 }
 
-/// As of a peer whose name meant nothing when the node started.
+/// Models a peer whose name did not resolve when the node started.
 #[test]
 fn a_peer_of_whom_nobody_knows_where_it_is_is_answered_where_it_speaks() {
     let dir = tempfile::tempdir().unwrap();
@@ -340,12 +340,12 @@ fn who_lost_its_directory_is_heard_by_nobody_and_hears_nobody() {
     puppet.life = Incarnation(23);
     puppet.says(&prepare(2));
     counted(&node, "the stranger is noticed", |counts| counts.strange == 1);
-    // It is remembered who it was, durably.
+    // The peer's first incarnation is remembered across a restart.
     drop(node);
     let node = Member::begin(&config).unwrap();
     puppet.says(&prepare(2));
     counted(&node, "the stranger is known", |counts| counts.strange == 1);
-    // And if the node's own is emptied, it does not hear who knew it.
+    // A node whose own directory was emptied ignores peers that knew it.
     drop(node);
     std::fs::remove_dir_all(dir.path()).unwrap();
     let node = Member::begin(&config).unwrap();
@@ -355,7 +355,7 @@ fn who_lost_its_directory_is_heard_by_nobody_and_hears_nobody() {
     assert!(puppet.hears_nothing());
 }
 
-/// Says what gossip it hears.
+/// Forwards gossip events to the test.
 struct Ear(Sender<gossip::Event>);
 
 impl User<Gossip> for Ear {

@@ -1,5 +1,5 @@
-//! Stories of a cluster of three in one process: election, failover, a snapshot for a node that was
-//! away, a directory that was emptied.
+//! Tests of three nodes in one process: election, failover, a snapshot for a returning node, an
+//! emptied directory.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -162,7 +162,7 @@ async fn a_peer_whose_directory_was_emptied_is_not_taken_for_itself() {
     };
     until("all are connected", || nodes.iter().all(|node| connected(node, 3))).await;
     third.shutdown().await;
-    // Who knows no leader hears strangers.
+    // A node without a known leader accepts unknown peers.
     write(&[&nodes[0], &nodes[1]], "one of them leads").await;
     three.dirs[2] = tempfile::tempdir().unwrap();
     let third = three.begin(3);

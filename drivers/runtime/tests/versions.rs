@@ -1,7 +1,7 @@
-//! Stories of two versions in one cluster.
+//! Tests of two protocol versions in one cluster.
 //!
-//! The bytes here were written by the program that released a version. They never change: a test that
-//! fails tells of a version that is no longer spoken as it was.
+//! These bytes were written by the release that introduced each version. Never change them: a
+//! failure means that compatibility is broken.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -15,11 +15,11 @@ use synod_codec::frame::{self, Frame};
 use synod_engine::Incarnation;
 use synod_runtime::{NodeConfig, PeerVersion, StartError};
 
-/// Node 1 of cluster 5eed, in life 7, calls node 2 and speaks version 2.
+/// The hello of node 1 (cluster 5eed, incarnation 7) to node 2, in version 2.
 const HELLO_2: &str = "1f000000f45d18633b6a9d7c01010000000073796e6f642f70320200edbd0101020700";
-/// Node 2, in life 9, takes the call.
+/// The welcome of node 2, incarnation 9.
 const WELCOME_2: &str = "190000006d90cf43f66516fd01020000000073796e6f642f7032020009";
-/// It is content with the welcome.
+/// The dialler's `READY`.
 const READY_2: &str = "180000006e82321b4138774701040000000073796e6f642f70320200";
 /// Version 2 is the newest that the other side speaks.
 const REFUSED_2: &str = "1a000000633a35df652afbf101030000000073796e6f642f703202000202";
@@ -49,7 +49,7 @@ fn next(stream: &mut TcpStream) -> Frame {
     frame::read(&mut BytesMut::from(&next_bytes(stream)[..]), 1 << 20).unwrap().unwrap()
 }
 
-/// What a node answers in `version` that takes the call, and lives for the `life`th time.
+/// The welcome of a node with incarnation `life`, in `version`.
 fn welcome(version: u16, life: Incarnation) -> Vec<u8> {
     let mut welcome = Vec::new();
     frame::write(WELCOME, 0, &mut welcome, |out| {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use synod_runtime::{FreeSpace, LogDisk};
 use synod_wal::disk::{Directory, Disk, DiskFile};
 
-/// What a disk is made to do.
+/// The switches for a disk's injected faults.
 #[derive(Clone, Default)]
 pub(crate) struct Rig {
     pub(crate) stalls: Arc<AtomicBool>,
@@ -20,12 +20,12 @@ pub(crate) struct Rig {
 }
 
 impl Rig {
-    /// Keep this as long as the story goes on, and drop it before the node.
+    /// Keep the result for the whole test, and drop it before the node.
     pub(crate) fn relief(&self) -> Relief {
         Relief(self.stalls.clone())
     }
 
-    /// What the file system says of its free space.
+    /// The disk's fake free space.
     pub(crate) fn free_space(&self) -> FreeSpace {
         let is_read_only = self.is_read_only.clone();
         FreeSpace::of(move |_| match is_read_only.load(Ordering::Relaxed) {
@@ -34,7 +34,7 @@ impl Rig {
         })
     }
 
-    /// The disk that is made to.
+    /// The log disk that obeys these switches.
     pub(crate) fn disk(&self) -> LogDisk {
         let rig = self.clone();
         LogDisk::of(move |path| {
@@ -44,7 +44,7 @@ impl Rig {
     }
 }
 
-/// Ends a stall when the story ends, however it does: a node cannot go while its disk is busy.
+/// Ends a stall when dropped, since a node cannot stop while its disk is blocked.
 pub(crate) struct Relief(Arc<AtomicBool>);
 
 impl Drop for Relief {
@@ -117,7 +117,7 @@ impl DiskFile for RiggedFile {
         if self.rig.fails.load(Ordering::Relaxed) {
             return Err(io::Error::other("the disk is broken"));
         }
-        // A real sync may stall unasked, and no story outlives the cache of the system.
+        // Skip the real sync: it could stall, and no test outlives the page cache.
         Ok(())
     }
 }

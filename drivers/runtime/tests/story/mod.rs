@@ -1,4 +1,4 @@
-//! What the stories are told with: a state machine that keeps lines, and nodes that run Raft.
+//! Shared test helpers: a state machine that keeps lines, and nodes that run Raft.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
@@ -12,7 +12,7 @@ use synod_engine::{ClusterId, NodeId};
 use synod_raft::{Config, Raft};
 use synod_runtime::{Node, NodeConfig, Oneshot, Operation, Outcome, StartError, start};
 
-/// How long it may take until what must happen has happened, on a machine that is slow and busy.
+/// Timeout for expected events, long enough for a slow and busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A state machine with an odd number of these lines panics when its snapshot is written.
@@ -34,7 +34,7 @@ impl StateMachine for Lines {
         self.0.len()
     }
 
-    /// Some are, so that every story has both.
+    /// Some commands are brief, so that every test covers both paths.
     fn is_brief(&self, command: &[u8]) -> bool {
         command.last().is_some_and(|last| last % 2 == 0)
     }
@@ -97,7 +97,8 @@ pub(crate) fn raft(config: &NodeConfig) -> Config {
     if config.peers.len() == 1 { patient(raft) } else { raft }
 }
 
-/// The same with timeouts that outlast a pause of the machine: it begins no election unasked.
+/// Sets election timeouts that outlast a pause of the machine, so that no election starts by
+/// itself.
 pub(crate) fn patient(mut raft: Config) -> Config {
     raft.timing.election_timeout_min_ms = 3_000;
     raft.timing.election_timeout_max_ms = 6_000;

@@ -1,4 +1,4 @@
-//! Somebody who speaks to a node byte by byte.
+//! A fake peer that sends raw bytes to a node.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -28,7 +28,7 @@ pub(crate) fn lonely() -> (TempDir, LineNode, SocketAddr) {
     (dir, node, addresses[1])
 }
 
-/// The same, in this directory.
+/// Like `lonely`, in this directory.
 pub(crate) fn lonely_in(dir: &TempDir, addresses: &[SocketAddr]) -> LineNode {
     let config = config(2, dir.path(), addresses);
     let mut raft = story::patient(story::raft(&config));
@@ -36,7 +36,8 @@ pub(crate) fn lonely_in(dir: &TempDir, addresses: &[SocketAddr]) -> LineNode {
     story::begin_with(&config, raft).unwrap()
 }
 
-/// Node 1 becomes a member, in the life that says hello here. It is a learner: nobody waits for it.
+/// Adds node 1 under the incarnation of this module's hello. It is a learner, so no quorum needs
+/// it.
 pub(crate) async fn admit(node: &LineNode) {
     write(&[node], "it leads").await;
     let contact = Contact {
@@ -48,7 +49,7 @@ pub(crate) async fn admit(node: &LineNode) {
     assert_eq!(node.handle().operate(Operation::Change(change)).await, Outcome::Done(()));
 }
 
-/// What follows a welcome: this peer is content.
+/// The `READY` frame that answers a welcome.
 pub(crate) fn ready(version: u16) -> Vec<u8> {
     let mut out = Vec::new();
     frame::write(READY, 0, &mut out, |out| {
@@ -62,7 +63,7 @@ pub(crate) fn hello(version: u16, cluster: ClusterId, from: u64, to: u64) -> Vec
     hello_of(Incarnation(7), version, cluster, from, to)
 }
 
-/// The call of a node in this life.
+/// The hello of a node with this incarnation.
 pub(crate) fn hello_of(
     life: Incarnation,
     version: u16,
