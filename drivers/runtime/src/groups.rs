@@ -16,17 +16,17 @@ use crate::service::{Empty, Service};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Place(pub(crate) usize);
 
-/// One of the groups that a node is to host.
+/// The definition of a group that a node is to host.
 pub struct Seed<L: Engine, S> {
     /// The group's id, equal on all nodes that host it.
     pub group: GroupId,
     /// The engine's configuration.
     pub engine: L::Config,
-    /// Its state machine before the first command.
+    /// The state machine before the first command.
     pub empty: S,
 }
 
-/// One of the groups that a node is to host, whatever its log and its state machine.
+/// The definition of a group, with the types of its log and state machine erased.
 pub struct AnySeed {
     pub(crate) group: GroupId,
     pub(crate) log: Box<dyn Replay>,

@@ -122,7 +122,7 @@ impl Counts for Length {
     }
 }
 
-/// Has `S`, in `group`, take a command once, whoever leads it. That must bring it to `count`.
+/// Applies a command exactly once through the leader of `group`, and expects the result `count`.
 pub(crate) async fn write<S: Counts>(
     nodes: &[AnyNode],
     group: GroupId,

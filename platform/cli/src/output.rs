@@ -13,7 +13,7 @@ use synod_logging::{Aside, Format};
 
 use crate::exit::{Exit, Failure, Result};
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 #[expect(
     missing_docs,

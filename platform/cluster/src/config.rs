@@ -36,7 +36,7 @@ const MAX_BYTES: u64 = 16 << 20;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
-    /// Its id, in hexadecimal digits.
+    /// The cluster's id, in hexadecimal digits.
     #[serde(with = "hexadecimal")]
     pub cluster: u64,
     /// The replicated log that its nodes run.
@@ -49,11 +49,11 @@ pub struct Cluster {
     pub nodes: Vec<Member>,
 }
 
-/// One node of a cluster, and where it can be reached.
+/// A node of a cluster and its addresses.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
-    /// Its id, above 0.
+    /// The node's id, above 0.
     pub id: u64,
     /// `host:port` where clients reach it.
     pub client: String,
@@ -171,7 +171,7 @@ impl Node {
         format!("{head}{}", toml::to_string(self).expect("a node is a table"))
     }
 
-    /// Its id.
+    /// The node's id.
     #[must_use]
     pub fn id(&self) -> NodeId {
         NodeId(self.id)

@@ -67,7 +67,7 @@ impl Hold {
 /// The `synod up` that runs a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Holder {
-    /// Its process.
+    /// The process id.
     pub pid: Pid,
     /// Whether it starts nodes again that were killed.
     pub restarts: bool,

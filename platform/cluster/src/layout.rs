@@ -16,7 +16,7 @@ use crate::ports;
 pub const CLUSTER_FILE: &str = "cluster.toml";
 /// The name of the cluster file until all other files are written.
 const BEGUN_FILE: &str = "cluster.toml.new";
-/// Nodes of a new cluster unless told otherwise.
+/// The default number of nodes.
 const NODES: u64 = 3;
 /// The default client port of the first node.
 const PORT: u16 = 7101;

@@ -25,7 +25,7 @@ pub struct Config {
     pub peers: BTreeMap<NodeId, SocketAddr>,
     /// Queue and size limits.
     pub limits: Limits,
-    /// Where the log is written.
+    /// The disk that the log is written to.
     pub log_disk: LogDisk,
 }
 

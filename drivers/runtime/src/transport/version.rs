@@ -31,7 +31,7 @@ impl PeerVersion {
     /// The newest that this program speaks.
     pub const NEWEST: Self = Self(6);
 
-    /// All that this program speaks.
+    /// The range of supported versions.
     pub const SPOKEN: RangeInclusive<Self> = Self::OLDEST..=Self::NEWEST;
 
     /// Whether many messages share a frame.

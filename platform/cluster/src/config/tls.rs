@@ -19,7 +19,7 @@ pub struct TlsKnobs {
     pub ca: PathBuf,
     /// This side's certificate. Optional for a client.
     pub cert: Option<PathBuf>,
-    /// Its key; else the file beside it that ends in `.key`.
+    /// The certificate's key. Defaults to the `.key` file beside it.
     pub key: Option<PathBuf>,
     /// Revocation lists.
     pub revoked: Option<PathBuf>,
