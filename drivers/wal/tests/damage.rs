@@ -71,7 +71,7 @@ fn assert_damaged(disk: &FaultyDisk, name: &str, at: u64) {
 #[test]
 fn a_bit_flipped_below_the_last_mark_is_damage_wherever_it_is() {
     for batch_at in [4096, 4608] {
-        for byte in 0..64 + 17 + 3 {
+        for byte in 0..64 + 25 + 3 {
             let disk = log_of_three();
             disk.flip(FIRST, (batch_at + byte) * 8 + byte % 8);
             assert_damaged(&disk, FIRST, batch_at);
@@ -81,7 +81,7 @@ fn a_bit_flipped_below_the_last_mark_is_damage_wherever_it_is() {
 
 #[test]
 fn a_last_batch_that_rots_cannot_be_told_from_a_torn_one_and_is_cut() {
-    for byte in 0..64 + 17 + 5 {
+    for byte in 0..64 + 25 + 5 {
         let disk = log_of_three();
         disk.flip(FIRST, (5120 + byte) * 8);
         let (log, recovered) = open(&disk).unwrap();
@@ -168,9 +168,9 @@ fn a_segment_header_that_rots_is_damage_and_another_version_is_refused_as_such()
 fn a_record_that_holds_the_bytes_of_its_own_log_is_only_a_record() {
     let disk = log_of_three();
     let (mut log, _) = open(&disk).unwrap();
-    // The payload of the next batch starts 81 bytes into it: copies of the headers so far fall on
+    // The payload of the next batch starts 89 bytes into it: copies of the headers so far fall on
     // sectors.
-    let mut payload = vec![0; 512 - 81];
+    let mut payload = vec![0; 512 - 89];
     payload.extend(&disk.content()[FIRST][4096..5632]);
     write(&mut log, &[&payload]);
     let disk = disk.crash(Crash::PowerLosingAll);
