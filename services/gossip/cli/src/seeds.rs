@@ -56,8 +56,10 @@ pub(crate) async fn add_when_resolved(mesh: Mesh, seed: String, bind: IpAddr) {
 
 /// The addresses of a seed in the family of `bind`: at least one.
 async fn lookup(seed: &str, bind: IpAddr) -> std::result::Result<Vec<SocketAddr>, String> {
-    let found = lookup_host(seed).await.map_err(|error| format!("does not resolve ({error})"))?;
-    let addresses: Vec<_> = found.filter(|address| address.is_ipv4() == bind.is_ipv4()).collect();
+    let found = lookup_host(&*synod_tls::address::resolvable(seed)).await.map(Vec::from_iter);
+    let found = found.map_err(|error| format!("does not resolve ({error})"))?;
+    let addresses: Vec<_> =
+        found.into_iter().filter(|address| address.is_ipv4() == bind.is_ipv4()).collect();
     if addresses.is_empty() {
         return Err(format!("has no address in the family of --bind {bind}"));
     }
