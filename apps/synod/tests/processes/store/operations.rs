@@ -67,7 +67,7 @@ async fn deleting_keys_and_dropping_a_keyspace_give_disk_space_back() {
     let store = Client::new(&cluster.https).within(Duration::from_secs(60));
     let dir = cluster.path("node1/store");
     let shrinks = async || {
-        until("the space is free", async || (disk_bytes(&dir) < 5 << 20).then_some(())).await
+        until("the space is free", async || (disk_bytes(&dir) < 5 << 20).then_some(())).await;
     };
     let single = fill_single(&store, 300_000).await;
     assert!(disk_bytes(&dir) > 8 << 20);
