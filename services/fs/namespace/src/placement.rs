@@ -17,7 +17,7 @@ use crate::{Error, Namespace, Server};
 type Servers = BTreeMap<NodeId, Server>;
 
 /// The chain for a write. It prefers the holders, since others must fetch the chunk first.
-/// Draining servers are used only if the write would fail without them.
+/// Draining servers are used only if the write would fail without them, and never alone.
 pub(crate) fn for_write<R: Rules>(
     state: &Namespace<R>,
     chunk: &Stored,
@@ -38,8 +38,13 @@ pub(crate) fn for_write<R: Rules>(
     if ranked.len() < least {
         return Err(Error::Full);
     }
+    let stays = |id: &NodeId| !state.draining.contains(id);
+    if state.staying().next().is_some() && !ranked.iter().any(|(id, _)| stays(id)) {
+        let is_full = state.staying().any(|id| state.is_up(id));
+        return Err(if is_full { Error::Full } else { Error::TooFewServers });
+    }
     for unwanted in avoid.iter().chain(&state.draining) {
-        if ranked.len() > least {
+        if ranked.len() > least && ranked.iter().any(|(id, _)| id != unwanted && stays(id)) {
             ranked.retain(|(id, _)| id != unwanted);
         }
     }

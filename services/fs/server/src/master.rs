@@ -78,7 +78,8 @@ impl Master {
     /// A removed node stays a chunk server until its chunks have moved.
     async fn is_server(&self, id: NodeId) -> bool {
         let is_leaving = move |state: &Namespace| state.is_upgraded() && state.has_server(id);
-        self.group.status().log.members.contains(id)
+        let members = self.group.status().log.members;
+        members.contains(id) && !members.is_arbiter(id)
             || self.group.look(is_leaving).await == Some(true)
     }
 
@@ -87,7 +88,10 @@ impl Master {
         if log.role != Role::Leader {
             return;
         }
-        let members = || log.members.iter().map(|member| member.node);
+        // An arbiter stores no chunks, even if its directory was once a voter's.
+        let members = || {
+            log.members.iter().map(|member| member.node).filter(|id| !log.members.is_arbiter(*id))
+        };
         let roster = Roster {
             is_upgraded: cluster.require(FeatureLevel::LIFECYCLE).is_ok(),
             members: members().collect(),

@@ -8,7 +8,7 @@ use synod_chunks::{Chunk, Commit, Handle, Lease, RequestId, Stamp};
 use synod_consensus::{Batch, Epoch, Index, Outcome, Payload};
 use synod_engine::{Instant, NodeId};
 use synod_namespace::{
-    Access, Answer, Change, Command, Done, Drain, Entry, Heartbeat, Layout, LeaseRequest,
+    Access, Answer, Change, Command, Done, Drain, Entry, Error, Heartbeat, Layout, LeaseRequest,
     Namespace, Query, Reports, Response, Roster, Server, Steward, Survey, Target,
 };
 use synod_replica::Replica;
@@ -144,11 +144,16 @@ impl Leader {
     }
 
     pub(crate) fn write(&mut self, at: &str, index: u32) {
+        self.try_write(at, index).unwrap();
+    }
+
+    pub(crate) fn try_write(&mut self, at: &str, index: u32) -> Result<(), Error> {
         let (id, file) = (self.request_id(), self.state().find(&path(at)).unwrap());
         let request =
             LeaseRequest { id, file, target: Target::Index(index), failed: None, avoid: vec![] };
-        let Done::Leased(_, lease) = self.apply(Command::Lease(request)).unwrap() else { panic!() };
+        let Done::Leased(_, lease) = self.apply(Command::Lease(request))? else { panic!() };
         self.round(&lease, vec![(id, 0)]).unwrap();
+        Ok(())
     }
 
     pub(crate) fn chunks(&mut self, at: &str) -> Vec<Chunk> {

@@ -2,7 +2,7 @@
 
 use synod_consensus::StateMachine;
 use synod_engine::NodeId;
-use synod_namespace::{Answer, Change, Command, Namespace, Query};
+use synod_namespace::{Answer, Change, Command, Error, Namespace, Query};
 
 use crate::leader::{CHUNK_BYTES, Leader, nodes};
 use crate::master::path;
@@ -32,6 +32,19 @@ fn a_drain_moves_every_chunk_and_the_server_gets_no_new_ones() {
     leader.roster.draining.clear();
     leader.run(70);
     assert!(leader.holders("/new").iter().any(|holders| holders.contains(&NodeId(1))));
+}
+
+#[test]
+fn a_drained_server_never_gets_the_only_copy_of_a_write() {
+    let mut leader = Leader::new(2, true);
+    leader.put("/f", 1, 0);
+    (leader.roster.draining, leader.full) = (nodes([2]), nodes([1]));
+    leader.run(2);
+    assert_eq!(leader.try_write("/f", 0), Err(Error::Full));
+    leader.full.clear();
+    leader.run(2);
+    leader.write("/f", 0);
+    assert_eq!(leader.holders("/f"), [nodes([1])]);
 }
 
 #[test]
