@@ -75,6 +75,18 @@ impl Outlook {
             && self.services.values().all(|answer| answer.as_ref().is_some_and(is_empty))
     }
 
+    /// Whether all that can be moved has moved, and data would still be lost: it is unreadable.
+    pub(super) fn is_stuck(&self) -> bool {
+        self.unanswered().is_empty()
+            && self.pending().all(|(_, pending)| pending == 0)
+            && self.losses().is_some()
+    }
+
+    /// Whether any node has answered. Nodes without a feature level do not.
+    pub(super) fn has_answers(&self) -> bool {
+        self.answers().next().is_some()
+    }
+
     /// Units of work left, by service.
     pub(super) fn pending(&self) -> impl Iterator<Item = (&str, u64)> {
         self.answers().map(|(name, answer)| (name, answer.pending))
@@ -120,5 +132,14 @@ mod tests {
         assert!(!outlook.is_drained());
         assert_eq!(outlook.progress(), "fs: 2 chunks to copy");
         assert_eq!(outlook.losses().unwrap(), "\n  fs: 1 file: /a");
+        assert!(!outlook.is_stuck());
+    }
+
+    #[test]
+    fn a_drain_is_stuck_when_only_unreadable_data_is_left() {
+        let lost = Departure::new(0, "", vec![Problem::error("lost", "1 file", "")]);
+        let outlook =
+            Outlook { is_running: true, services: [("fs".to_owned(), Some(lost))].into() };
+        assert!(outlook.is_stuck() && !outlook.is_drained());
     }
 }

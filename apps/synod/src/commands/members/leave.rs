@@ -29,13 +29,14 @@ impl Session {
     /// `members drain`.
     pub(super) async fn drain(&mut self, node: NodeId) -> Result<()> {
         self.operator().change_cluster(ClusterCommand::Drain(node)).await?;
-        let needs_node = |outlook: &Outlook| !outlook.is_running && outlook.losses().is_some();
-        let outlook = self.await_drain(node, needs_node).await?;
+        let is_blocked = |outlook: &Outlook| !outlook.is_running && outlook.losses().is_some();
+        let outlook = self.await_drain(node, is_blocked).await?;
         let Some(losses) = outlook.losses() else { return Ok(()) };
-        let what = format!(
-            "node {} is down, and holds the last copies of:{losses}\nStart it: the drain then goes on by itself",
-            node.0
-        );
+        let (state, advice) = match outlook.is_running {
+            true => ("cannot read", "See `synod doctor`; restore or delete them"),
+            false => ("is down, and holds", "Start it: the drain then goes on by itself"),
+        };
+        let what = format!("node {} {state} the last copies of:{losses}\n{advice}", node.0);
         Err(Failure::new(Exit::NotDone, what))
     }
 
@@ -91,7 +92,7 @@ impl Session {
                 return Ok(());
             }
         }
-        self.check_losses(node, accept_loss, can_drain).await
+        self.check_losses(node, accept_loss, can_drain || outlook.has_answers()).await
     }
 
     /// Clears the draining mark that an earlier member left on the id of the node at `address`.
@@ -106,7 +107,7 @@ impl Session {
         Ok(())
     }
 
-    /// Shows progress until `node` is drained or `gives_up` holds.
+    /// Shows progress until `node` is drained, the drain is stuck, or `gives_up` holds.
     async fn await_drain(
         &mut self,
         node: NodeId,
@@ -120,7 +121,8 @@ impl Session {
             let nodes = operator.nodes(ANSWER_TIMEOUT).await;
             let outlook = Outlook::ask(&operator, &nodes, node).await?;
             let is_late = Instant::now() + POLL_INTERVAL >= self.target.deadline;
-            if outlook.is_drained() || !is_late && nodes.leader().is_some() && gives_up(&outlook) {
+            let is_over = outlook.is_stuck() || gives_up(&outlook);
+            if outlook.is_drained() || !is_late && nodes.leader().is_some() && is_over {
                 return Ok(outlook);
             }
             if is_late {
@@ -150,7 +152,7 @@ impl Session {
     }
 
     /// Fails if removing `node` as it is would lose data, unless the operator accepts that.
-    /// Services may lack an answer only if `must_answer` is false, as with leaders of an older version.
+    /// Services may lack an answer only if `must_answer` is false: no node is upgraded yet.
     async fn check_losses(
         &mut self,
         node: NodeId,
@@ -191,7 +193,7 @@ impl Session {
             services if services.is_empty() => {}
             services if must_answer => {
                 return refuse(format!(
-                    "{services} cannot tell whether node {id} holds last copies; see `synod doctor`, and try again"
+                    "{services} cannot tell whether node {id} holds last copies; finish any upgrade, see `synod doctor`, and try again"
                 ));
             }
             services => note!(
