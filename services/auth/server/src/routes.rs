@@ -102,6 +102,7 @@ fn changes_own_password(caller: &Caller, headers: &HeaderMap, command: &Command)
     let Command::SetPassword(user, Some(_)) = command else { return false };
     let shown = headers.get(AUTHORIZATION).and_then(|it| Credential::from_header(it.as_bytes()));
     caller.is_restricted()
+        && caller.counts()
         && caller.name() == Some(user)
         && matches!(shown, Some(Credential::Password(..)))
 }
@@ -110,7 +111,7 @@ fn changes_own_password(caller: &Caller, headers: &HeaderMap, command: &Command)
 /// hands it on.
 async fn change(
     State(services): State<Services>,
-    Extension(caller): Extension<Caller>,
+    Extension(mut caller): Extension<Caller>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -121,6 +122,8 @@ async fn change(
             "the change is too long, or was cut off; nothing was changed",
         );
     };
+    // The password may have been reset while the body arrived.
+    caller.refresh();
     let command = serde_json::from_slice::<Command>(&body).ok();
     if !command.as_ref().is_some_and(|it| changes_own_password(&caller, &head.headers, it))
         && let Err(denial) = caller.may(Kind::Admin.on(AUTH, Names::All))
