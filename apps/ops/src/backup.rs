@@ -57,6 +57,9 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
     }
     let saved = saved?;
     let is_complete = saved.missing.is_empty();
+    if is_complete && !is_piped {
+        set_aside(path, &saved.manifest).map_err(|error| unwritten(path, &error))?;
+    }
     let name = out.keep(path, is_complete).map_err(|error| unwritten(path, &error))?;
     let word = if is_complete { "saved" } else { "INCOMPLETE" };
     match is_piped {
@@ -67,6 +70,20 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
         note!("{} is unchanged; the incomplete backup is in {}", path.display(), name.display());
     }
     Ok(if is_complete { Exit::Done } else { Exit::Unknown })
+}
+
+/// Renames the backup at `path` if the `new` one does not supersede it: the old one has a service
+/// more, or is of another cluster, as after `synod recover`. It may hold the last copy of some data.
+fn set_aside(path: &Path, new: &Manifest) -> io::Result<()> {
+    let Some(old) = saved::manifest(path) else { return Ok(()) };
+    if old.cluster == new.cluster && old.copied.iter().all(|name| new.copied.contains(name)) {
+        return Ok(());
+    }
+    let mut kept = path.to_owned();
+    kept.as_mut_os_string().push(format!(".{}", old.taken_ms));
+    std::fs::rename(path, &kept)?;
+    note!("the earlier backup may hold data that this one lacks; it is now {}", kept.display());
+    Ok(())
 }
 
 pub(crate) fn verify(args: &BackupArgs) -> Result<Exit> {

@@ -110,6 +110,11 @@ pub(crate) fn read(path: &Path, each: impl FnMut(Loaded)) -> Result<Saved> {
     })
 }
 
+/// The manifest of the backup at `path`, if there is one.
+pub(crate) fn manifest(path: &Path) -> Option<Manifest> {
+    Reader::open(path).ok()?.decoder.manifest().cloned()
+}
+
 /// Whether the file is an intact backup that marks items as missing.
 pub(crate) fn is_incomplete(path: &Path) -> bool {
     Reader::open(path)

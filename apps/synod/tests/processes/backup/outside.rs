@@ -283,3 +283,15 @@ async fn a_backup_goes_past_a_keyspace_without_a_quorum() {
     let is_named = ran.err.contains("MISSING from this backup: store \"keyspace single\"");
     assert!(ran.code == Some(4) && is_named && ran.out.contains("keys 1"), "{ran:?}");
 }
+
+#[tokio::test]
+async fn a_backup_without_a_service_keeps_the_earlier_one_that_has_it() {
+    let both = Both::start(1).await;
+    told(&both.synod("backup nightly --json").await);
+    let full = fs::read(both.cluster.path("nightly")).unwrap();
+    let ran = both.synod("backup nightly --without fs").await;
+    let kept = ran.err.lines().find_map(|line| Some(line.split_once("it is now ")?.1));
+    assert!(fs::read(both.cluster.path(kept.expect(&ran.err))).unwrap() == full);
+    let again = both.synod("backup nightly --without fs").await;
+    assert!(again.code == Some(0) && !again.err.contains("it is now"), "{again:?}");
+}
