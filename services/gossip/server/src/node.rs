@@ -24,6 +24,8 @@ use published::{Published, Run};
 
 /// A watcher that is this many changes behind starts again from the present state.
 const WATCH_BACKLOG: usize = 256;
+/// Periods for which a member that changed its address shows no facts, unless its run is known.
+const MOVE_PERIODS: u64 = 20;
 
 pub(crate) struct Node {
     /// The settings. Their `facts` are kept current, and are the authoritative copy of this
@@ -38,6 +40,10 @@ pub(crate) struct Node {
     seeds: BTreeMap<NodeId, SocketAddr>,
     /// The replica's values, by member.
     published: BTreeMap<String, Published>,
+    /// The last reported address of each member.
+    addresses: BTreeMap<NodeId, Vec<u8>>,
+    /// Members that changed their address, with the end of their [`MOVE_PERIODS`].
+    moved: BTreeMap<NodeId, Instant>,
     /// Members that had facts but were not alive at the last sweep, nor since.
     absent: BTreeSet<String>,
     next_sweep: Instant,
@@ -79,6 +85,8 @@ impl Node {
             replica: Host::new(id, Vec::new(), Replica::new(replica), random),
             seeds,
             published: BTreeMap::new(),
+            addresses: BTreeMap::new(),
+            moved: BTreeMap::new(),
             absent: BTreeSet::new(),
             next_sweep: Instant::START + config.retention,
             caller: None,
@@ -139,12 +147,26 @@ impl Node {
     pub(crate) fn tick(&mut self) -> Duration {
         self.step_swim(None);
         self.step_replica(None);
+        self.end_moves();
         if self.now() >= self.next_sweep {
             self.next_sweep = self.now() + self.config.retention;
             self.sweep();
         }
         let deadlines = [self.swim.deadline(), self.replica.deadline()];
         deadlines.into_iter().flatten().fold(self.next_sweep, Instant::min) - self.now()
+    }
+
+    /// Shows the facts of moved members that never published a run: they run an older version.
+    fn end_moves(&mut self) {
+        let now = self.now();
+        let ended: Vec<_> = self.moved.extract_if(.., |_, until| *until <= now).collect();
+        for member in ended.iter().filter_map(|(node, _)| self.swim.engine().member(*node)) {
+            let published =
+                split::<SocketAddr>(&member.address).and_then(|(name, _)| self.published.get(name));
+            if published.is_some_and(|published| !published.has_run()) {
+                self.notify(member);
+            }
+        }
     }
 
     pub(crate) fn take_outbox(&mut self) -> Vec<(SocketAddr, Datagram)> {
@@ -164,7 +186,15 @@ impl Node {
 
     fn describe(&self, member: &synod_detector::Member) -> Option<Member> {
         let (name, address) = split(&member.address)?;
-        let facts = self.published.get(name).into_iter().flat_map(|all| all.facts_at(address));
+        // A process may have ended before its run arrived here, but after some of its facts did.
+        let is_attributable =
+            |all: &&Published| all.has_run() || !self.moved.contains_key(&member.node);
+        let facts = self
+            .published
+            .get(name)
+            .filter(is_attributable)
+            .into_iter()
+            .flat_map(|all| all.facts_at(address));
         let facts = facts.map(|(key, value)| (key.clone(), value.clone())).collect();
         Some(Member {
             name: name.into(),
@@ -197,13 +227,18 @@ impl Node {
                         self.claim_name(address);
                     }
                 }
-                Event::Forgot(_) => {}
+                Event::Forgot(member) => drop(self.addresses.remove(&member.node)),
                 Event::Left => self.ended = Some(Error::Left),
             }
         }
     }
 
     fn changed(&mut self, member: &synod_detector::Member) {
+        let before = self.addresses.insert(member.node, member.address.to_vec());
+        if before.is_some_and(|before| before != member.address) {
+            let wait = Duration::from_millis(MOVE_PERIODS * self.config.period_ms);
+            self.moved.insert(member.node, self.now() + wait);
+        }
         self.notify(member);
         if member.health.is_live() {
             self.absent.retain(|name| node_id(name) != member.node);

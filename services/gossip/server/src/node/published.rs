@@ -43,6 +43,10 @@ impl FromStr for Run {
 pub(super) struct Published(pub(super) BTreeMap<String, (String, u64)>);
 
 impl Published {
+    pub(super) fn has_run(&self) -> bool {
+        self.0.contains_key(RUN_KEY)
+    }
+
     /// The facts of the process at `address`; all facts if the member has published no run.
     pub(super) fn facts_at(&self, address: SocketAddr) -> impl Iterator<Item = (&String, &String)> {
         let run = self.0.get(RUN_KEY).and_then(|(run, _)| run.parse::<Run>().ok());
