@@ -5,6 +5,7 @@
 //! and the worker then blocks for ever when it adds the flush to that same queue. Rotating on the
 //! writer's thread leaves at most one request for each memtable.
 
+mod creation;
 mod reclaim;
 #[cfg(test)]
 mod tests;
@@ -56,15 +57,14 @@ pub(crate) struct Tables {
 
 impl Tables {
     pub(crate) fn open(dir: &Path) -> Result<Self, Fault> {
+        creation::begin(dir).map_err(|error| fault(error.into()))?;
         let (rows, database) = open_database(dir)?;
+        creation::finish(dir).map_err(|error| fault(error.into()))?;
         let number = |bytes: &[u8]| bytes.try_into().map_or(0, u64::from_le_bytes);
         let mark = rows.get(MARK).map_err(fault)?.map_or(0, |bytes| number(&bytes));
         if std::fs::read(dir.join(MARK)).is_ok_and(|bytes| number(&bytes) > mark) {
             return Err(Fault::Broken("it is damaged: writes that were synced are missing".into()));
         }
-        // A new directory is durable only once its parent is synced.
-        let parent = std::fs::File::open(dir.join("..")).and_then(|parent| parent.sync_all());
-        parent.map_err(|error| fault(error.into()))?;
         Ok(Self {
             dir: dir.into(),
             handles: Some((rows, database)),
