@@ -8,7 +8,7 @@ use synod_engine::{Blob, Engine, Incarnation, Input, NodeId, TaskId, Token, Viol
 use crate::blobs::{self, Pieces};
 use crate::node::Body;
 use crate::world::{Later, World};
-use crate::{ClientId, Dice};
+use crate::{ClientId, Rng};
 
 /// The application above an engine. It receives the engine's events, runs its tasks and answers
 /// clients.
@@ -25,30 +25,30 @@ pub trait App<E: Engine>: Sized {
 
     /// Creates the app when the node starts, after the engine was rebuilt and before its first
     /// input.
-    fn start(config: &Self::Config, desk: &mut Desk<'_, E, Self>) -> Self;
+    fn start(config: &Self::Config, context: &mut AppContext<'_, E, Self>) -> Self;
 
     /// Handles an event from the engine.
-    fn event(&mut self, desk: &mut Desk<'_, E, Self>, event: E::Event);
+    fn event(&mut self, context: &mut AppContext<'_, E, Self>, event: E::Event);
 
     /// Runs a task for the engine. Submit [`Input::TaskDone`] when it is done.
-    fn task(&mut self, desk: &mut Desk<'_, E, Self>, id: TaskId, task: E::Task);
+    fn task(&mut self, context: &mut AppContext<'_, E, Self>, id: TaskId, task: E::Task);
 
     /// Aborts a task for the engine.
-    fn abort(&mut self, desk: &mut Desk<'_, E, Self>, id: TaskId) {
-        let _ = (desk, id);
+    fn abort(&mut self, context: &mut AppContext<'_, E, Self>, id: TaskId) {
+        let _ = (context, id);
     }
 
     /// Handles a client's request.
-    fn call(&mut self, desk: &mut Desk<'_, E, Self>, caller: Caller, call: Self::Call);
+    fn call(&mut self, context: &mut AppContext<'_, E, Self>, caller: Caller, call: Self::Call);
 
-    /// Handles an alarm set by [`Desk::alarm`].
-    fn alarm(&mut self, desk: &mut Desk<'_, E, Self>, tag: u64) {
-        let _ = (desk, tag);
+    /// Handles an alarm set by [`AppContext::alarm`].
+    fn alarm(&mut self, context: &mut AppContext<'_, E, Self>, tag: u64) {
+        let _ = (context, tag);
     }
 
-    /// Called when a blob passed to [`Desk::write_blob`] is durable.
-    fn written(&mut self, desk: &mut Desk<'_, E, Self>, blob: Blob) {
-        let _ = (desk, blob);
+    /// Called when a blob passed to [`AppContext::write_blob`] is durable.
+    fn written(&mut self, context: &mut AppContext<'_, E, Self>, blob: Blob) {
+        let _ = (context, blob);
     }
 
     /// Whether this node leads. Used to aim faults at leaders and to count such faults.
@@ -67,13 +67,13 @@ pub struct Caller {
 }
 
 /// An [`App`]'s access to its node for the duration of one callback.
-pub struct Desk<'a, E: Engine, A: App<E>> {
+pub struct AppContext<'a, E: Engine, A: App<E>> {
     pub(crate) index: u32,
     pub(crate) body: &'a mut Body<E>,
     pub(crate) world: &'a mut World<E, A>,
 }
 
-impl<E: Engine, A: App<E>> Desk<'_, E, A> {
+impl<E: Engine, A: App<E>> AppContext<'_, E, A> {
     /// This node.
     #[must_use]
     pub fn node(&self) -> NodeId {
@@ -82,8 +82,8 @@ impl<E: Engine, A: App<E>> Desk<'_, E, A> {
 
     /// The number of times that this node has started.
     #[must_use]
-    pub fn life(&self) -> u32 {
-        self.body.life
+    pub fn start_count(&self) -> u32 {
+        self.body.start_count
     }
 
     /// Virtual time since the run began.
@@ -93,8 +93,8 @@ impl<E: Engine, A: App<E>> Desk<'_, E, A> {
     }
 
     /// The random stream that all apps share.
-    pub fn dice(&mut self) -> &mut Dice {
-        &mut self.world.dice.apps
+    pub fn rng(&mut self) -> &mut Rng {
+        &mut self.world.rng.apps
     }
 
     /// Queues an input for the engine.
@@ -104,8 +104,9 @@ impl<E: Engine, A: App<E>> Desk<'_, E, A> {
 
     /// Queues an input for the engine after a delay, unless the node crashes first.
     pub fn submit_after(&mut self, after: Duration, input: Input<E>) {
-        let life = self.body.life;
-        self.world.later(after.as_nanos() as u64, Later::Input { node: self.index, life, input });
+        let start_count = self.body.start_count;
+        self.world
+            .later(after.as_nanos() as u64, Later::Input { node: self.index, start_count, input });
     }
 
     /// Queues a request for the engine.
@@ -115,8 +116,9 @@ impl<E: Engine, A: App<E>> Desk<'_, E, A> {
 
     /// Calls [`App::alarm`] after a delay, unless the node crashes first.
     pub fn alarm(&mut self, after: Duration, tag: u64) {
-        let life = self.body.life;
-        self.world.later(after.as_nanos() as u64, Later::Alarm { node: self.index, life, tag });
+        let start_count = self.body.start_count;
+        self.world
+            .later(after.as_nanos() as u64, Later::Alarm { node: self.index, start_count, tag });
     }
 
     /// Answers a client. The answer may be delayed or lost.
@@ -127,10 +129,10 @@ impl<E: Engine, A: App<E>> Desk<'_, E, A> {
     /// Writes a blob. [`App::written`] is called once it is durable; a crash before that loses it.
     pub fn write_blob(&mut self, pieces: impl IntoIterator<Item = Bytes>) -> Blob {
         let pieces: Pieces = pieces.into_iter().collect();
-        let blob = blobs::handle(self.world.dice.disk.bits(), &pieces);
-        let life = self.body.life;
+        let blob = blobs::handle(self.world.rng.disk.bits(), &pieces);
+        let start_count = self.body.start_count;
         let after = self.world.sync_time(&self.body.disk);
-        self.world.later(after, Later::Written { node: self.index, life, blob, pieces });
+        self.world.later(after, Later::Written { node: self.index, start_count, blob, pieces });
         blob
     }
 
@@ -143,7 +145,7 @@ impl<E: Engine, A: App<E>> Desk<'_, E, A> {
     /// Sets the incarnations that this node expects of its peers, replacing the previous list. For
     /// an unlisted peer, the node expects the first incarnation it met.
     pub fn contacts(&mut self, contacts: impl Iterator<Item = (NodeId, Incarnation)>) {
-        self.world.told_contacts(self.index, contacts);
+        self.world.set_contacts(self.index, contacts);
     }
 
     /// This node's durable records from `first` to `last`. Record 1 is the first that the running
@@ -177,10 +179,10 @@ impl<E: Engine> App<E> for () {
     type Call = ();
     type Answer = ();
 
-    fn start((): &(), _: &mut Desk<'_, E, Self>) -> Self {}
-    fn event(&mut self, _: &mut Desk<'_, E, Self>, _: E::Event) {}
-    fn task(&mut self, _: &mut Desk<'_, E, Self>, _: TaskId, _: E::Task) {}
-    fn call(&mut self, desk: &mut Desk<'_, E, Self>, caller: Caller, (): ()) {
-        desk.answer(caller, ());
+    fn start((): &(), _: &mut AppContext<'_, E, Self>) -> Self {}
+    fn event(&mut self, _: &mut AppContext<'_, E, Self>, _: E::Event) {}
+    fn task(&mut self, _: &mut AppContext<'_, E, Self>, _: TaskId, _: E::Task) {}
+    fn call(&mut self, context: &mut AppContext<'_, E, Self>, caller: Caller, (): ()) {
+        context.answer(caller, ());
     }
 }

@@ -8,8 +8,8 @@ use std::fmt;
 use std::num::ParseIntError;
 use std::str::FromStr;
 
-use crate::dice::{Dice, Streams, mix};
 use crate::plan::Chance;
+use crate::rng::{Rng, Streams, mix};
 
 const FORMAT: &str = "synod decisions, format 2";
 
@@ -46,9 +46,9 @@ impl Streams {
     /// Creates the streams of a run. Also returns the effective seed.
     pub(crate) fn of(chance: &Chance, seed: u64) -> (Self, u64) {
         let stream = |number: usize| match chance {
-            Chance::Drawn => Dice::new(mix(seed, number as u64)),
-            Chance::Recorded => Dice::recording(mix(seed, number as u64)),
-            Chance::Replayed(log) => Dice::replaying(log.streams[number].clone()),
+            Chance::Drawn => Rng::new(mix(seed, number as u64)),
+            Chance::Recorded => Rng::recording(mix(seed, number as u64)),
+            Chance::Replayed(log) => Rng::replaying(log.streams[number].clone()),
         };
         let streams = Self {
             setup: stream(0),
@@ -69,7 +69,7 @@ impl Streams {
     pub(crate) fn decisions(&self, seed: u64, ended: String) -> Option<Decisions> {
         let Self { setup, network, disk, process, apps, clients } = self;
         let [setup, network, disk, process, apps, clients] =
-            [setup, network, disk, process, apps, clients].map(Dice::recorded);
+            [setup, network, disk, process, apps, clients].map(Rng::recorded);
         let streams = [setup?, network?, disk?, process?, apps?, clients?];
         Some(Decisions {
             config: String::new(),

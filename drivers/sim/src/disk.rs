@@ -13,8 +13,8 @@ pub(crate) struct Disk<R> {
     /// The position before the record that the running engine numbers 1.
     counted_from: u64,
     /// The position up to which the disk has reported records as durable.
-    told: u64,
-    /// The position up to which records survive a crash. Less than `told` only after a false sync.
+    reported_synced: u64,
+    /// The position up to which records survive a crash. Less than `reported_synced` only after a false sync.
     safe: u64,
     /// The position that the sync in progress covers; `None` if there is none.
     syncing: Option<u64>,
@@ -49,7 +49,7 @@ impl<R: Record> Disk<R> {
             records: Vec::new(),
             first: 0,
             counted_from: 0,
-            told: 0,
+            reported_synced: 0,
             safe: 0,
             syncing: None,
             sync: 0,
@@ -78,7 +78,7 @@ impl<R: Record> Disk<R> {
         let from = (self.counted_from + first - 1).checked_sub(self.first)?;
         let to = self.counted_from + last;
         let place = |position: u64| (position - self.first) as usize;
-        if to > self.told { None } else { self.records.get(from as usize..place(to)) }
+        if to > self.reported_synced { None } else { self.records.get(from as usize..place(to)) }
     }
 
     pub(crate) fn write(&mut self, record: R) {
@@ -95,12 +95,12 @@ impl<R: Record> Disk<R> {
 
     /// The position up to which records are reported durable.
     pub(crate) fn durable(&self) -> Position {
-        Position(self.told)
+        Position(self.reported_synced)
     }
 
     /// Whether everything written has been reported durable.
     pub(crate) fn is_clean(&self) -> bool {
-        self.told == self.written().0
+        self.reported_synced == self.written().0
     }
 
     /// Begins a sync of everything written, unless one is under way or nothing is to do.
@@ -123,20 +123,20 @@ impl<R: Record> Disk<R> {
     pub(crate) fn to_come(&self, survivors: Option<u64>) -> Vec<R> {
         let upto = match survivors {
             Some(survivors) => (self.safe + survivors).min(self.written().0),
-            None => self.syncing.unwrap_or(self.told),
+            None => self.syncing.unwrap_or(self.reported_synced),
         };
         let place = |position: u64| (position - self.first) as usize;
-        self.records.get(place(self.told)..place(upto)).unwrap_or_default().to_vec()
+        self.records.get(place(self.reported_synced)..place(upto)).unwrap_or_default().to_vec()
     }
 
     /// Completes the sync and reports its records durable. With `lie`, a crash can still lose them.
     /// Returns the blobs that no record refers to after a durable checkpoint dropped older records.
     pub(crate) fn end_sync(&mut self, lie: bool) -> Vec<Blob> {
-        self.told = self.syncing.take().expect("a sync that ends was begun");
+        self.reported_synced = self.syncing.take().expect("a sync that ends was begun");
         if lie {
             return Vec::new();
         }
-        self.safe = self.told;
+        self.safe = self.reported_synced;
         self.drop_before_checkpoint()
     }
 
@@ -159,11 +159,11 @@ impl<R: Record> Disk<R> {
     /// remaining records count as durable, because a log is synced before its node starts.
     pub(crate) fn crash(&mut self, survivors: u64) -> Loss {
         let written = self.written().0;
-        let unsynced = written - self.told;
+        let unsynced = written - self.reported_synced;
         let kept = (self.safe + survivors).min(written);
         self.records.truncate((kept - self.first) as usize);
         self.checkpoints.retain(|&at| at < kept);
-        self.told = kept;
+        self.reported_synced = kept;
         self.safe = kept;
         self.syncing = None;
         self.drop_before_checkpoint();
@@ -174,7 +174,7 @@ impl<R: Record> Disk<R> {
     pub(crate) fn lose_all(&mut self) {
         self.records.clear();
         self.checkpoints.clear();
-        (self.first, self.told, self.safe, self.full_until) = (0, 0, 0, 0);
+        (self.first, self.reported_synced, self.safe, self.full_until) = (0, 0, 0, 0);
         self.counted_from = 0;
         self.syncing = None;
     }

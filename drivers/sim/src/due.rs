@@ -2,7 +2,7 @@
 
 use synod_engine::{Engine, Input, Invariants, LinkState, Message as _};
 
-use crate::app::{App, Caller, Desk};
+use crate::app::{App, AppContext, Caller};
 use crate::links::Route;
 use crate::queue::Due;
 use crate::sim::Sim;
@@ -41,7 +41,7 @@ where
             Due::Turn { partition, hub } => self.turn_partition(partition, hub),
             Due::Follow(partition) => self.follow_leaders(partition),
             Due::Wipe(node, wipe) => self.wipe_by_order(node, wipe),
-            Due::Mischief(mischief) => self.mischief(mischief),
+            Due::FaultKind(kind) => self.inject(kind),
             Due::Client(client) => {
                 self.world.event(u32::MAX, u64::from(client));
                 let mut outside = Outside { world: &mut self.world };
@@ -112,7 +112,7 @@ where
         if self.world.links.close(link, end) {
             let ends = self.world.links.get(link).ends;
             let (node, peer) = (ends[usize::from(end)], ends[1 - usize::from(end)]);
-            self.tell_link(node, peer, LinkState::Closed);
+            self.notify_link(node, peer, LinkState::Closed);
         }
     }
 
@@ -126,14 +126,14 @@ where
             && !network.blocks(b, a)
             && !network.refuses(a, b);
         if possible && self.world.links.open(link) {
-            self.tell_link(a, b, LinkState::Opened);
-            self.tell_link(b, a, LinkState::Opened);
+            self.notify_link(a, b, LinkState::Opened);
+            self.notify_link(b, a, LinkState::Opened);
         } else {
             self.world.reconnect_after(link, 0);
         }
     }
 
-    fn tell_link(&mut self, node: u32, peer: u32, state: LinkState) {
+    fn notify_link(&mut self, node: u32, peer: u32, state: LinkState) {
         let peer = self.world.ids[peer as usize];
         self.give(node, Input::Link { peer, state });
     }
@@ -145,10 +145,10 @@ where
             later => later,
         };
         let node = match &later {
-            Later::Input { node, life, .. }
-            | Later::Alarm { node, life, .. }
-            | Later::Written { node, life, .. } => {
-                if self.nodes[*node as usize].body.life != *life {
+            Later::Input { node, start_count, .. }
+            | Later::Alarm { node, start_count, .. }
+            | Later::Written { node, start_count, .. } => {
+                if self.nodes[*node as usize].body.start_count != *start_count {
                     return;
                 }
                 *node
@@ -166,15 +166,15 @@ where
             return self.world.later(DISK_RETRY_NANOS, later);
         }
         self.world.event(node, 1);
-        let mut desk = Desk { index: node, body: &mut it.body, world: &mut self.world };
+        let mut context = AppContext { index: node, body: &mut it.body, world: &mut self.world };
         match later {
-            Later::Input { input, .. } => desk.submit(input),
-            Later::Alarm { tag, .. } => app.alarm(&mut desk, tag),
+            Later::Input { input, .. } => context.submit(input),
+            Later::Alarm { tag, .. } => app.alarm(&mut context, tag),
             Later::Written { blob, pieces, .. } => {
-                desk.body.blobs.insert(blob, pieces);
-                app.written(&mut desk, blob);
+                context.body.blobs.insert(blob, pieces);
+                app.written(&mut context, blob);
             }
-            Later::Call { caller, call, .. } => app.call(&mut desk, caller, call),
+            Later::Call { caller, call, .. } => app.call(&mut context, caller, call),
             Later::Answer { .. } => unreachable!("answers go to clients"),
         }
         self.pump(node);
@@ -210,7 +210,7 @@ where
             let at = it.body.disk.stalled_until;
             return self.world.queue.push(at, Due::Synced { node, sync });
         }
-        if self.world.dice.disk.chance(self.world.faults.failing_sync_ppm) {
+        if self.world.rng.disk.chance(self.world.faults.failing_sync_ppm) {
             self.world.counts.failed_syncs += 1;
             self.world.sometimes.reached("failed sync");
             self.crash_now(node, "sync failed");
@@ -218,7 +218,7 @@ where
         }
         self.made_durable(node, None);
         let it = &mut self.nodes[node as usize];
-        let lie = self.world.dice.disk.chance(it.body.disk.lie_ppm);
+        let lie = self.world.rng.disk.chance(it.body.disk.lie_ppm);
         for blob in it.body.disk.end_sync(lie) {
             it.body.blobs.remove(blob);
         }
@@ -226,7 +226,7 @@ where
         self.world.counts.syncs += 1;
         self.world.event(node, durable.0);
         let lied = if lie { " (a lie)" } else { "" };
-        self.world.trace.say(
+        self.world.trace.log(
             self.world.now,
             Some(it.body.id),
             format_args!("durable up to {}{lied}", durable.0),

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::Dice;
+use crate::Rng;
 
 /// A range of times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,8 +31,8 @@ impl Span {
     }
 
     /// A time from this range, in nanoseconds.
-    pub(crate) fn draw(self, dice: &mut Dice) -> u64 {
-        dice.between(self.low.as_nanos() as u64, self.high.as_nanos() as u64)
+    pub(crate) fn draw(self, rng: &mut Rng) -> u64 {
+        rng.between(self.low.as_nanos() as u64, self.high.as_nanos() as u64)
     }
 }
 
@@ -52,9 +52,9 @@ impl Odds {
     /// Never.
     pub const NEVER: Self = Self { runs_ppm: 0, low_ppm: 0, high_ppm: 0 };
 
-    fn draw(self, dice: &mut Dice) -> u32 {
-        if dice.chance(self.runs_ppm) {
-            dice.between(u64::from(self.low_ppm), u64::from(self.high_ppm)) as u32
+    fn draw(self, rng: &mut Rng) -> u32 {
+        if rng.chance(self.runs_ppm) {
+            rng.between(u64::from(self.low_ppm), u64::from(self.high_ppm)) as u32
         } else {
             0
         }
@@ -77,9 +77,9 @@ impl Often {
     /// Never.
     pub const NEVER: Self = Self { runs_ppm: 0, gap: Span::NONE, length: Span::NONE };
 
-    fn draw(self, dice: &mut Dice) -> Option<Recurring> {
-        dice.chance(self.runs_ppm).then(|| Recurring {
-            gap: Duration::from_nanos(self.gap.draw(dice)),
+    fn draw(self, rng: &mut Rng) -> Option<Recurring> {
+        rng.chance(self.runs_ppm).then(|| Recurring {
+            gap: Duration::from_nanos(self.gap.draw(rng)),
             length: self.length,
         })
     }
@@ -163,35 +163,35 @@ pub struct Mix {
 
 impl Mix {
     /// The faults of one run.
-    pub(crate) fn draw(&self, dice: &mut Dice) -> Faults {
+    pub(crate) fn draw(&self, rng: &mut Rng) -> Faults {
         Faults {
             delay: self.delay,
-            delay_salt: dice.bits(),
-            jitter: self.jitter.draw(dice),
-            late_ppm: self.late.draw(dice),
-            late_by: self.late_by.draw(dice),
+            delay_salt: rng.bits(),
+            jitter: self.jitter.draw(rng),
+            late_ppm: self.late.draw(rng),
+            late_by: self.late_by.draw(rng),
             late_answers_only: self.late_answers_only,
-            loss_ppm: self.loss.draw(dice),
-            duplicate_ppm: self.duplicate.draw(dice),
-            session_loss_ppm: self.session_loss.draw(dice),
+            loss_ppm: self.loss.draw(rng),
+            duplicate_ppm: self.duplicate.draw(rng),
+            session_loss_ppm: self.session_loss.draw(rng),
             notice: self.notice,
             reconnect: self.reconnect,
-            partition: self.partition.draw(dice),
+            partition: self.partition.draw(rng),
             shapes_ppm: self.shapes_ppm,
-            clog: self.clog.draw(dice),
-            swizzle: self.swizzle.draw(dice),
-            crash: self.crash.draw(dice),
-            pause: self.pause.draw(dice),
-            busy: self.busy.draw(dice),
-            batch: dice.between(u64::from(self.batch.0), u64::from(self.batch.1)) as u32,
+            clog: self.clog.draw(rng),
+            swizzle: self.swizzle.draw(rng),
+            crash: self.crash.draw(rng),
+            pause: self.pause.draw(rng),
+            busy: self.busy.draw(rng),
+            batch: rng.between(u64::from(self.batch.0), u64::from(self.batch.1)) as u32,
             drift_ppm: self.drift_ppm + self.beyond_ppm,
             suspend_ppm: self.suspend_ppm,
-            step: self.step.draw(dice),
+            step: self.step.draw(rng),
             sync: self.sync,
-            stall: self.stall.draw(dice),
-            failing_sync_ppm: self.failing_sync.draw(dice),
-            lie_ppm: self.lie.draw(dice),
-            full: self.full.draw(dice),
+            stall: self.stall.draw(rng),
+            failing_sync_ppm: self.failing_sync.draw(rng),
+            lie_ppm: self.lie.draw(rng),
+            full: self.full.draw(rng),
         }
     }
 }

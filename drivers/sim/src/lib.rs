@@ -93,13 +93,13 @@
 //!   is reserved for votes.
 //! - **A wiped node** restarts as a new incarnation without any data. Peers receive its messages,
 //!   but accept no [promise](synod_engine::Message::counts) from it until they are
-//!   [notified](Desk::contacts) of the incarnation. Messages sent to the previous incarnation are
+//!   [notified](AppContext::contacts) of the incarnation. Messages sent to the previous incarnation are
 //!   dropped.
 //! - **Links**: ordered messages travel in sessions, first in, first out in each lane. A loss ends
 //!   the session, and later messages are lost too. Each end notices after its own delay, and only
 //!   then does a new session begin. Datagrams may be lost, duplicated or reordered. With
 //!   [`Transport::Datagrams`] every message is a datagram.
-//! - **Randomness** comes in independent streams ([`Dice`]) that can be recorded and replayed:
+//! - **Randomness** comes in independent streams ([`Rng`]) that can be recorded and replayed:
 //!   [`Decisions`].
 //! - **Blobs** are durable once [`App::written`] is called. An attachment is read from the sender's
 //!   disk when its message is sent; if the blob is gone, the message is lost. The blob is on the
@@ -110,18 +110,17 @@
 //! The simulator does not corrupt synced records, exhaust the space reserved for votes, or set
 //! clocks back (engines see only monotonic time).
 
-mod acquaintances;
 mod app;
 mod blobs;
 mod clock;
 mod decisions;
-mod dice;
+mod deprecated;
 mod disk;
 mod due;
 mod faults;
-mod life;
+mod incarnations;
+mod injection;
 mod links;
-mod mischief;
 mod mixes;
 mod network;
 mod node;
@@ -129,6 +128,8 @@ mod plan;
 mod queue;
 pub mod replicated;
 mod report;
+mod restart;
+mod rng;
 mod run;
 mod shapes;
 mod shrink;
@@ -142,14 +143,16 @@ mod trace;
 mod workload;
 mod world;
 
-pub use app::{App, Caller, Desk};
+pub use app::{App, AppContext, Caller};
 pub use blobs::Pieces;
 pub use decisions::{Decisions, DecisionsError};
-pub use dice::Dice;
+#[allow(deprecated, reason = "exports the former names")]
+pub use deprecated::{Desk, Dice};
 pub use faults::{Mix, Odds, Often, Recurring, Span};
-pub use life::Wipe;
 pub use plan::{Chance, Plan, Transport};
 pub use report::{Counts, Kind, Report, Verdict};
+pub use restart::Wipe;
+pub use rng::Rng;
 pub use run::Run;
 pub use shrink::{Attempt, shrink};
 pub use sim::{Marks, Newborn, Sim};

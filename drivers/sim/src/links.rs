@@ -72,15 +72,15 @@ impl Links {
         self.all[self.number(a, b) as usize].broken
     }
 
-    /// The arrival time of an ordered message: `wish`, but not before earlier messages of its lane.
-    pub(crate) fn arrival(&mut self, from: u32, to: u32, lane: u8, wish: u64) -> u64 {
+    /// The arrival time of an ordered message: `earliest`, but not before earlier messages of its lane.
+    pub(crate) fn arrival(&mut self, from: u32, to: u32, lane: u8, earliest: u64) -> u64 {
         let (link, end) = self.find(from, to);
         let last = &mut self.all[link as usize].last[end];
         if last.len() <= usize::from(lane) {
             last.resize(usize::from(lane) + 1, 0);
         }
         let slot = &mut last[usize::from(lane)];
-        *slot = wish.max(*slot);
+        *slot = earliest.max(*slot);
         *slot
     }
 

@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use crate::Dice;
-use crate::acquaintances::Acquaintances;
-use crate::dice::mix;
+use crate::Rng;
 use crate::faults::Faults;
+use crate::incarnations::Incarnations;
+use crate::rng::mix;
 
 /// The current state of the network.
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ pub(crate) struct Network {
     /// Counts partitions, so that the end of one does not heal the next.
     partitions: u32,
     clogs: Vec<Clog>,
-    acquaintances: Acquaintances,
+    incarnations: Incarnations,
 }
 
 /// The shape of a partition.
@@ -99,24 +99,24 @@ impl Network {
     }
 
     /// The incarnations that each node expects of its peers.
-    pub(crate) fn acquaintances(&mut self) -> &mut Acquaintances {
-        &mut self.acquaintances
+    pub(crate) fn incarnations(&mut self) -> &mut Incarnations {
+        &mut self.incarnations
     }
 
     /// Whether `node` has the incarnation that `observer` expects.
     pub(crate) fn knows(&self, observer: u32, node: u32) -> bool {
-        self.acquaintances.knows(observer, node)
+        self.incarnations.knows(observer, node)
     }
 
     /// Whether either node refuses the other for falsely claiming to be the expected founding
     /// member.
     pub(crate) fn refuses(&self, a: u32, b: u32) -> bool {
-        self.acquaintances.refuses(a, b) || self.acquaintances.refuses(b, a)
+        self.incarnations.refuses(a, b) || self.incarnations.refuses(b, a)
     }
 
     /// A counter that changes when either node is wiped. Messages sent before a wipe are dropped.
     pub(crate) fn generation(&self, from: u32, to: u32) -> u64 {
-        self.acquaintances.generation(from, to)
+        self.incarnations.generation(from, to)
     }
 
     /// The arrival time of a message that is sent now.
@@ -126,13 +126,13 @@ impl Network {
         from: u32,
         to: u32,
         faults: &Faults,
-        dice: &mut Dice,
+        rng: &mut Rng,
     ) -> u64 {
         let low = faults.delay.low.as_nanos() as u64;
         let width = faults.delay.high.as_nanos() as u64 - low;
         let place = mix(faults.delay_salt, u64::from(from) << 32 | u64::from(to));
         let usual = low + ((u128::from(place) * u128::from(width)) >> 64) as u64;
-        let mut at = now + usual + dice.below(faults.jitter + 1);
+        let mut at = now + usual + rng.below(faults.jitter + 1);
         for clog in &self.clogs {
             if clog.from == from && clog.to == to && clog.since <= now && clog.until > now {
                 at += clog.until - now;

@@ -23,7 +23,7 @@ pub(crate) struct Node<E: Engine, A: App<E>> {
 pub(crate) struct Body<E: Engine> {
     pub(crate) id: NodeId,
     /// Start count. Deferred actions from earlier starts are dropped.
-    pub(crate) life: u32,
+    pub(crate) start_count: u32,
     pub(crate) clock: Clock,
     pub(crate) random: Random,
     pub(crate) timers: Timers<E::Timer>,
@@ -75,7 +75,7 @@ impl<E: Engine> Body<E> {
     pub(crate) fn new(id: NodeId, disk: Disk<E::Record>) -> Self {
         Self {
             id,
-            life: 0,
+            start_count: 0,
             clock: Clock::default(),
             random: Random::new(0),
             timers: Timers::default(),

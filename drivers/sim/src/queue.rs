@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-use crate::life::Wipe;
+use crate::restart::Wipe;
 
 /// A scheduled event. Kept small so that heap operations are cheap.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,14 +31,14 @@ pub(crate) enum Due {
     /// A node loses all its data.
     Wipe(u32, Wipe),
     /// A fault of this kind is due.
-    Mischief(Mischief),
+    FaultKind(FaultKind),
     /// A client wakes.
     Client(u32),
 }
 
 /// The kinds of recurring faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Mischief {
+pub(crate) enum FaultKind {
     Crash,
     Pause,
     Partition,

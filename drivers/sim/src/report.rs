@@ -94,7 +94,7 @@ impl Verdict {
         catch_unwind(AssertUnwindSafe(run)).map_err(|panic| {
             let words = panic.downcast_ref::<String>().map(String::as_str);
             let words = words.or_else(|| panic.downcast_ref::<&str>().copied());
-            Self::Panicked(words.unwrap_or("without a word").to_owned())
+            Self::Panicked(words.unwrap_or("no message").to_owned())
         })
     }
 

@@ -71,24 +71,24 @@ where
         self.world.counts.partitions += 1;
         self.world.sometimes.reached("partition");
         let count = self.nodes.len() as u32;
-        let hears = |node: u32| {
+        let connected = |node: u32| {
             let others = (0..count).filter(|other| *other != node);
             1 + others.filter(|&it| !cut.blocks(it, node) && !cut.blocks(node, it)).count()
         };
-        if self.leaders().any(|leader| 2 * hears(leader) <= count as usize) {
+        if self.leaders().any(|leader| 2 * connected(leader) <= count as usize) {
             self.world.sometimes.reached("partition of the leader");
         }
-        self.tell_cut(&cut);
+        self.trace_cut(&cut);
         self.world.event(u32::MAX, u64::from(self.world.counts.partitions as u32));
         self.world.network.part(cut)
     }
 
-    fn tell_cut(&mut self, cut: &Cut) {
+    fn trace_cut(&mut self, cut: &Cut) {
         if !self.world.trace.is_read() {
             return;
         }
         let ids = &self.world.ids;
-        let (text, story) = match cut {
+        let (text, narrative) = match cut {
             Cut::Sides { side, one_way } => {
                 let (from, others): (Vec<_>, Vec<_>) =
                     ids.iter().copied().zip(side).partition(|(_, side)| **side);
@@ -97,12 +97,12 @@ where
                 let arrow = if *one_way { "to" } else { "from" };
                 let text = format!("partition {arrow} others: {from:?}");
                 let (from, others) = (all(from), all(others));
-                let story = if *one_way {
+                let narrative = if *one_way {
                     format!("What {from} sent no longer reached {others}")
                 } else {
                     format!("The network parted {from} from {others}")
                 };
-                (text, story)
+                (text, narrative)
             }
             Cut::Alone { cut } => {
                 let alone = ids.iter().zip(cut).filter(|(_, cut)| **cut).map(|(id, _)| *id);
@@ -125,8 +125,8 @@ where
                 )
             }
         };
-        self.world.trace.say(self.world.now, None, format_args!("{text}"));
-        self.world.trace.befell(self.world.now, None, format_args!("{story}"));
+        self.world.trace.log(self.world.now, None, format_args!("{text}"));
+        self.world.trace.narrate(self.world.now, None, format_args!("{narrative}"));
     }
 
     pub(crate) fn leaders(&self) -> impl Iterator<Item = u32> {
@@ -136,8 +136,8 @@ where
 
     pub(crate) fn heal_partition(&mut self, number: u32) {
         if self.world.network.heal(number) {
-            self.world.trace.say(self.world.now, None, format_args!("partition heals"));
-            self.world.trace.befell(self.world.now, None, format_args!("The partition healed"));
+            self.world.trace.log(self.world.now, None, format_args!("partition heals"));
+            self.world.trace.narrate(self.world.now, None, format_args!("The partition healed"));
             self.restart_by_chance();
         }
     }
@@ -146,7 +146,7 @@ where
     pub(crate) fn turn_partition(&mut self, number: u32, hub: u32) {
         let star = Cut::Star { hub };
         if self.world.network.reshape(number, star.clone()) {
-            self.tell_cut(&star);
+            self.trace_cut(&star);
             self.world.sometimes.reached("constrained partition");
         }
     }
@@ -155,15 +155,15 @@ where
     /// leader.
     fn minority_of(&mut self, leaders: &[u32], victim: u32) -> Cut {
         let count = self.nodes.len();
-        let dice = &mut self.world.dice.network;
+        let rng = &mut self.world.rng.network;
         let leader = match leaders.len() as u64 {
             0 => victim,
-            many => leaders[dice.below(many) as usize],
+            many => leaders[rng.below(many) as usize],
         };
         let mut side = vec![false; count];
         side[leader as usize] = true;
-        for _ in 0..dice.below(count as u64 / 2) {
-            side[dice.below(count as u64) as usize] = true;
+        for _ in 0..rng.below(count as u64 / 2) {
+            side[rng.below(count as u64) as usize] = true;
         }
         Cut::Sides { side, one_way: false }
     }
@@ -171,7 +171,7 @@ where
     /// Schedules the partition's next check for a new leader.
     fn follow_later(&mut self, number: u32) {
         const LOOK_EVERY: Span = Span::micros(100, 20_000);
-        let after = LOOK_EVERY.draw(&mut self.world.dice.network);
+        let after = LOOK_EVERY.draw(&mut self.world.rng.network);
         self.world.queue.push(self.world.now + after, Due::Follow(number));
     }
 
@@ -182,10 +182,10 @@ where
         let Some(Cut::Sides { side, .. }) = self.world.network.cut(number) else { return };
         let new: Vec<u32> = self.leaders().filter(|leader| !side[*leader as usize]).collect();
         if let Some(leader) = new.first()
-            && self.world.dice.network.chance(AT_ONCE_PPM)
+            && self.world.rng.network.chance(AT_ONCE_PPM)
         {
             let next = self.minority_of(&new, *leader);
-            self.tell_cut(&next);
+            self.trace_cut(&next);
             self.world.network.reshape(number, next);
         }
         self.follow_later(number);
@@ -194,17 +194,17 @@ where
     /// Starts a random partition that affects `victim`.
     pub(crate) fn part_by_chance(&mut self, victim: u32, length: u64) {
         let count = self.nodes.len() as u32;
-        let number = if count >= 3 && self.world.dice.network.chance(self.world.faults.shapes_ppm) {
+        let number = if count >= 3 && self.world.rng.network.chance(self.world.faults.shapes_ppm) {
             self.shape_by_chance(victim, length)
         } else {
-            let dice = &mut self.world.dice.network;
-            let alone = dice.chance(500_000);
-            let side = (0..count).map(|node| node == victim || (!alone && dice.chance(500_000)));
+            let rng = &mut self.world.rng.network;
+            let alone = rng.chance(500_000);
+            let side = (0..count).map(|node| node == victim || (!alone && rng.chance(500_000)));
             let mut side: Vec<bool> = side.collect();
             if side.iter().all(|side| *side) {
                 side[(victim as usize + 1) % count as usize] = false;
             }
-            let one_way = dice.chance(300_000);
+            let one_way = rng.chance(300_000);
             if one_way {
                 self.world.sometimes.reached("one-way partition");
             }
@@ -217,9 +217,9 @@ where
     /// of a star. Leader-following partitions are more likely, because they find the most bugs.
     fn shape_by_chance(&mut self, victim: u32, length: u64) -> u32 {
         let count = self.nodes.len() as u32;
-        let dice = &mut self.world.dice.network;
-        let hub = (victim + 1 + dice.below(u64::from(count) - 1) as u32) % count;
-        match dice.below(6) {
+        let rng = &mut self.world.rng.network;
+        let hub = (victim + 1 + rng.below(u64::from(count) - 1) as u32) % count;
+        match rng.below(6) {
             3.. => {
                 self.world.sometimes.reached("partition follows the leaders");
                 let leaders: Vec<u32> = self.leaders().collect();
@@ -231,7 +231,7 @@ where
             0 => {
                 let mut place: Vec<u32> = (0..count).collect();
                 for last in (1..place.len()).rev() {
-                    place.swap(last, dice.below(last as u64 + 1) as usize);
+                    place.swap(last, rng.below(last as u64 + 1) as usize);
                 }
                 self.world.sometimes.reached("chained partition");
                 self.part(Cut::Chain { place })
@@ -241,7 +241,7 @@ where
                 self.part(Cut::Star { hub })
             }
             _ => {
-                let after = dice.below(length / 2 + 1);
+                let after = rng.below(length / 2 + 1);
                 let side = (0..count).map(|node| node == hub).collect();
                 let number = self.part(Cut::Sides { side, one_way: false });
                 let turn = Due::Turn { partition: number, hub };
@@ -257,7 +257,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_shape_lets_through_what_it_says() {
+    fn each_shape_passes_only_its_links() {
         let sides = Cut::Sides { side: vec![true, false, false], one_way: false };
         assert!(sides.blocks(0, 1) && sides.blocks(1, 0) && !sides.blocks(1, 2));
         let silent = Cut::Sides { side: vec![true, false, false], one_way: true };

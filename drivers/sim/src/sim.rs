@@ -8,13 +8,13 @@ use synod_engine::{
 
 use crate::app::App;
 use crate::decisions::Decisions;
-use crate::dice::Streams;
 use crate::disk::Disk;
-use crate::life::Wipe;
 use crate::node::{Body, Node};
 use crate::plan::{Plan, Transport};
 use crate::queue::Due;
 use crate::report::{Report, Verdict};
+use crate::restart::Wipe;
+use crate::rng::Streams;
 use crate::trace::{Step, Trace};
 use crate::workload::{ClientId, Outside, Workload};
 use crate::world::{Later, World};
@@ -32,7 +32,7 @@ pub struct Marks<E> {
 }
 
 /// Adds the outcome of a step to a narrative.
-pub(crate) type Teller<E> = fn(&Scene<'_, E>, &mut Tale);
+pub(crate) type Narrator<E> = fn(&Scene<'_, E>, &mut Tale);
 
 /// A cluster of engines in virtual time.
 ///
@@ -53,7 +53,7 @@ pub struct Sim<E: Engine, A: App<E>, I, W> {
     pub(crate) newborn: Option<Newborn<E::Config>>,
     pub(crate) marks: Option<Marks<E>>,
     /// Describes a step, if the run is narrated.
-    pub(crate) teller: Option<Teller<E>>,
+    pub(crate) narrator: Option<Narrator<E>>,
     next_checkpoint: u64,
     /// The number of queue entries processed.
     turns: u64,
@@ -82,15 +82,15 @@ where
         assert!(!engines.is_empty(), "a cluster has nodes");
         assert!(engines.windows(2).all(|pair| pair[0].0 < pair[1].0), "ids are unique");
         let ids: Vec<NodeId> = engines.iter().map(|(id, _)| *id).collect();
-        let (mut dice, seed) = Streams::of(&plan.chance, plan.seed);
-        let faults = plan.mix.draw(&mut dice.setup);
+        let (mut rng, seed) = Streams::of(&plan.chance, plan.seed);
+        let faults = plan.mix.draw(&mut rng.setup);
         let nodes = engines.into_iter().map(|(id, config)| {
-            let disk = Disk::new(faults.sync.draw(&mut dice.disk), faults.lie_ppm);
+            let disk = Disk::new(faults.sync.draw(&mut rng.disk), faults.lie_ppm);
             Node { engine: None, app: None, body: Body::new(id, disk), config }
         });
         let nodes = nodes.collect();
         let world =
-            World::new(ids, plan.transport, faults, dice, Trace::new(plan.trace, plan.keep_steps));
+            World::new(ids, plan.transport, faults, rng, Trace::new(plan.trace, plan.keep_steps));
         let mut sim = Self {
             seed,
             nodes,
@@ -102,7 +102,7 @@ where
             effects: Vec::new(),
             newborn: None,
             marks: None,
-            teller: None,
+            narrator: None,
             next_checkpoint: plan.checkpoint_every,
             turns: 0,
             plan,
@@ -126,36 +126,36 @@ where
         self
     }
 
-    /// Records a narrative of the run from now on: see [`story`](Self::story).
+    /// Records a narrative of the run from now on: see [`narrative`](Self::narrative).
     pub fn narrate(&mut self)
     where
         E: Tells,
     {
-        self.teller = Some(E::tell);
-        self.world.trace.narrate();
+        self.narrator = Some(E::tell);
+        self.world.trace.start_narrative();
     }
 
     fn begin(&mut self) {
         for node in 0..self.nodes.len() as u32 {
-            let at = self.world.dice.process.below(10_000_000);
+            let at = self.world.rng.process.below(10_000_000);
             self.world.queue.push(at, Due::Start(node));
         }
         if self.plan.transport == Transport::Sessions {
             (0..self.world.links.len()).for_each(|link| self.world.reconnect_after(link, 0));
         }
-        self.plot_mischief();
+        self.schedule_faults();
         self.workload.begin(&mut Outside { world: &mut self.world });
     }
 
     /// Runs until the plan's end or the first fault of the code under test, and reports.
     pub fn run(&mut self) -> Report {
         self.run_events();
-        self.judge();
+        self.check_history();
         self.report()
     }
 
     /// Like [`finish`](Self::finish), but turns a panic into a verdict.
-    pub fn judge(&mut self) {
+    pub fn check_history(&mut self) {
         self.guarded(Self::finish);
     }
 
@@ -198,7 +198,7 @@ where
 
     /// Ends the run with a liveness failure.
     pub fn stuck(&mut self, missing: String) {
-        self.world.trace.say(self.world.now, None, format_args!("missing: {missing}"));
+        self.world.trace.log(self.world.now, None, format_args!("missing: {missing}"));
         self.verdict = Verdict::Stuck(missing);
     }
 
@@ -277,8 +277,8 @@ where
 
     /// Returns the narrative since the last call, one sentence per line, if the run is
     /// [narrated](Self::narrate). Omits details if it would be longer than `lines`.
-    pub fn story(&mut self, lines: usize) -> Option<String> {
-        Some(self.world.trace.tale(self.world.now)?.outline(lines).join("\n"))
+    pub fn narrative(&mut self, lines: usize) -> Option<String> {
+        Some(self.world.trace.narrative(self.world.now)?.outline(lines).join("\n"))
     }
 
     /// Every step so far, if the plan asked to keep them.
@@ -290,7 +290,7 @@ where
     /// All draws so far, if the plan records or replays them. The `config` field is left empty.
     #[must_use]
     pub fn decisions(&self) -> Option<Decisions> {
-        self.world.dice.decisions(self.seed, self.verdict.name())
+        self.world.rng.decisions(self.seed, self.verdict.name())
     }
 
     /// All nodes, in the order of their ids.
@@ -388,9 +388,9 @@ where
         request: E::Request,
     ) {
         if let Some(node) = self.world.index(node) {
-            let life = self.nodes[node as usize].body.life.max(1);
+            let start_count = self.nodes[node as usize].body.start_count.max(1);
             let input = Input::Request { token, request };
-            self.world.later(after.as_nanos() as u64, Later::Input { node, life, input });
+            self.world.later(after.as_nanos() as u64, Later::Input { node, start_count, input });
         }
     }
 

@@ -4,7 +4,7 @@ use synod_engine::{
     Context, Effect, Engine, Input, Invariants, Scene, Stepped, To, Violation, When,
 };
 
-use crate::app::{App, Desk};
+use crate::app::{App, AppContext};
 use crate::node::Held;
 use crate::queue::Due;
 use crate::report::Verdict;
@@ -28,8 +28,10 @@ where
                 return self.arm(node);
             }
         }
-        let detail =
-            format!("{} takes input after input at one moment", self.world.ids[node as usize]);
+        let detail = format!(
+            "{} handles inputs endlessly without time passing",
+            self.world.ids[node as usize]
+        );
         self.world.violated(Violation { invariant: "time passes", detail });
     }
 
@@ -39,7 +41,7 @@ where
         self.step(node, first);
         let body = &self.nodes[node as usize].body;
         if !body.inbox.is_empty() || body.timers.soonest() <= self.world.now {
-            for _ in 0..self.world.dice.process.below(u64::from(self.world.faults.batch)) {
+            for _ in 0..self.world.rng.process.below(u64::from(self.world.faults.batch)) {
                 let Some(next) = self.next_input(node) else { break };
                 self.step(node, next);
             }
@@ -47,7 +49,7 @@ where
         self.step(node, Input::Flush);
         self.begin_sync(node);
         if self.world.faults.busy > 0 {
-            let busy = self.world.dice.process.below(self.world.faults.busy);
+            let busy = self.world.rng.process.below(self.world.faults.busy);
             self.nodes[node as usize].body.busy_until = self.world.now + busy;
         }
         true
@@ -65,7 +67,7 @@ where
         }
         let body = &mut it.body;
         if body.timers.soonest() <= self.world.now
-            && (body.inbox.is_empty() || self.world.dice.process.chance(500_000))
+            && (body.inbox.is_empty() || self.world.rng.process.chance(500_000))
             && let Some(timer) = body.timers.take_due(self.world.now)
         {
             return Some(Input::Timer(timer));
@@ -92,12 +94,12 @@ where
         let id = it.body.id;
         let world = &mut self.world;
         if world.trace.has_text() && !matches!(input, Input::Flush) {
-            world.trace.say(world.now, Some(id), format_args!("{input}"));
+            world.trace.log(world.now, Some(id), format_args!("{input}"));
         }
         let kind = kind(&input);
         let now = it.body.clock.shows(world.now);
         let mut effects = std::mem::take(&mut self.effects);
-        let told = self.teller.map(|tell| (tell, engine.clone(), input.clone()));
+        let narration = self.narrator.map(|narrate| (narrate, engine.clone(), input.clone()));
         engine.step(&mut Context::new(now, &mut it.body.random, &mut effects), input);
         if kind == FLUSH {
             world.trace.event(world.now, node, kind | (effects.len() as u64) << 8);
@@ -106,11 +108,16 @@ where
         }
         if world.trace.has_text() {
             for effect in &effects {
-                world.trace.say(world.now, Some(id), format_args!("    {effect}"));
+                world.trace.log(world.now, Some(id), format_args!("    {effect}"));
             }
         }
-        if let (Some((tell, before, input)), Some(tale)) = (&told, world.trace.tale(world.now)) {
-            tell(&Scene { node: id, before, input, effects: &effects, after: engine }, tale);
+        if let (Some((narrate, before, input)), Some(narrative)) =
+            (&narration, world.trace.narrative(world.now))
+        {
+            narrate(
+                &Scene { node: id, before, input, effects: &effects, after: engine },
+                narrative,
+            );
         }
         let stepped = Stepped { node: id, now, effects: &effects, after: engine };
         if let Err(violation) = self.invariants.stepped(&stepped, &mut world.sometimes) {
@@ -152,7 +159,7 @@ where
                 body.held
                     .cancel(|held| matches!(held, Held::StartTask { id: it, .. } if *it == id));
                 if let Some(app) = &mut it.app {
-                    app.abort(&mut Desk { index: node, body, world: &mut self.world }, id);
+                    app.abort(&mut AppContext { index: node, body, world: &mut self.world }, id);
                 }
             }
             Effect::Emit { event, when } => self.hold(node, when, Held::Emit(event)),
@@ -189,12 +196,12 @@ where
             }
             Held::StartTask { id, task } => {
                 if let Some(app) = &mut it.app {
-                    app.task(&mut Desk { index: node, body, world }, id, task);
+                    app.task(&mut AppContext { index: node, body, world }, id, task);
                 }
             }
             Held::Emit(event) => {
                 if let Some(app) = &mut it.app {
-                    app.event(&mut Desk { index: node, body, world }, event);
+                    app.event(&mut AppContext { index: node, body, world }, event);
                 }
             }
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synod_engine::{NodeId, Tale};
 
-use crate::dice::mix;
+use crate::rng::mix;
 
 /// The trace of a run.
 pub(crate) struct Trace {
@@ -13,7 +13,7 @@ pub(crate) struct Trace {
     text: Option<String>,
     steps: Option<Vec<(u64, u32, u64)>>,
     /// The narrative of the run, if enabled.
-    tale: Option<Tale>,
+    narrative: Option<Tale>,
 }
 
 /// An event of a run, reduced to the fields that enter the trace hash.
@@ -39,15 +39,15 @@ impl fmt::Display for Step {
 #[must_use]
 pub fn parting(one: &[Step], two: &[Step]) -> Option<String> {
     let same = one.iter().zip(two).take_while(|(one, two)| one == two).count();
-    let tell = |steps: &[Step]| steps.get(same).map_or("the end".to_owned(), Step::to_string);
+    let describe = |steps: &[Step]| steps.get(same).map_or("the end".to_owned(), Step::to_string);
     let parts = one.len() != same || two.len() != same;
-    parts.then(|| format!("step {} is {} or {}", same + 1, tell(one), tell(two)))
+    parts.then(|| format!("step {} is {} or {}", same + 1, describe(one), describe(two)))
 }
 
 impl Trace {
     pub(crate) fn new(with_text: bool, with_steps: bool) -> Self {
         let (text, steps) = (with_text.then(String::new), with_steps.then(Vec::new));
-        Self { hash: 0, text, steps, tale: None }
+        Self { hash: 0, text, steps, narrative: None }
     }
 
     /// Adds an event to the hash.
@@ -69,7 +69,7 @@ impl Trace {
 
     /// Whether a text trace or a narrative is being recorded.
     pub(crate) fn is_read(&self) -> bool {
-        self.has_text() || self.tale.is_some()
+        self.has_text() || self.narrative.is_some()
     }
 
     pub(crate) fn text(&self) -> Option<&str> {
@@ -86,34 +86,34 @@ impl Trace {
     }
 
     /// Enables the narrative from now on.
-    pub(crate) fn narrate(&mut self) {
-        self.tale.get_or_insert_default();
+    pub(crate) fn start_narrative(&mut self) {
+        self.narrative.get_or_insert_default();
     }
 
     /// The narrative, if enabled, with its time set to `now`.
-    pub(crate) fn tale(&mut self, now: u64) -> Option<&mut Tale> {
-        let tale = self.tale.as_mut()?;
-        tale.at(Duration::from_nanos(now));
-        Some(tale)
+    pub(crate) fn narrative(&mut self, now: u64) -> Option<&mut Tale> {
+        let narrative = self.narrative.as_mut()?;
+        narrative.at(Duration::from_nanos(now));
+        Some(narrative)
     }
 
     /// Adds an event of one node, or of the whole cluster, to the narrative if it is enabled.
-    pub(crate) fn befell(&mut self, now: u64, node: Option<NodeId>, what: fmt::Arguments<'_>) {
-        match (self.tale(now), node) {
+    pub(crate) fn narrate(&mut self, now: u64, node: Option<NodeId>, what: fmt::Arguments<'_>) {
+        match (self.narrative(now), node) {
             (None, _) => {}
-            (Some(tale), Some(node)) => tale.news(node, what),
-            (Some(tale), None) => tale.happened(what),
+            (Some(narrative), Some(node)) => narrative.news(node, what),
+            (Some(narrative), None) => narrative.happened(what),
         }
     }
 
     /// Adds a line to the text, if there is one.
     #[inline]
-    pub(crate) fn say(&mut self, now: u64, node: Option<NodeId>, what: fmt::Arguments<'_>) {
+    pub(crate) fn log(&mut self, now: u64, node: Option<NodeId>, what: fmt::Arguments<'_>) {
         if let Some(text) = &mut self.text {
             let (seconds, nanos) = (now / 1_000_000_000, now % 1_000_000_000);
             let who = node.map_or_else(String::new, |node| node.to_string());
             writeln!(text, "{seconds:>4}.{nanos:09} {who:<4} {what}")
-                .expect("memory takes any text");
+                .expect("writing to a string cannot fail");
         }
     }
 }

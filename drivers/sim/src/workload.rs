@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use synod_engine::{Engine, Incarnation, NodeId, Violation};
 
-use crate::life::Wipe;
 use crate::queue::Due;
+use crate::restart::Wipe;
 use crate::world::World;
-use crate::{App, Dice, Verdict};
+use crate::{App, Rng, Verdict};
 
 /// A client of the cluster. The workload chooses the numbers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -50,8 +50,8 @@ impl<E: Engine, A: App<E>> Outside<'_, E, A> {
     }
 
     /// The random stream that all clients share.
-    pub fn dice(&mut self) -> &mut Dice {
-        &mut self.world.dice.clients
+    pub fn rng(&mut self) -> &mut Rng {
+        &mut self.world.rng.clients
     }
 
     /// All nodes, in the order of their ids.
@@ -73,7 +73,7 @@ impl<E: Engine, A: App<E>> Outside<'_, E, A> {
 
     /// Erases all data of a node immediately: see [`Sim::wipe`](crate::Sim::wipe). The node
     /// restarts automatically, as configured by [`Sim::with_wipes`](crate::Sim::with_wipes). Peers
-    /// count it in quorums again once they are [notified](crate::Desk::contacts) of its new
+    /// count it in quorums again once they are [notified](crate::AppContext::contacts) of its new
     /// incarnation.
     pub fn wipe(&mut self, node: NodeId, wipe: Wipe) {
         if let Some(node) = self.world.index(node) {
@@ -85,7 +85,7 @@ impl<E: Engine, A: App<E>> Outside<'_, E, A> {
     #[must_use]
     pub fn incarnation(&mut self, node: NodeId) -> Option<Incarnation> {
         let node = self.world.index(node)?;
-        Some(self.world.network.acquaintances().incarnation(node))
+        Some(self.world.network.incarnations().incarnation(node))
     }
 
     /// Counts a coverage point.

@@ -6,7 +6,6 @@ use synod_engine::{
 
 use crate::app::{App, Caller};
 use crate::blobs::{Blobs, Pieces};
-use crate::dice::Streams;
 use crate::disk::Disk;
 use crate::faults::Faults;
 use crate::links::{Links, Route};
@@ -14,6 +13,7 @@ use crate::network::Network;
 use crate::plan::Transport;
 use crate::queue::{Due, Queue};
 use crate::report::Counts;
+use crate::rng::Streams;
 use crate::slab::Slab;
 use crate::trace::Trace;
 use crate::workload::ClientId;
@@ -29,7 +29,7 @@ pub(crate) struct World<E: Engine, A: App<E>> {
     pub(crate) ids: Vec<NodeId>,
     pub(crate) transport: Transport,
     pub(crate) faults: Faults,
-    pub(crate) dice: Streams,
+    pub(crate) rng: Streams,
     pub(crate) network: Network,
     pub(crate) links: Links,
     pub(crate) flights: Slab<Flight<E>>,
@@ -54,9 +54,9 @@ pub(crate) struct Flight<E: Engine> {
 
 /// A deferred action.
 pub(crate) enum Later<E: Engine, A: App<E>> {
-    Input { node: u32, life: u32, input: Input<E> },
-    Alarm { node: u32, life: u32, tag: u64 },
-    Written { node: u32, life: u32, blob: Blob, pieces: Pieces },
+    Input { node: u32, start_count: u32, input: Input<E> },
+    Alarm { node: u32, start_count: u32, tag: u64 },
+    Written { node: u32, start_count: u32, blob: Blob, pieces: Pieces },
     Call { node: u32, caller: Caller, call: A::Call },
     Answer { caller: Caller, answer: A::Answer },
 }
@@ -66,7 +66,7 @@ impl<E: Engine, A: App<E>> World<E, A> {
         ids: Vec<NodeId>,
         transport: Transport,
         faults: Faults,
-        dice: Streams,
+        rng: Streams,
         trace: Trace,
     ) -> Self {
         let links = match transport {
@@ -80,7 +80,7 @@ impl<E: Engine, A: App<E>> World<E, A> {
             ids,
             transport,
             faults,
-            dice,
+            rng,
             network: Network::default(),
             links,
             flights: Slab::default(),
@@ -111,7 +111,7 @@ impl<E: Engine, A: App<E>> World<E, A> {
 
     /// Draws the duration in nanoseconds of a sync that begins now on a working disk.
     pub(crate) fn sync_time<R: Record>(&mut self, disk: &Disk<R>) -> u64 {
-        1 + disk.latency + self.dice.disk.below(disk.latency / 2 + 1)
+        1 + disk.latency + self.rng.disk.below(disk.latency / 2 + 1)
     }
 
     /// The number of the node with this id.
@@ -162,7 +162,7 @@ impl<E: Engine, A: App<E>> World<E, A> {
                 self.faults.session_loss_ppm
             }
         };
-        if self.network.blocks(from, to) || self.dice.network.chance(lost_ppm) {
+        if self.network.blocks(from, to) || self.rng.network.chance(lost_ppm) {
             return self.lose(from, to, route, &message);
         }
         let late_ppm = match self.faults.late_answers_only && !message.counts() {
@@ -177,7 +177,7 @@ impl<E: Engine, A: App<E>> World<E, A> {
         match route {
             Route::Ordered { lane, .. } => at = self.links.arrival(from, to, lane, at),
             Route::Datagram => {
-                if self.dice.network.chance(self.faults.duplicate_ppm) {
+                if self.rng.network.chance(self.faults.duplicate_ppm) {
                     self.counts.duplicated += 1;
                     self.sometimes.reached("duplicate delivered");
                     let twin = self.arrival(from, to, late_ppm);
@@ -191,9 +191,9 @@ impl<E: Engine, A: App<E>> World<E, A> {
     }
 
     fn arrival(&mut self, from: u32, to: u32, late_ppm: u32) -> u64 {
-        let mut at = self.network.arrival(self.now, from, to, &self.faults, &mut self.dice.network);
-        if self.dice.network.chance(late_ppm) {
-            at += self.dice.network.below(self.faults.late_by + 1);
+        let mut at = self.network.arrival(self.now, from, to, &self.faults, &mut self.rng.network);
+        if self.rng.network.chance(late_ppm) {
+            at += self.rng.network.below(self.faults.late_by + 1);
         }
         at
     }
@@ -206,7 +206,7 @@ impl<E: Engine, A: App<E>> World<E, A> {
     fn lose(&mut self, from: u32, to: u32, route: Route, message: &E::Message) {
         self.counts.lost += 1;
         let (sender, receiver) = (self.ids[from as usize], self.ids[to as usize]);
-        self.trace.say(
+        self.trace.log(
             self.now,
             Some(sender),
             format_args!("lost on its way to {receiver}: {message}"),
@@ -221,14 +221,14 @@ impl<E: Engine, A: App<E>> World<E, A> {
     }
 
     /// Sets the incarnations that `node` expects of its peers.
-    pub(crate) fn told_contacts(
+    pub(crate) fn set_contacts(
         &mut self,
         node: u32,
         contacts: impl Iterator<Item = (NodeId, Incarnation)>,
     ) {
         let contacts: Vec<_> =
             contacts.filter_map(|(id, incarnation)| Some((self.index(id)?, incarnation))).collect();
-        self.network.acquaintances().told(node, contacts.into_iter());
+        self.network.incarnations().set_named(node, contacts.into_iter());
     }
 
     /// Ends a session. Schedules the notification of both ends, and then a reconnect.
@@ -238,7 +238,7 @@ impl<E: Engine, A: App<E>> World<E, A> {
         let mut both_know = 0;
         for end in 0..2u8 {
             if open[usize::from(end)] {
-                let notices = self.faults.notice.draw(&mut self.dice.network);
+                let notices = self.faults.notice.draw(&mut self.rng.network);
                 both_know = both_know.max(notices);
                 self.queue.push(self.now + notices, Due::Closed { link, end });
             }
@@ -248,7 +248,7 @@ impl<E: Engine, A: App<E>> World<E, A> {
 
     /// Tries to begin a session some time after `nanos` have passed.
     pub(crate) fn reconnect_after(&mut self, link: u32, nanos: u64) {
-        let attempt = self.faults.reconnect.draw(&mut self.dice.network);
+        let attempt = self.faults.reconnect.draw(&mut self.rng.network);
         self.queue.push(self.now + nanos + attempt, Due::Reconnect(link));
     }
 
@@ -276,14 +276,14 @@ impl<E: Engine, A: App<E>> World<E, A> {
 
     /// Delays or drops a client's call or answer, like a datagram.
     fn travel(&mut self, words: Later<E, A>) {
-        if self.dice.clients.chance(self.faults.loss_ppm) {
+        if self.rng.clients.chance(self.faults.loss_ppm) {
             self.counts.lost += 1;
             return;
         }
-        let usual = self.faults.delay.draw(&mut self.dice.clients);
-        let mut takes = usual + self.dice.clients.below(self.faults.jitter + 1);
-        if self.dice.clients.chance(self.faults.late_ppm) {
-            takes += self.dice.clients.below(self.faults.late_by + 1);
+        let usual = self.faults.delay.draw(&mut self.rng.clients);
+        let mut takes = usual + self.rng.clients.below(self.faults.jitter + 1);
+        if self.rng.clients.chance(self.faults.late_ppm) {
+            takes += self.rng.clients.below(self.faults.late_by + 1);
         }
         self.later(takes, words);
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::toy::{Ask, Promises, Toy};
 use bytes::Bytes;
 use synod_engine::{Blob, LinkState, NodeId, TaskId, Token, Unchecked};
-use synod_sim::{App, Caller, Desk, Mix, Plan, Sim, Transport, Verdict};
+use synod_sim::{App, AppContext, Caller, Mix, Plan, Sim, Transport, Verdict};
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
@@ -146,26 +146,26 @@ impl App<Toy> for Porter {
     type Call = ();
     type Answer = ();
 
-    fn start((): &(), desk: &mut Desk<'_, Toy, Self>) -> Self {
-        let blob = desk.write_blob([Bytes::from_static(CARGO)]);
+    fn start((): &(), context: &mut AppContext<'_, Toy, Self>) -> Self {
+        let blob = context.write_blob([Bytes::from_static(CARGO)]);
         Self { blob, written: false }
     }
 
-    fn written(&mut self, desk: &mut Desk<'_, Toy, Self>, blob: Blob) {
+    fn written(&mut self, context: &mut AppContext<'_, Toy, Self>, blob: Blob) {
         assert_eq!(blob, self.blob);
-        assert!(desk.blob(blob).is_some());
+        assert!(context.blob(blob).is_some());
         self.written = true;
     }
 
-    fn event(&mut self, desk: &mut Desk<'_, Toy, Self>, event: toy::Event) {
+    fn event(&mut self, context: &mut AppContext<'_, Toy, Self>, event: toy::Event) {
         if let toy::Event::Carried(blob) = event {
-            let pieces = desk.blob(blob).expect("an attachment is there before its message");
+            let pieces = context.blob(blob).expect("an attachment is there before its message");
             assert_eq!(pieces[0], CARGO);
         }
     }
 
-    fn task(&mut self, _: &mut Desk<'_, Toy, Self>, _: TaskId, (): ()) {}
-    fn call(&mut self, _: &mut Desk<'_, Toy, Self>, _: Caller, (): ()) {}
+    fn task(&mut self, _: &mut AppContext<'_, Toy, Self>, _: TaskId, (): ()) {}
+    fn call(&mut self, _: &mut AppContext<'_, Toy, Self>, _: Caller, (): ()) {}
 }
 
 fn porters() -> Sim<Toy, Porter, Unchecked, ()> {
@@ -251,11 +251,11 @@ fn in_one_direction_silence_is_one_sided() {
     sim.run_for(SECOND);
     sim.silence(&[A]);
     sim.run_for(SECOND);
-    let heard = |sim: &Sim<Toy, (), _, ()>, at| sim.engine(at).unwrap().pinged;
-    let before = (heard(&sim, A), heard(&sim, B));
+    let pings = |sim: &Sim<Toy, (), _, ()>, at| sim.engine(at).unwrap().pinged;
+    let before = (pings(&sim, A), pings(&sim, B));
     sim.run_for(SECOND);
-    assert_eq!(heard(&sim, B), before.1);
-    assert!(heard(&sim, A) > before.0 + 40);
+    assert_eq!(pings(&sim, B), before.1);
+    assert!(pings(&sim, A) > before.0 + 40);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::toy::{Promises, Toy};
 use synod_sim::{
-    Chance, ClientId, Decisions, Dice, Mix, Outside, Plan, Report, Sim, Step, Transport, Workload,
+    Chance, ClientId, Decisions, Mix, Outside, Plan, Report, Rng, Sim, Step, Transport, Workload,
     parting,
 };
 
@@ -70,15 +70,15 @@ fn a_log_that_is_cut_off_goes_on_calmly() {
 }
 
 #[test]
-fn dice_replay_what_they_recorded() {
-    let roll = |dice: &mut Dice| {
-        let rolls: Vec<u64> = (1..50).map(|bound| dice.below(bound)).collect();
-        (rolls, dice.chance(500_000), dice.between(7, 9), dice.bits(), dice.chance(0))
+fn an_rng_replays_what_it_recorded() {
+    let roll = |rng: &mut Rng| {
+        let rolls: Vec<u64> = (1..50).map(|bound| rng.below(bound)).collect();
+        (rolls, rng.chance(500_000), rng.between(7, 9), rng.bits(), rng.chance(0))
     };
-    let mut recording = Dice::recording(11);
+    let mut recording = Rng::recording(11);
     let rolled = roll(&mut recording);
-    assert_eq!(roll(&mut Dice::new(11)), rolled);
-    assert_eq!(roll(&mut Dice::replaying(recording.recorded().unwrap().to_vec())), rolled);
+    assert_eq!(roll(&mut Rng::new(11)), rolled);
+    assert_eq!(roll(&mut Rng::replaying(recording.recorded().unwrap().to_vec())), rolled);
 }
 
 /// A non-deterministic client that reads state from outside the run.
@@ -98,7 +98,7 @@ impl Workload<Toy, ()> for Peeping<'_> {
 }
 
 #[test]
-fn a_run_that_looks_outside_is_told_from_itself_where_it_parts() {
+fn a_nondeterministic_run_is_reported_at_its_first_differing_step() {
     let shared = AtomicU64::new(0);
     let steps = |seen: &AtomicU64| -> Vec<Step> {
         let plan = Plan { keep_steps: true, max_events: 20_000, ..plan(1, Mix::DEFAULT) };
@@ -109,8 +109,8 @@ fn a_run_that_looks_outside_is_told_from_itself_where_it_parts() {
     let (one, two) = (steps(&shared), steps(&shared));
     let same = one.iter().zip(&two).take_while(|(one, two)| one == two).count();
     assert!(one[same].at > Duration::from_secs(3) && one.len() > 1_000);
-    let told = parting(&one, &two).unwrap();
-    assert!(told.starts_with(&format!("step {} is", same + 1)), "{told}");
+    let difference = parting(&one, &two).unwrap();
+    assert!(difference.starts_with(&format!("step {} is", same + 1)), "{difference}");
     assert_eq!(parting(&steps(&AtomicU64::new(0)), &steps(&AtomicU64::new(0))), None);
     assert_eq!(parting(&one, &one[..9]).unwrap(), format!("step 10 is {} or the end", one[9]));
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::toy::{Ask, Config, Promises, Toy};
 use bytes::Bytes;
 use synod_engine::{Blob, LinkState, NodeId, Sometimes, TaskId, Token, Unchecked};
-use synod_sim::{App, Caller, Desk, Mix, Plan, Sim, Swarm, Transport, Wipe};
+use synod_sim::{App, AppContext, Caller, Mix, Plan, Sim, Swarm, Transport, Wipe};
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
@@ -28,14 +28,14 @@ fn hearers(sim: &mut Sim<Toy, (), Promises, ()>, nodes: &[NodeId]) -> Vec<Vec<No
     let number = 1 + sim.now().as_nanos() as u64;
     nodes.iter().for_each(|node| sim.request(*node, Token(number), Ask::Keep(number)));
     sim.run_for(SECOND);
-    let heard =
+    let received =
         |by: NodeId, of: NodeId| sim.engine(by).expect("up").promised.contains(&(of, number));
-    let of = |of: &NodeId| nodes.iter().copied().filter(|by| heard(*by, *of)).collect();
+    let of = |of: &NodeId| nodes.iter().copied().filter(|by| received(*by, *of)).collect();
     nodes.iter().map(of).collect()
 }
 
 #[test]
-fn in_a_chain_only_neighbours_hear_each_other() {
+fn a_chain_connects_only_neighbours() {
     let mut sim = calm(3, Transport::Datagrams);
     sim.chain(&[A, C, B]);
     assert_eq!(hearers(&mut sim, &[A, B, C]), [vec![C], vec![C], vec![A, B]]);
@@ -44,7 +44,7 @@ fn in_a_chain_only_neighbours_hear_each_other() {
 }
 
 #[test]
-fn in_a_star_only_the_hub_is_heard() {
+fn a_star_connects_only_the_hub() {
     let mut sim = calm(5, Transport::Datagrams);
     sim.star(C);
     let all = [A, B, C, D, E];
@@ -62,16 +62,16 @@ impl App<Toy> for Porter {
     type Call = ();
     type Answer = ();
 
-    fn start((): &(), desk: &mut Desk<'_, Toy, Self>) -> Self {
-        Self { blob: desk.write_blob([Bytes::from_static(b"cargo")]), full: false }
+    fn start((): &(), context: &mut AppContext<'_, Toy, Self>) -> Self {
+        Self { blob: context.write_blob([Bytes::from_static(b"cargo")]), full: false }
     }
 
-    fn event(&mut self, desk: &mut Desk<'_, Toy, Self>, _: toy::Event) {
-        self.full = desk.disk_is_full();
+    fn event(&mut self, context: &mut AppContext<'_, Toy, Self>, _: toy::Event) {
+        self.full = context.disk_is_full();
     }
 
-    fn task(&mut self, _: &mut Desk<'_, Toy, Self>, _: TaskId, (): ()) {}
-    fn call(&mut self, _: &mut Desk<'_, Toy, Self>, _: Caller, (): ()) {}
+    fn task(&mut self, _: &mut AppContext<'_, Toy, Self>, _: TaskId, (): ()) {}
+    fn call(&mut self, _: &mut AppContext<'_, Toy, Self>, _: Caller, (): ()) {}
 }
 
 #[test]
@@ -114,8 +114,8 @@ fn a_wiped_node_remembers_nothing_and_counts_for_nobody_until_it_is_admitted() {
         assert!(sim.engine(B).unwrap().kept.is_empty());
         sim.run_for(SECOND);
         for node in [A, C] {
-            let heard = &sim.engine(node).unwrap().promised;
-            assert!(!heard.contains(&(B, late)), "what was under way from it is lost");
+            let received = &sim.engine(node).unwrap().promised;
+            assert!(!received.contains(&(B, late)), "what was under way from it is lost");
         }
         assert_eq!(hearers(&mut sim, &[A, B, C]), [vec![B, C], vec![], vec![A, B]]);
         assert!(!sim.engine(B).unwrap().promised.contains(&(A, late)), "and to it");

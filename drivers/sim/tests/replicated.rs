@@ -49,22 +49,22 @@ impl StateMachine for Count {
 struct Client {
     call: u64,
     /// The virtual time at which the client times out and calls again.
-    patience: Duration,
-    told: u64,
+    deadline: Duration,
+    last_count: u64,
     done: u64,
     problem: Option<String>,
 }
 
-type Told = Answer<u64, u64>;
+type Reply = Answer<u64, u64>;
 
 impl Client {
     fn ask(&mut self, outside: &mut Outside<'_, Solo, Replica<Count>>) {
-        let read = outside.dice().chance(300_000);
+        let read = outside.rng().chance(300_000);
         let call = if read { Call::Read(()) } else { Call::Write(Bytes::from_static(b"one")) };
         self.call = outside.call(ClientId(0), NodeId(1), call);
-        let patience = Duration::from_millis(200);
-        self.patience = outside.now() + patience;
-        outside.wake(ClientId(0), patience);
+        let timeout = Duration::from_millis(200);
+        self.deadline = outside.now() + timeout;
+        outside.wake(ClientId(0), timeout);
     }
 }
 
@@ -74,7 +74,7 @@ impl Workload<Solo, Replica<Count>> for Client {
     }
 
     fn woken(&mut self, outside: &mut Outside<'_, Solo, Replica<Count>>, _: ClientId) {
-        if outside.now() >= self.patience {
+        if outside.now() >= self.deadline {
             self.ask(outside);
         }
     }
@@ -84,17 +84,17 @@ impl Workload<Solo, Replica<Count>> for Client {
         outside: &mut Outside<'_, Solo, Replica<Count>>,
         _: ClientId,
         call: u64,
-        answer: Told,
+        answer: Reply,
     ) {
-        let (Told::Written(outcome) | Told::Read(outcome)) = answer else {
+        let (Reply::Written(outcome) | Reply::Read(outcome)) = answer else {
             panic!("nobody asked for another thing")
         };
         if let (Outcome::Done(count), true) = (outcome, call == self.call) {
-            if count < self.told {
-                let detail = format!("{count} after {}", self.told);
+            if count < self.last_count {
+                let detail = format!("{count} after {}", self.last_count);
                 self.problem.get_or_insert(detail);
             }
-            self.told = count;
+            self.last_count = count;
             self.done += 1;
             self.ask(outside);
         }

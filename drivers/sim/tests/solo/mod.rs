@@ -125,7 +125,7 @@ impl Engine for Solo {
                 self.last = batch.last();
                 self.log.push(batch.clone());
                 context.persist(Fact::Entries(batch.clone()));
-                self.tell(context, batch, token);
+                self.commit(context, batch, token);
             }
             Input::Request { token, request: Request::Read } => {
                 let early = if self.bug == Bug::EarlyRead { 1 } else { 0 };
@@ -167,7 +167,7 @@ impl Engine for Solo {
 }
 
 impl Solo {
-    fn tell(&self, context: &mut Context<'_, Self>, batch: Batch, token: Token) {
+    fn commit(&self, context: &mut Context<'_, Self>, batch: Batch, token: Token) {
         let nth = batch.last().0.is_multiple_of(7);
         let own = vec![(batch.last(), token)];
         match self.bug {

@@ -24,7 +24,7 @@ pub struct Toy {
     /// The numbers known to be durable, from the node's messages to itself.
     pub durable: Vec<u64>,
     /// The last number promised by each peer in each lane of this session.
-    pub heard: BTreeMap<(NodeId, u8), u64>,
+    pub received: BTreeMap<(NodeId, u8), u64>,
     pub promised: BTreeSet<(NodeId, u64)>,
     pub links: BTreeMap<NodeId, (LinkState, u32)>,
     pub pings: u64,
@@ -66,7 +66,7 @@ pub fn idle(nodes: u64) -> Vec<(NodeId, Config)> {
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub enum Say {
+pub enum ToyMessage {
     Promise(u64),
     Kept(u64),
     Ping,
@@ -82,7 +82,7 @@ pub enum Keep {
 #[derive(Clone, PartialEq, Debug)]
 pub enum Event {
     Kept(u64),
-    Heard(NodeId, u64),
+    Received(NodeId, u64),
     Carried(Blob),
     Disorder(NodeId, u64, u64),
 }
@@ -94,7 +94,7 @@ pub enum Ask {
     Panic,
 }
 
-impl Message for Say {
+impl Message for ToyMessage {
     fn class(&self) -> Class {
         match self {
             Self::Promise(number) => Class::Ordered { lane: (number % 2) as u8 },
@@ -127,7 +127,7 @@ impl Record for Keep {
 
 impl Engine for Toy {
     type Config = Config;
-    type Message = Say;
+    type Message = ToyMessage;
     type Record = Keep;
     type Timer = ();
     type Request = Ask;
@@ -142,7 +142,7 @@ impl Engine for Toy {
             config,
             kept: Vec::new(),
             durable: Vec::new(),
-            heard: BTreeMap::new(),
+            received: BTreeMap::new(),
             promised: BTreeSet::new(),
             links: BTreeMap::new(),
             pings: 0,
@@ -169,7 +169,7 @@ impl Engine for Toy {
             Input::Timer(()) => {
                 context.set_timer((), self.config.beat);
                 for peer in &self.config.peers {
-                    context.send_now(*peer, Say::Ping);
+                    context.send_now(*peer, ToyMessage::Ping);
                 }
                 self.pings += 1;
                 if self.config.keep_every > 0 && self.pings.is_multiple_of(self.config.keep_every) {
@@ -179,20 +179,20 @@ impl Engine for Toy {
             Input::Request { request: Ask::Keep(number), .. } => self.keep(context, number),
             Input::Request { request: Ask::Panic, .. } => panic!("asked to"),
             Input::Request { request: Ask::Carry(to, blob), .. } => {
-                context.send(to, Say::Carry(blob));
+                context.send(to, ToyMessage::Carry(blob));
             }
-            Input::Message { from, message: Say::Promise(number) } => {
-                let last = self.heard.entry((from, (number % 2) as u8)).or_default();
+            Input::Message { from, message: ToyMessage::Promise(number) } => {
+                let last = self.received.entry((from, (number % 2) as u8)).or_default();
                 if *last != 0 && number != *last + 2 {
                     context.emit(Event::Disorder(from, *last, number));
                 }
                 *last = number;
                 self.promised.insert((from, number));
-                context.emit(Event::Heard(from, number));
+                context.emit(Event::Received(from, number));
             }
-            Input::Message { message: Say::Kept(number), .. } => self.durable.push(number),
-            Input::Message { message: Say::Ping, .. } => self.pinged += 1,
-            Input::Message { message: Say::Carry(blob), .. } => {
+            Input::Message { message: ToyMessage::Kept(number), .. } => self.durable.push(number),
+            Input::Message { message: ToyMessage::Ping, .. } => self.pinged += 1,
+            Input::Message { message: ToyMessage::Carry(blob), .. } => {
                 self.carried.push(blob);
                 context.emit(Event::Carried(blob));
             }
@@ -200,7 +200,7 @@ impl Engine for Toy {
                 let link = self.links.entry(peer).or_insert((LinkState::Closed, 0));
                 assert_ne!(link.0, state, "links open and close in turn");
                 *link = (state, link.1 + 1);
-                self.heard.retain(|(from, _), _| *from != peer);
+                self.received.retain(|(from, _), _| *from != peer);
             }
             Input::Cancel(_) | Input::TaskDone { .. } | Input::Applied(_) | Input::Flush => {}
         }
@@ -223,13 +223,13 @@ impl Toy {
         } else {
             context.persist(Keep::One(number));
         }
-        context.send_others(Say::Promise(number));
-        context.send(self.config.me, Say::Kept(number));
+        context.send_others(ToyMessage::Promise(number));
+        context.send(self.config.me, ToyMessage::Kept(number));
         context.emit(Event::Kept(number));
     }
 }
 
-impl fmt::Display for Say {
+impl fmt::Display for ToyMessage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{self:?}")
     }
@@ -251,7 +251,7 @@ impl fmt::Display for Event {
 /// session.
 #[derive(Default)]
 pub struct Promises {
-    pub heard: BTreeMap<NodeId, BTreeSet<u64>>,
+    pub received: BTreeMap<NodeId, BTreeSet<u64>>,
     /// The numbers that became durable on each disk.
     pub durable: BTreeMap<NodeId, Vec<u64>>,
     /// Whether messages travel in sessions.
@@ -267,9 +267,9 @@ impl Invariants<Toy> for Promises {
         for effect in step.effects {
             if let Effect::Emit { event, .. } = effect {
                 match event {
-                    Event::Heard(from, number) => {
+                    Event::Received(from, number) => {
                         sometimes.reached("promise heard");
-                        self.heard.entry(*from).or_default().insert(*number);
+                        self.received.entry(*from).or_default().insert(*number);
                     }
                     Event::Disorder(..) if self.ordered => {
                         let detail = format!("{}: {event}", step.node);
@@ -287,7 +287,10 @@ impl Invariants<Toy> for Promises {
         match effect {
             Effect::Persist(Keep::One(number)) => durable.push(*number),
             Effect::Persist(Keep::All(numbers)) => durable.clone_from(numbers),
-            Effect::Send { message: Say::Promise(number) | Say::Kept(number), .. }
+            Effect::Send {
+                message: ToyMessage::Promise(number) | ToyMessage::Kept(number),
+                ..
+            }
             | Effect::Emit { event: Event::Kept(number), .. }
                 if !durable.contains(number) =>
             {
@@ -305,7 +308,7 @@ impl Invariants<Toy> for Promises {
             let detail = format!("{node} keeps {:?} of {durable:?}", engine.kept);
             return Err(Violation { invariant: "what took place on a disk is there", detail });
         }
-        let lost = self.heard.get(&node).into_iter().flatten();
+        let lost = self.received.get(&node).into_iter().flatten();
         let lost: Vec<_> = lost.filter(|number| !engine.kept.contains(number)).collect();
         if lost.is_empty() {
             return Ok(());
@@ -315,7 +318,7 @@ impl Invariants<Toy> for Promises {
     }
 
     fn wiped(&mut self, node: NodeId) {
-        self.heard.remove(&node);
+        self.received.remove(&node);
         self.durable.remove(&node);
     }
 }

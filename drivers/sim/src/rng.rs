@@ -1,6 +1,6 @@
 //! The randomness of a run, in independent streams.
 //!
-//! Every subsystem has its own [`Dice`], so an extra draw in one does not affect the others. A
+//! Every subsystem has its own [`Rng`], so an extra draw in one does not affect the others. A
 //! stream can record its draws and replay them: see [`Decisions`](crate::Decisions). The only other
 //! randomness is the [`Random`] that engines use. A node gets a new one at each start, determined
 //! by the seed, the node and its start count.
@@ -14,7 +14,7 @@ use synod_engine::Random;
 /// A draw is recorded as its distance from the least disruptive result: 0 means the shortest delay,
 /// or no fault. A replay continues with zeros after the recorded draws.
 #[derive(Debug)]
-pub struct Dice {
+pub struct Rng {
     random: Random,
     mode: Mode,
 }
@@ -26,7 +26,7 @@ enum Mode {
     Replay { draws: Vec<u64>, next: usize },
 }
 
-impl Dice {
+impl Rng {
     /// Creates a stream that is determined by `seed`.
     #[must_use]
     pub fn new(seed: u64) -> Self {
@@ -64,10 +64,10 @@ impl Dice {
     /// # Panics
     /// If `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
-        assert!(bound > 0, "nothing is below 0");
+        assert!(bound > 0, "the bound must be positive");
         match self.mode {
             Mode::Draw => self.random.below(bound),
-            _ => self.slowly(|random| random.below(bound)).min(bound - 1),
+            _ => self.record_or_replay(|random| random.below(bound)).min(bound - 1),
         }
     }
 
@@ -76,7 +76,7 @@ impl Dice {
     /// # Panics
     /// If `low > high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
-        assert!(low <= high, "an empty range has no draw");
+        assert!(low <= high, "the range must not be empty");
         if low == high { low } else { low + self.below((high - low).saturating_add(1)) }
     }
 
@@ -95,7 +95,7 @@ impl Dice {
         }
         match self.mode {
             Mode::Draw => self.random.chance(per_million),
-            _ => self.slowly(|random| u64::from(random.chance(per_million))) != 0,
+            _ => self.record_or_replay(|random| u64::from(random.chance(per_million))) != 0,
         }
     }
 
@@ -103,12 +103,12 @@ impl Dice {
     pub fn bits(&mut self) -> u64 {
         match self.mode {
             Mode::Draw => self.random.bits(),
-            _ => self.slowly(Random::bits),
+            _ => self.record_or_replay(Random::bits),
         }
     }
 
     #[cold]
-    fn slowly(&mut self, draw: impl FnOnce(&mut Random) -> u64) -> u64 {
+    fn record_or_replay(&mut self, draw: impl FnOnce(&mut Random) -> u64) -> u64 {
         match &mut self.mode {
             Mode::Draw => draw(&mut self.random),
             Mode::Record(draws) => {
@@ -129,14 +129,14 @@ impl Dice {
 #[derive(Debug)]
 pub(crate) struct Streams {
     /// Selects the run's faults and their intensity.
-    pub(crate) setup: Dice,
-    pub(crate) network: Dice,
-    pub(crate) disk: Dice,
+    pub(crate) setup: Rng,
+    pub(crate) network: Rng,
+    pub(crate) disk: Rng,
     /// Starts, crashes, pauses, clocks and batches.
-    pub(crate) process: Dice,
+    pub(crate) process: Rng,
     /// The local users of engines.
-    pub(crate) apps: Dice,
-    pub(crate) clients: Dice,
+    pub(crate) apps: Rng,
+    pub(crate) clients: Rng,
 }
 
 /// Mixes two words into one that looks random.

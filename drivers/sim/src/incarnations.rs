@@ -8,42 +8,42 @@ use std::collections::BTreeMap;
 
 use synod_engine::Incarnation;
 
-use crate::life::Wipe;
+use crate::restart::Wipe;
 
 /// The incarnation of a node that was never wiped.
 const FIRST: Incarnation = Incarnation::founder(0);
 
 /// The incarnations that nodes expect of each other.
 #[derive(Debug, Default)]
-pub(crate) struct Acquaintances {
+pub(crate) struct Incarnations {
     /// The current incarnations of wiped nodes.
-    reborn: BTreeMap<u32, Reborn>,
+    wiped: BTreeMap<u32, Wiped>,
     /// By observer and node: the incarnation met first, if it is not `FIRST`.
     met: BTreeMap<(u32, u32), Incarnation>,
     /// By observer and node: the incarnation that the observer's membership names.
-    told: BTreeMap<(u32, u32), Incarnation>,
+    named: BTreeMap<(u32, u32), Incarnation>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Reborn {
+struct Wiped {
     /// The number of wipes.
     times: u64,
     incarnation: Incarnation,
 }
 
-impl Acquaintances {
+impl Incarnations {
     /// A node's current incarnation.
     pub(crate) fn incarnation(&self, node: u32) -> Incarnation {
-        self.reborn.get(&node).map_or(FIRST, |reborn| reborn.incarnation)
+        self.wiped.get(&node).map_or(FIRST, |wiped| wiped.incarnation)
     }
 
     /// Gives a wiped node a new incarnation and clears its expectations. Like any other node, it
     /// then does not accept previously wiped peers.
-    pub(crate) fn lost_all(&mut self, node: u32, wipe: Wipe) {
+    pub(crate) fn wipe(&mut self, node: u32, wipe: Wipe) {
         let incarnation = self.next(node, wipe);
         let times = self.times(node) + 1;
-        self.reborn.insert(node, Reborn { times, incarnation });
-        self.told.retain(|(observer, _), _| *observer != node);
+        self.wiped.insert(node, Wiped { times, incarnation });
+        self.named.retain(|(observer, _), _| *observer != node);
         self.met.retain(|(observer, _), _| *observer != node);
     }
 
@@ -57,7 +57,7 @@ impl Acquaintances {
     }
 
     fn times(&self, node: u32) -> u64 {
-        self.reborn.get(&node).map_or(0, |reborn| reborn.times)
+        self.wiped.get(&node).map_or(0, |wiped| wiped.times)
     }
 
     /// Makes this node and all its peers accept each other's current incarnations.
@@ -69,22 +69,22 @@ impl Acquaintances {
     }
 
     /// Replaces the incarnations that the membership of `observer` names.
-    pub(crate) fn told(
+    pub(crate) fn set_named(
         &mut self,
         observer: u32,
         contacts: impl Iterator<Item = (u32, Incarnation)>,
     ) {
-        self.told.retain(|(by, _), _| *by != observer);
-        self.told.extend(contacts.map(|(node, incarnation)| ((observer, node), incarnation)));
+        self.named.retain(|(by, _), _| *by != observer);
+        self.named.extend(contacts.map(|(node, incarnation)| ((observer, node), incarnation)));
     }
 
     /// Whether `node` has the incarnation that `observer` expects.
     pub(crate) fn knows(&self, observer: u32, node: u32) -> bool {
-        if self.reborn.is_empty() {
+        if self.wiped.is_empty() {
             return true;
         }
         let pair = (observer, node);
-        let meant = self.told.get(&pair).or_else(|| self.met.get(&pair)).copied();
+        let meant = self.named.get(&pair).or_else(|| self.met.get(&pair)).copied();
         meant.unwrap_or(FIRST) == self.incarnation(node)
     }
 
@@ -92,7 +92,7 @@ impl Acquaintances {
     /// a newcomer.
     pub(crate) fn refuses(&self, observer: u32, node: u32) -> bool {
         let is_emptied =
-            self.reborn.get(&node).is_some_and(|reborn| !reborn.incarnation.is_newcomer());
+            self.wiped.get(&node).is_some_and(|wiped| !wiped.incarnation.is_newcomer());
         is_emptied && !self.knows(observer, node)
     }
 
@@ -107,27 +107,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_lost_all_is_unknown_until_it_is_admitted_and_again_where_that_is_undone() {
-        let mut all = Acquaintances::default();
+    fn a_wiped_node_is_accepted_only_while_it_is_admitted() {
+        let mut all = Incarnations::default();
         assert!(all.knows(0, 1));
         let before = all.generation(0, 1);
-        all.lost_all(1, Wipe::Repaired);
+        all.wipe(1, Wipe::Repaired);
         assert!(!all.knows(0, 1) && !all.knows(2, 1));
-        assert!(all.knows(1, 0) && all.knows(0, 2), "who lost nothing is known to all");
+        assert!(all.knows(1, 0) && all.knows(0, 2), "nodes that were not wiped are accepted");
         assert_ne!(all.generation(0, 1), before);
         assert!(all.incarnation(1).is_newcomer(), "a repaired directory shows");
-        all.told(0, [(1, all.incarnation(1))].into_iter());
-        assert!(all.knows(0, 1) && !all.knows(2, 1), "0 was told of it, 2 was not");
-        all.told(0, std::iter::empty());
+        all.set_named(0, [(1, all.incarnation(1))].into_iter());
+        assert!(all.knows(0, 1) && !all.knows(2, 1), "only the membership of node 0 names it");
+        all.set_named(0, std::iter::empty());
         assert!(!all.knows(0, 1), "its admission was undone");
-        all.told(0, [(1, FIRST)].into_iter());
-        assert!(!all.knows(0, 1), "another life of it is meant");
+        all.set_named(0, [(1, FIRST)].into_iter());
+        assert!(!all.knows(0, 1), "another incarnation is expected");
         all.admit(1, 3);
         assert!(all.knows(2, 1));
-        all.lost_all(1, Wipe::Repaired);
+        all.wipe(1, Wipe::Repaired);
         assert!(!all.knows(2, 1));
-        all.lost_all(2, Wipe::Emptied);
+        all.wipe(2, Wipe::Emptied);
         assert!(!all.knows(2, 1), "though it never met another");
-        assert!(all.refuses(0, 2) && !all.refuses(0, 1), "only who takes itself for a founder");
+        assert!(all.refuses(0, 2) && !all.refuses(0, 1), "only an emptied founder is refused");
     }
 }

@@ -6,8 +6,8 @@ use synod_engine::{Engine, Invariants, NodeId};
 
 use crate::app::App;
 use crate::faults::{Mix, Span};
-use crate::life::Wipe;
-use crate::queue::{Due, Mischief};
+use crate::queue::{Due, FaultKind};
+use crate::restart::Wipe;
 use crate::sim::Sim;
 use crate::workload::Workload;
 
@@ -54,7 +54,7 @@ where
     }
 
     /// Makes this node's disk nearly full for `length`. Messages that would fill it are lost, and
-    /// [`Desk::disk_is_full`](crate::Desk::disk_is_full) returns true.
+    /// [`AppContext::disk_is_full`](crate::AppContext::disk_is_full) returns true.
     pub fn fill_disk(&mut self, node: NodeId, length: Duration) {
         if let Some(node) = self.world.index(node) {
             self.fill_now(node, length.as_nanos() as u64);
@@ -65,7 +65,7 @@ where
     /// [`restart`](Self::restart) starts a new incarnation with `config`. Messages in flight to or
     /// from the old incarnation are lost. Peers accept no [promise](synod_engine::Message::counts)
     /// from the new one until [`admit`](Self::admit) is called or they are
-    /// [notified](crate::Desk::contacts) of it.
+    /// [notified](crate::AppContext::contacts) of it.
     pub fn wipe(&mut self, node: NodeId, wipe: Wipe, config: E::Config) {
         if let Some(node) = self.world.index(node) {
             self.wipe_now(node, wipe, config);
@@ -75,7 +75,7 @@ where
     /// Makes peers accept the current incarnation of a wiped node.
     pub fn admit(&mut self, node: NodeId) {
         if let Some(node) = self.world.index(node) {
-            self.world.network.acquaintances().admit(node, self.world.ids.len() as u32);
+            self.world.network.incarnations().admit(node, self.world.ids.len() as u32);
         }
     }
 
@@ -90,14 +90,14 @@ where
     /// Draws new message and disk faults from `mix`. A recurring fault continues only if it was
     /// already active.
     pub fn remix(&mut self, mix: &Mix) {
-        self.world.faults = mix.draw(&mut self.world.dice.setup);
+        self.world.faults = mix.draw(&mut self.world.rng.setup);
     }
 
     /// Stops all faults, heals the network and all disks, and restarts stopped nodes. The
     /// protocol's liveness guarantees must hold from now on.
     pub fn calm(&mut self) {
         self.world.faults.stop();
-        self.world.trace.befell(
+        self.world.trace.narrate(
             self.world.now,
             None,
             format_args!("From here on nothing went wrong"),
@@ -151,13 +151,13 @@ where
         self.world.counts.pauses += 1;
         self.reach(node, "pause", "pause of the leader");
         self.world.event(node, length);
-        self.world.trace.say(
+        self.world.trace.log(
             self.world.now,
             Some(id),
             format_args!("pause for {:?}", Duration::from_nanos(length)),
         );
         let length = in_millis(length);
-        self.world.trace.befell(
+        self.world.trace.narrate(
             self.world.now,
             Some(id),
             format_args!("stood still for {length:?}"),
@@ -171,13 +171,13 @@ where
         body.disk.stalled_until = body.disk.stalled_until.max(self.world.now + length);
         self.world.counts.stalls += 1;
         self.world.event(node, length);
-        self.world.trace.say(
+        self.world.trace.log(
             self.world.now,
             Some(body.id),
             format_args!("disk stalls for {:?}", Duration::from_nanos(length)),
         );
         let what = format_args!("had a disk that stalled for {:?}", in_millis(length));
-        self.world.trace.befell(self.world.now, Some(body.id), what);
+        self.world.trace.narrate(self.world.now, Some(body.id), what);
     }
 
     fn fill_now(&mut self, node: u32, length: u64) {
@@ -186,23 +186,23 @@ where
         body.disk.full_until = body.disk.full_until.max(self.world.now + length);
         self.world.counts.full_disks += 1;
         self.world.event(node, length);
-        self.world.trace.say(
+        self.world.trace.log(
             self.world.now,
             Some(body.id),
             format_args!("disk is full for {:?}", Duration::from_nanos(length)),
         );
         let what = format_args!("had a full disk for {:?}", in_millis(length));
-        self.world.trace.befell(self.world.now, Some(body.id), what);
+        self.world.trace.narrate(self.world.now, Some(body.id), what);
     }
 
     /// Draws a clock drift within the bound. Half of the draws are at the bound.
     pub(crate) fn draw_pace(&mut self) -> i32 {
-        let (most, dice) = (self.world.faults.drift_ppm, &mut self.world.dice.process);
-        let drift = match dice.below(4) {
-            0 | 1 => dice.below(u64::from(most) + 1) as i32,
+        let (most, rng) = (self.world.faults.drift_ppm, &mut self.world.rng.process);
+        let drift = match rng.below(4) {
+            0 | 1 => rng.below(u64::from(most) + 1) as i32,
             _ => most as i32,
         };
-        if dice.chance(500_000) { -drift } else { drift }
+        if rng.chance(500_000) { -drift } else { drift }
     }
 
     fn set_pace_now(&mut self, node: u32, drift_ppm: i32) {
@@ -221,7 +221,7 @@ where
         }
         let pace = self.draw_pace();
         self.set_pace_now(node, pace);
-        if self.world.dice.process.chance(self.world.faults.suspend_ppm) {
+        if self.world.rng.process.chance(self.world.faults.suspend_ppm) {
             self.world.sometimes.reached("clock stands still");
             let (now, body) = (self.world.now, &mut self.nodes[node as usize].body);
             let old = body.clock;
@@ -248,7 +248,7 @@ where
         self.world.sometimes.reached("clock jumps ahead");
         self.world.event(node, by);
         let (id, by) = (body.id, Duration::from_nanos(by));
-        self.world.trace.say(now, Some(id), format_args!("clock jumps ahead by {by:?}"));
+        self.world.trace.log(now, Some(id), format_args!("clock jumps ahead by {by:?}"));
         self.arm(node);
     }
 
@@ -257,10 +257,10 @@ where
     fn swizzle(&mut self, length: u64) {
         let (count, now, half) = (self.nodes.len() as u32, self.world.now, length / 2);
         for (from, to) in (0..count).flat_map(|from| (0..count).map(move |to| (from, to))) {
-            let dice = &mut self.world.dice.network;
-            if from != to && dice.chance(500_000) {
-                let since = now + dice.below(half + 1);
-                let until = now + half + dice.below(half + 1);
+            let rng = &mut self.world.rng.network;
+            if from != to && rng.chance(500_000) {
+                let since = now + rng.below(half + 1);
+                let until = now + half + rng.below(half + 1);
                 self.world.network.clog(now, from, to, since..until);
             }
         }
@@ -273,79 +273,79 @@ where
     pub(crate) fn restart_by_chance(&mut self) {
         const OF_PARTITIONS_PPM: u32 = 250_000;
         const DOWN: Span = Span::millis(0, 50);
-        let (crashes, dice) = (self.world.faults.crash.is_some(), &mut self.world.dice.process);
-        if crashes && dice.chance(OF_PARTITIONS_PPM) {
-            let (node, length) = (dice.below(self.nodes.len() as u64) as u32, DOWN.draw(dice));
+        let (crashes, rng) = (self.world.faults.crash.is_some(), &mut self.world.rng.process);
+        if crashes && rng.chance(OF_PARTITIONS_PPM) {
+            let (node, length) = (rng.below(self.nodes.len() as u64) as u32, DOWN.draw(rng));
             self.crash_now(node, "crash");
             self.world.queue.push(self.world.now + length, Due::Start(node));
         }
     }
 
     /// Schedules the first fault of every kind that this run has.
-    pub(crate) fn plot_mischief(&mut self) {
-        use Mischief::{Clog, Crash, Full, Partition, Pause, Stall, Step, Swizzle};
-        for mischief in [Crash, Pause, Partition, Clog, Swizzle, Stall, Full, Step] {
-            self.plot(mischief);
+    pub(crate) fn schedule_faults(&mut self) {
+        use FaultKind::{Clog, Crash, Full, Partition, Pause, Stall, Step, Swizzle};
+        for kind in [Crash, Pause, Partition, Clog, Swizzle, Stall, Full, Step] {
+            self.schedule_fault(kind);
         }
     }
 
     /// Schedules the next fault of this kind. Returns the duration of the current one, in
     /// nanoseconds.
-    fn plot(&mut self, mischief: Mischief) -> Option<u64> {
-        let (faults, dice) = (&self.world.faults, &mut self.world.dice);
-        let (fault, dice) = match mischief {
-            Mischief::Crash => (faults.crash, &mut dice.process),
-            Mischief::Pause => (faults.pause, &mut dice.process),
-            Mischief::Step => (faults.step, &mut dice.process),
-            Mischief::Partition => (faults.partition, &mut dice.network),
-            Mischief::Clog => (faults.clog, &mut dice.network),
-            Mischief::Swizzle => (faults.swizzle, &mut dice.network),
-            Mischief::Stall => (faults.stall, &mut dice.disk),
-            Mischief::Full => (faults.full, &mut dice.disk),
+    fn schedule_fault(&mut self, kind: FaultKind) -> Option<u64> {
+        let (faults, rng) = (&self.world.faults, &mut self.world.rng);
+        let (fault, rng) = match kind {
+            FaultKind::Crash => (faults.crash, &mut rng.process),
+            FaultKind::Pause => (faults.pause, &mut rng.process),
+            FaultKind::Step => (faults.step, &mut rng.process),
+            FaultKind::Partition => (faults.partition, &mut rng.network),
+            FaultKind::Clog => (faults.clog, &mut rng.network),
+            FaultKind::Swizzle => (faults.swizzle, &mut rng.network),
+            FaultKind::Stall => (faults.stall, &mut rng.disk),
+            FaultKind::Full => (faults.full, &mut rng.disk),
         };
         let fault = fault?;
         let gap = fault.gap.as_nanos() as u64;
-        let at = self.world.now + gap / 4 + dice.below(gap * 3 / 2 + 1);
-        let length = fault.length.draw(dice);
-        self.world.queue.push(at, Due::Mischief(mischief));
+        let at = self.world.now + gap / 4 + rng.below(gap * 3 / 2 + 1);
+        let length = fault.length.draw(rng);
+        self.world.queue.push(at, Due::FaultKind(kind));
         Some(length)
     }
 
-    pub(crate) fn mischief(&mut self, mischief: Mischief) {
-        let Some(length) = self.plot(mischief) else { return };
+    pub(crate) fn inject(&mut self, kind: FaultKind) {
+        let Some(length) = self.schedule_fault(kind) else { return };
         let count = self.nodes.len() as u64;
         let leader = self.leaders().next();
-        let dice = &mut self.world.dice;
-        let dice = match mischief {
-            Mischief::Crash | Mischief::Pause | Mischief::Step => &mut dice.process,
-            Mischief::Partition | Mischief::Clog | Mischief::Swizzle => &mut dice.network,
-            Mischief::Stall | Mischief::Full => &mut dice.disk,
+        let rng = &mut self.world.rng;
+        let rng = match kind {
+            FaultKind::Crash | FaultKind::Pause | FaultKind::Step => &mut rng.process,
+            FaultKind::Partition | FaultKind::Clog | FaultKind::Swizzle => &mut rng.network,
+            FaultKind::Stall | FaultKind::Full => &mut rng.disk,
         };
-        let anyone = dice.below(count) as u32;
-        let victim = leader.filter(|_| dice.chance(300_000)).unwrap_or(anyone);
-        match mischief {
-            Mischief::Crash => {
-                let all = dice.chance(50_000);
+        let anyone = rng.below(count) as u32;
+        let victim = leader.filter(|_| rng.chance(300_000)).unwrap_or(anyone);
+        match kind {
+            FaultKind::Crash => {
+                let all = rng.chance(50_000);
                 // Some nodes restart before their peers notice the crash.
-                let length = if dice.chance(300_000) { length / 32 } else { length };
+                let length = if rng.chance(300_000) { length / 32 } else { length };
                 for node in (0..count as u32).filter(|node| all || *node == victim) {
                     self.crash_now(node, "crash");
                     self.world.queue.push(self.world.now + length, Due::Start(node));
                 }
             }
-            Mischief::Pause => self.pause_by_chance(victim, length),
-            Mischief::Stall => self.stall_now(victim, length),
-            Mischief::Full => self.fill_now(victim, length),
-            Mischief::Clog => {
-                let to = dice.below(count) as u32;
+            FaultKind::Pause => self.pause_by_chance(victim, length),
+            FaultKind::Stall => self.stall_now(victim, length),
+            FaultKind::Full => self.fill_now(victim, length),
+            FaultKind::Clog => {
+                let to = rng.below(count) as u32;
                 let now = self.world.now;
                 self.world.network.clog(now, victim, to, now..now + length);
                 self.world.counts.clogs += 1;
                 self.world.sometimes.reached("clogged link");
             }
-            Mischief::Swizzle => self.swizzle(length),
-            Mischief::Step => self.step_clock(victim, length),
-            Mischief::Partition => self.part_by_chance(victim, length),
+            FaultKind::Swizzle => self.swizzle(length),
+            FaultKind::Step => self.step_clock(victim, length),
+            FaultKind::Partition => self.part_by_chance(victim, length),
         }
     }
 }

@@ -2,11 +2,11 @@
 
 use synod_engine::{Engine, Input, Invariants, Random};
 
-use crate::app::{App, Desk};
+use crate::app::{App, AppContext};
 use crate::clock::Clock;
-use crate::dice::mix;
 use crate::queue::Due;
 use crate::report::Verdict;
+use crate::rng::mix;
 use crate::sim::Sim;
 use crate::workload::Workload;
 
@@ -36,10 +36,10 @@ where
         let drift_ppm = self.draw_pace();
         let it = &mut self.nodes[node as usize];
         let (body, world) = (&mut it.body, &mut self.world);
-        body.life += 1;
-        let life = u64::from(body.life);
-        body.random = Random::new(mix(mix(self.seed, 1 + body.id.0), life));
-        let offset = world.dice.process.below(1 << 40);
+        body.start_count += 1;
+        let start_count = u64::from(body.start_count);
+        body.random = Random::new(mix(mix(self.seed, 1 + body.id.0), start_count));
+        let offset = world.rng.process.below(1 << 40);
         body.clock = Clock { born: world.now, offset, drift_ppm };
         let mut engine = E::new(it.config.clone());
         body.disk.count();
@@ -53,18 +53,18 @@ where
             (marks.recall)(&mut engine, mark);
         }
         body.blobs.keep(body.disk.records().iter().filter_map(synod_engine::Record::blob));
-        world.event(node, life);
-        world.trace.say(
+        world.event(node, start_count);
+        world.trace.log(
             world.now,
             Some(body.id),
-            format_args!("life {life} begins with {} records", body.disk.records().len()),
+            format_args!("life {start_count} begins with {} records", body.disk.records().len()),
         );
         if let Err(violation) = self.invariants.recovered(body.id, &engine) {
             self.verdict = Verdict::Violated(violation);
             return;
         }
         it.engine = Some(engine);
-        it.app = Some(A::start(&self.app, &mut Desk { index: node, body, world }));
+        it.app = Some(A::start(&self.app, &mut AppContext { index: node, body, world }));
         it.body.inbox.push_front(Input::Start);
         self.pump(node);
     }
@@ -76,8 +76,8 @@ where
         let leads = it.app.take().is_some_and(|app| app.leads());
         it.body.forget();
         let at_risk = it.body.disk.at_risk();
-        let survivors = match self.world.dice.disk.chance(500_000) {
-            true => self.world.dice.disk.below(at_risk + 1),
+        let survivors = match self.world.rng.disk.chance(500_000) {
+            true => self.world.rng.disk.below(at_risk + 1),
             false => 0,
         };
         self.made_durable(node, Some(survivors));
@@ -85,7 +85,7 @@ where
         let loss = body.disk.crash(survivors);
         if loss.lost > 0 {
             body.mark = None;
-        } else if mark.is_some() && world.dice.disk.chance(750_000) {
+        } else if mark.is_some() && world.rng.disk.chance(750_000) {
             // Otherwise the node keeps an older mark, or none.
             body.mark = mark;
         }
@@ -104,8 +104,8 @@ where
         let kept = body.disk.records().len();
         let what =
             format_args!("died ({why}), and lost {} records that were not synced", loss.lost);
-        world.trace.befell(world.now, Some(body.id), what);
-        world.trace.say(
+        world.trace.narrate(world.now, Some(body.id), what);
+        world.trace.log(
             world.now,
             Some(body.id),
             format_args!("{why}: {} records lost, {kept} left", loss.lost),
@@ -127,18 +127,18 @@ where
         it.body.lose_all();
         self.invariants.wiped(it.body.id);
         let world = &mut self.world;
-        world.network.acquaintances().lost_all(node, wipe);
+        world.network.incarnations().wipe(node, wipe);
         world.counts.wipes += 1;
         world.sometimes.reached("node wiped");
         world.event(node, world.counts.wipes);
-        world.trace.say(world.now, Some(it.body.id), format_args!("lost all that it had"));
-        world.trace.befell(world.now, Some(it.body.id), format_args!("lost all that it had"));
+        world.trace.log(world.now, Some(it.body.id), format_args!("lost all that it had"));
+        world.trace.narrate(world.now, Some(it.body.id), format_args!("lost all that it had"));
     }
 
     /// Wipes a node at the workload's request, and schedules its restart.
     pub(crate) fn wipe_by_order(&mut self, node: u32, wipe: Wipe) {
         if let Some(newborn) = self.newborn {
-            let incarnation = self.world.network.acquaintances().next(node, wipe);
+            let incarnation = self.world.network.incarnations().next(node, wipe);
             let config = newborn(&self.nodes[node as usize].config, wipe, incarnation);
             self.wipe_now(node, wipe, config);
             self.restart_later(node);
@@ -147,8 +147,8 @@ where
 
     pub(crate) fn restart_later(&mut self, node: u32) {
         let down = match self.world.faults.crash {
-            Some(crash) => crash.length.draw(&mut self.world.dice.process),
-            None => self.world.dice.process.below(2_000_000_000),
+            Some(crash) => crash.length.draw(&mut self.world.rng.process),
+            None => self.world.rng.process.below(2_000_000_000),
         };
         self.world.queue.push(self.world.now + down, Due::Start(node));
     }
