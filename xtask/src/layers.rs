@@ -3,10 +3,10 @@
 //! A pattern is a crate's folder in which `*` stands for any one name, and `OWN` for the service of
 //! the depending crate. A crate may use everything that any matching row allows.
 
-use crate::{Complaint, House};
+use crate::{Finding, Repository};
 
 /// Allowed dependencies, by layer and, within a service, by role.
-const ARROWS: &[(&str, &[&str])] = &[
+const ALLOWED: &[(&str, &[&str])] = &[
     ("core/engine", &[]),
     ("core/codec", &[]),
     ("core/quorum", &["core/engine"]),
@@ -87,7 +87,7 @@ const LIBRARIES: &[&str] = &[
 ];
 
 /// Third-party crates that a pure crate may use. None of them does I/O.
-const PURE_OUTSIDERS: &[&str] =
+const PURE_THIRD_PARTY: &[&str] =
     &["bytes", "imbl", "postcard", "rand_core", "rand_pcg", "serde", "xxhash-rust"];
 
 /// Layers in which every crate is pure.
@@ -95,8 +95,8 @@ pub const PURE_LAYERS: &[&str] = &["core", "protocols", "examples"];
 
 /// Whether the crate in the folder `home` is pure: by its layer, its role, or its manifest.
 #[must_use]
-pub fn is_pure(house: &House, home: &str) -> bool {
-    let manifest = house.files.get(&format!("{home}/Cargo.toml"));
+pub fn is_pure(repository: &Repository, home: &str) -> bool {
+    let manifest = repository.files.get(&format!("{home}/Cargo.toml"));
     PURE_LAYERS.iter().any(|layer| matches(&format!("{layer}/*"), home))
         || matches("services/*/core", home)
         || manifest.is_some_and(|text| text.contains("[package.metadata.synod]\npure = true"))
@@ -105,27 +105,24 @@ pub fn is_pure(house: &House, home: &str) -> bool {
 /// Reports unknown crates, forbidden dependencies, and crates that do not follow the workspace's
 /// lints or names.
 #[must_use]
-pub fn check(house: &House) -> Vec<Complaint> {
-    let mut complaints = Vec::new();
-    for package in &house.packages {
+pub fn check(repository: &Repository) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for package in &repository.packages {
         let home = package.home.as_str();
-        let mut complain = |what: String| complaints.push(Complaint::about(home, what));
+        let mut report = |what: String| findings.push(Finding::about(home, what));
         if let Some((layer, folder)) = home.split_once('/')
             && !["apps", "platform", "services"].contains(&layer)
             && package.name != format!("synod-{folder}")
         {
-            complain(format!(
-                "is called {}; call it synod-{folder}, after its folder",
-                package.name
-            ));
+            report(format!("is called {}; call it synod-{folder}, after its folder", package.name));
         }
-        let manifest = house.files.get(&format!("{home}/Cargo.toml"));
+        let manifest = repository.files.get(&format!("{home}/Cargo.toml"));
         if manifest.is_some_and(|text| !text.contains("[lints]\nworkspace = true")) {
-            complain("has its own lints; write `[lints]` with `workspace = true`".into());
+            report("has its own lints; write `[lints]` with `workspace = true`".into());
         }
-        let rows: Vec<_> = ARROWS.iter().filter(|(from, _)| matches(from, home)).collect();
+        let rows: Vec<_> = ALLOWED.iter().filter(|(from, _)| matches(from, home)).collect();
         if rows.is_empty() {
-            complain("has no known layer or role; add it to ARROWS in xtask/src/layers.rs".into());
+            report("has no known layer or role; add it to ARROWS in xtask/src/layers.rs".into());
             continue;
         }
         let service = home.split('/').nth(1).unwrap_or_default();
@@ -136,14 +133,14 @@ pub fn check(house: &House) -> Vec<Complaint> {
             match &dependency.home {
                 Some(to) if rows.iter().any(|(_, patterns)| allows(patterns, to)) => {}
                 Some(to) if dependency.dev && allows(LIBRARIES, to) => {}
-                Some(to) => complain(format!(
+                Some(to) => report(format!(
                     "{} on {to}, which the layer rule does not allow; reverse the dependency, move \
                      what is needed into core or platform, or change xtask/src/layers.rs",
                     if dependency.dev { "tests depend" } else { "depends" }
                 )),
-                None if dependency.dev || !is_pure(house, home) => {}
-                None if PURE_OUTSIDERS.contains(&dependency.name.as_str()) => {}
-                None => complain(format!(
+                None if dependency.dev || !is_pure(repository, home) => {}
+                None if PURE_THIRD_PARTY.contains(&dependency.name.as_str()) => {}
+                None => report(format!(
                     "is pure but depends on {}; do without, or show that it does no I/O and add it \
                      to PURE_OUTSIDERS in xtask/src/layers.rs",
                     dependency.name
@@ -151,7 +148,7 @@ pub fn check(house: &House) -> Vec<Complaint> {
             }
         }
     }
-    complaints
+    findings
 }
 
 fn matches(pattern: &str, home: &str) -> bool {
@@ -163,13 +160,13 @@ fn matches(pattern: &str, home: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::house::{Dependency, Package};
+    use crate::repository::{Dependency, Package};
 
-    fn complaints(home: &str, dependencies: Vec<Dependency>) -> Vec<String> {
+    fn findings(home: &str, dependencies: Vec<Dependency>) -> Vec<String> {
         let name = format!("synod-{}", home.rsplit('/').next().unwrap());
         let package = Package { name, home: home.into(), dependencies, roots: vec![] };
-        let house = House { packages: vec![package], ..House::default() };
-        check(&house).iter().map(ToString::to_string).collect()
+        let repository = Repository { packages: vec![package], ..Repository::default() };
+        check(&repository).iter().map(ToString::to_string).collect()
     }
 
     fn on(home: &str) -> Dependency {
@@ -186,17 +183,14 @@ mod tests {
 
     #[test]
     fn arrows_of_the_table_pass() {
-        assert_eq!(
-            complaints("protocols/raft", vec![on("core/quorum"), outside("serde")]),
-            [""; 0]
-        );
-        assert_eq!(complaints("protocols/raft", vec![in_tests(on("drivers/sim"))]), [""; 0]);
+        assert_eq!(findings("protocols/raft", vec![on("core/quorum"), outside("serde")]), [""; 0]);
+        assert_eq!(findings("protocols/raft", vec![in_tests(on("drivers/sim"))]), [""; 0]);
     }
 
     #[test]
-    fn an_unknown_crate_is_told_where_to_register() {
-        let complaints = complaints("services/kv/nobody", vec![]);
-        assert!(complaints[0].contains("add it to ARROWS"), "{complaints:?}");
+    fn an_unknown_crate_gets_a_hint_where_to_register() {
+        let findings = findings("services/kv/nobody", vec![]);
+        assert!(findings[0].contains("add it to ARROWS"), "{findings:?}");
     }
 
     #[test]
@@ -212,22 +206,22 @@ mod tests {
             ("services/store/client", "services/kv/core"),
             ("platform/http", "services/fs/client"),
         ] {
-            assert_eq!(complaints(from, vec![on(to)]).len(), 1, "{from} -> {to}");
+            assert_eq!(findings(from, vec![on(to)]).len(), 1, "{from} -> {to}");
         }
     }
 
     #[test]
     fn not_even_tests_may_depend_on_an_app() {
-        for (from, _) in ARROWS.iter().filter(|(from, _)| *from != "apps/synod") {
-            assert_ne!(complaints(from, vec![in_tests(on("apps/synod"))]), [""; 0], "{from}");
+        for (from, _) in ALLOWED.iter().filter(|(from, _)| *from != "apps/synod") {
+            assert_ne!(findings(from, vec![in_tests(on("apps/synod"))]), [""; 0], "{from}");
         }
     }
 
     #[test]
     fn a_pure_crate_on_an_impure_outsider_is_caught() {
-        assert_eq!(complaints("services/kv/core", vec![outside("tokio")]).len(), 1);
-        assert_eq!(complaints("services/kv/core", vec![in_tests(outside("tempfile"))]), [""; 0]);
-        assert_eq!(complaints("drivers/runtime", vec![outside("tokio")]), [""; 0]);
+        assert_eq!(findings("services/kv/core", vec![outside("tokio")]).len(), 1);
+        assert_eq!(findings("services/kv/core", vec![in_tests(outside("tempfile"))]), [""; 0]);
+        assert_eq!(findings("drivers/runtime", vec![outside("tokio")]), [""; 0]);
     }
 
     #[test]
@@ -238,8 +232,8 @@ mod tests {
             dependencies: vec![],
             roots: vec![],
         };
-        let house = House { packages: vec![package], ..House::default() };
-        assert!(check(&house)[0].to_string().contains("call it synod-raft"));
+        let repository = Repository { packages: vec![package], ..Repository::default() };
+        assert!(check(&repository)[0].to_string().contains("call it synod-raft"));
     }
 
     #[test]
@@ -250,8 +244,8 @@ mod tests {
             dependencies: vec![],
             roots: vec![],
         };
-        let mut house = House::of_files(&[("protocols/raft/Cargo.toml", "[package]\n")]);
-        house.packages.push(package);
-        assert_eq!(check(&house).len(), 1);
+        let mut repository = Repository::of_files(&[("protocols/raft/Cargo.toml", "[package]\n")]);
+        repository.packages.push(package);
+        assert_eq!(check(&repository).len(), 1);
     }
 }

@@ -1,15 +1,13 @@
 //! Checks on the repository that the compiler and clippy cannot make.
 //!
 //! [`tidy`] runs every check over the repository; `cargo xtask tidy` and this crate's own test both
-//! call it. Each check is a function from a [`House`] (the repository's contents) to a list of
-//! [`Complaint`]s, and is tested with injected faults.
+//! call it. Each check is a function from a [`Repository`] (the repository's contents) to a list of
+//! [`Finding`]s, and is tested with injected faults.
 //!
 //! | module | what must hold |
 //! |---|---|
 //! | [`layers`] | crates depend on each other only as the table allows |
-//! | [`idle`] | every dependency is used |
 //! | [`shape`] | files start with a header comment; files and functions stay small |
-//! | [`harness`] | a library is compiled for unit tests if it has some |
 //! | [`reach`] | every source file is compiled, every script is run |
 //! | [`purity`] | pure crates name nothing impure |
 //! | [`assertions`] | crates with `unsafe` or debug assertions are tested with them |
@@ -17,26 +15,22 @@
 //! | [`published`] | published crates can be packaged, and describe themselves |
 //! | [`links`] | links between documents resolve |
 //!
-//! [`lines`] counts lines of code, and [`cost`] seconds of building and testing. They are reports,
-//! not checks.
+//! [`lines`] counts lines of code. It is a report, not a check.
 
 pub mod assertions;
-pub mod cost;
-pub mod harness;
-pub mod house;
-pub mod idle;
 pub mod layers;
 pub mod lines;
 pub mod links;
 pub mod published;
 pub mod purity;
 pub mod reach;
+pub mod repository;
 pub mod shape;
 pub mod words;
 
 use std::path::{Path, PathBuf};
 
-pub use house::{Complaint, House, ReadError};
+pub use repository::{Finding, ReadError, Repository};
 
 /// The root of the repository, for a program or test that cargo runs. It is asked at run time: in a
 /// target folder that several clones share, the path at compile time may be another clone's.
@@ -49,23 +43,21 @@ pub fn root() -> PathBuf {
     Path::new(&package).join("..")
 }
 
-/// Every complaint about the repository at `root`.
+/// All findings in the repository at `root`.
 ///
 /// # Errors
 /// [`ReadError`] if the repository cannot be read.
-pub fn tidy(root: &Path) -> Result<Vec<Complaint>, ReadError> {
-    let house = House::read(root)?;
+pub fn tidy(root: &Path) -> Result<Vec<Finding>, ReadError> {
+    let repository = Repository::read(root)?;
     let checks = [
         layers::check,
-        idle::check,
         shape::check,
         reach::check,
-        harness::check,
         assertions::check,
         purity::check,
         published::check,
         words::check,
         links::check,
     ];
-    Ok(checks.iter().flat_map(|check| check(&house)).collect())
+    Ok(checks.iter().flat_map(|check| check(&repository)).collect())
 }

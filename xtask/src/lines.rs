@@ -7,7 +7,7 @@
 
 use std::fmt::Write;
 
-use crate::House;
+use crate::Repository;
 
 /// The parts to count, each with a name and the path prefixes of its files.
 const PARTS: &[(&str, &[&str])] = &[
@@ -39,19 +39,19 @@ struct Lines {
 
 /// A Markdown table of all parts.
 #[must_use]
-pub fn table(house: &House) -> String {
+pub fn table(repository: &Repository) -> String {
     let mut table = "| part | code | invariants | tests |\n|---|---|---|---|\n".to_owned();
     for (name, paths) in PARTS {
-        let Lines { code, invariants, tests } = count(house, paths);
+        let Lines { code, invariants, tests } = count(repository, paths);
         writeln!(table, "| {name} | {code} | {invariants} | {tests} |").expect("memory takes it");
     }
     table
 }
 
-fn count(house: &House, paths: &[&str]) -> Lines {
+fn count(repository: &Repository, paths: &[&str]) -> Lines {
     let mut lines = Lines::default();
     let of_part = |path: &str| paths.iter().any(|begins| path.starts_with(begins));
-    for (path, text) in house.ending_in(".rs").filter(|(path, _)| of_part(path)) {
+    for (path, text) in repository.ending_in(".rs").filter(|(path, _)| of_part(path)) {
         let (code, tests) = split(text);
         if path.contains("/tests/") || path.contains("/examples/") || path.ends_with("/tests.rs") {
             lines.tests += counted(text);
@@ -83,14 +83,14 @@ mod tests {
     fn comments_and_blank_lines_do_not_count_and_tests_count_as_tests() {
         let text =
             "//! What.\n\nfn a() {\n    // why\n    b();\n}\n\n#[cfg(test)]\nmod tests {\n}\n";
-        let house = House::of_files(&[
+        let repository = Repository::of_files(&[
             ("protocols/raft/src/node.rs", text),
             ("protocols/raft/src/invariants.rs", text),
             ("protocols/raft/tests/paper.rs", text),
             ("protocols/zab/src/node.rs", text),
         ]);
-        let raft = count(&house, &["protocols/raft/"]);
+        let raft = count(&repository, &["protocols/raft/"]);
         assert_eq!(raft, Lines { code: 3, invariants: 3, tests: 3 + 3 + 6 });
-        assert!(table(&house).contains("| ZAB | 3 | 0 | 3 |"));
+        assert!(table(&repository).contains("| ZAB | 3 | 0 | 3 |"));
     }
 }

@@ -3,41 +3,41 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Complaint, House};
+use crate::{Finding, Repository};
 
-/// Complains about each relative link whose file or heading does not exist, and about documents
+/// Reports each relative link whose file or heading does not exist, and about documents
 /// that no way leads to.
 #[must_use]
-pub fn check(house: &House) -> Vec<Complaint> {
-    let mut complaints = check_links(house);
+pub fn check(repository: &Repository) -> Vec<Finding> {
+    let mut findings = check_links(repository);
     let mut found = BTreeSet::new();
-    follow(house, "README.md", &mut found);
-    let lost = house.ending_in(".md").filter(|(path, _)| !found.contains(*path));
+    follow(repository, "README.md", &mut found);
+    let lost = repository.ending_in(".md").filter(|(path, _)| !found.contains(*path));
     let what = "cannot be found from README.md; link it from the page that it belongs to";
-    complaints.extend(lost.map(|(path, _)| Complaint::about(path, what)));
-    complaints
+    findings.extend(lost.map(|(path, _)| Finding::about(path, what)));
+    findings
 }
 
-fn follow(house: &House, path: &str, found: &mut BTreeSet<String>) {
-    let Some(text) = house.files.get(path).filter(|_| path.ends_with(".md")) else { return };
+fn follow(repository: &Repository, path: &str, found: &mut BTreeSet<String>) {
+    let Some(text) = repository.files.get(path).filter(|_| path.ends_with(".md")) else { return };
     if found.insert(path.to_string()) {
         for (_, link) in links(text) {
             let file = link.split('#').next().unwrap_or(link);
-            follow(house, &resolve(path, file), found);
+            follow(repository, &resolve(path, file), found);
         }
     }
 }
 
-fn check_links(house: &House) -> Vec<Complaint> {
-    let mut complaints = Vec::new();
-    for (path, text) in house.ending_in(".md") {
+fn check_links(repository: &Repository) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (path, text) in repository.ending_in(".md") {
         for (line, link) in links(text) {
-            if let Some(what) = broken(house, path, link) {
-                complaints.push(Complaint::at(path, line, what));
+            if let Some(what) = broken(repository, path, link) {
+                findings.push(Finding::at(path, line, what));
             }
         }
     }
-    complaints
+    findings
 }
 
 /// The targets of all links outside of code, each with its line.
@@ -59,14 +59,14 @@ fn links(text: &str) -> Vec<(usize, &str)> {
     links
 }
 
-fn broken(house: &House, from: &str, link: &str) -> Option<String> {
+fn broken(repository: &Repository, from: &str, link: &str) -> Option<String> {
     if link.contains("://") || link.starts_with("mailto:") {
         return None;
     }
     let (file, heading) = link.split_once('#').unwrap_or((link, ""));
     let path = if file.is_empty() { from.to_string() } else { resolve(from, file) };
-    let is_folder = || house.files.keys().any(|known| known.starts_with(&format!("{path}/")));
-    let Some(text) = house.files.get(&path) else {
+    let is_folder = || repository.files.keys().any(|known| known.starts_with(&format!("{path}/")));
+    let Some(text) = repository.files.get(&path) else {
         return if is_folder() { None } else { Some(format!("{link}: there is no {path}")) };
     };
     let known = heading.is_empty() || headings(text).any(|known| known == heading);
@@ -103,51 +103,51 @@ fn headings(text: &str) -> impl Iterator<Item = String> {
 mod tests {
     use super::*;
 
-    fn complaints(text: &str) -> Vec<String> {
-        let house = House::of_files(&[
+    fn findings(text: &str) -> Vec<String> {
+        let repository = Repository::of_files(&[
             ("docs/a.md", text),
             ("docs/guide/b.md", "# One\n## What `synod` does, and not\n"),
             ("README.md", ""),
         ]);
-        check_links(&house).iter().map(ToString::to_string).collect()
+        check_links(&repository).iter().map(ToString::to_string).collect()
     }
 
     #[test]
     fn a_document_that_no_way_leads_to_is_caught() {
-        let house = House::of_files(&[
+        let repository = Repository::of_files(&[
             ("README.md", "[a](docs/a.md#x)"),
             ("docs/a.md", "# X\n[b](guide/b.md)"),
             ("docs/guide/b.md", "[a](../a.md)"),
             ("docs/guide/c.md", "[a](../a.md)"),
         ]);
-        let complaints: Vec<_> = check(&house).iter().map(ToString::to_string).collect();
-        assert_eq!(complaints.len(), 1);
-        assert!(complaints[0].starts_with("docs/guide/c.md: cannot be found"));
+        let findings: Vec<_> = check(&repository).iter().map(ToString::to_string).collect();
+        assert_eq!(findings.len(), 1);
+        assert!(findings[0].starts_with("docs/guide/c.md: cannot be found"));
     }
 
     #[test]
     fn links_that_lead_somewhere_pass() {
         let text = "# Here\n[b](guide/b.md), [r](../README.md), [h](#here), [f](guide)\n\
                     [s](guide/b.md#what-synod-does-and-not), [web](https://example.org/a.md)\n";
-        assert_eq!(complaints(text), [""; 0]);
+        assert_eq!(findings(text), [""; 0]);
     }
 
     #[test]
     fn a_link_to_a_missing_file_is_caught() {
         let text = "one\n[b](b.md) and [c](guide/c.md)\n";
-        let complaints = complaints(text);
-        assert_eq!(complaints[0], "docs/a.md:2: b.md: there is no docs/b.md");
-        assert_eq!(complaints[1], "docs/a.md:2: guide/c.md: there is no docs/guide/c.md");
+        let findings = findings(text);
+        assert_eq!(findings[0], "docs/a.md:2: b.md: there is no docs/b.md");
+        assert_eq!(findings[1], "docs/a.md:2: guide/c.md: there is no docs/guide/c.md");
     }
 
     #[test]
     fn a_link_to_a_missing_heading_is_caught() {
-        assert_eq!(complaints("[b](guide/b.md#two)\n").len(), 1);
-        assert_eq!(complaints("[b](#two)\n").len(), 1);
+        assert_eq!(findings("[b](guide/b.md#two)\n").len(), 1);
+        assert_eq!(findings("[b](#two)\n").len(), 1);
     }
 
     #[test]
     fn code_is_not_a_link() {
-        assert_eq!(complaints("`[a](b.md)`\n```\n[a](b.md)\n```\n"), [""; 0]);
+        assert_eq!(findings("`[a](b.md)`\n```\n[a](b.md)\n```\n"), [""; 0]);
     }
 }

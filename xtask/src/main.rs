@@ -1,7 +1,5 @@
 //! - `cargo xtask tidy` prints the repository's problems, one per line, and fails if there are any.
 //! - `cargo xtask lines` prints the lines of code of each replicated log.
-//! - `cargo xtask cost [PACKAGE…]` builds and tests these or all packages from scratch, and prints
-//!   the time per crate.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -11,31 +9,17 @@ fn main() -> ExitCode {
     match std::env::args().nth(1).as_deref() {
         Some("tidy") => tidy(&root),
         Some("lines") => lines(&root),
-        Some("cost") => cost(&root),
         Some(_) | None => {
-            eprintln!("usage: cargo xtask tidy|lines|cost");
+            eprintln!("usage: cargo xtask tidy|lines");
             ExitCode::from(2)
         }
     }
 }
 
 fn lines(root: &Path) -> ExitCode {
-    match xtask::House::read(root) {
-        Ok(house) => {
-            print!("{}", xtask::lines::table(&house));
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            eprintln!("{error}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-fn cost(root: &Path) -> ExitCode {
-    match xtask::cost::table(root, &std::env::args().skip(2).collect::<Vec<_>>()) {
-        Ok(table) => {
-            print!("{table}");
+    match xtask::Repository::read(root) {
+        Ok(repository) => {
+            print!("{}", xtask::lines::table(&repository));
             ExitCode::SUCCESS
         }
         Err(error) => {
@@ -47,10 +31,10 @@ fn cost(root: &Path) -> ExitCode {
 
 fn tidy(root: &Path) -> ExitCode {
     match xtask::tidy(root) {
-        Ok(complaints) if complaints.is_empty() => ExitCode::SUCCESS,
-        Ok(complaints) => {
-            complaints.iter().for_each(|complaint| println!("{complaint}"));
-            eprintln!("{} complaints", complaints.len());
+        Ok(findings) if findings.is_empty() => ExitCode::SUCCESS,
+        Ok(findings) => {
+            findings.iter().for_each(|finding| println!("{finding}"));
+            eprintln!("{} findings", findings.len());
             ExitCode::FAILURE
         }
         Err(error) => {

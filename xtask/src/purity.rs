@@ -7,7 +7,7 @@ use proc_macro2::{TokenStream, TokenTree};
 use syn::visit::{self, Visit};
 
 use crate::layers::{self, PURE_LAYERS};
-use crate::{Complaint, House};
+use crate::{Finding, Repository};
 
 /// Names that would let chance, time or the machine decide a result.
 const BANNED: &[(&str, &str)] = &[
@@ -25,19 +25,19 @@ const BANNED: &[(&str, &str)] = &[
 /// Exceptions to the ban: file, name and reason.
 const ALLOWED: &[(&str, &str, &str)] = &[];
 
-/// Complains about banned names, float literals, crates that are not `no_std`, and layers without
+/// Reports banned names, float literals, crates that are not `no_std`, and layers without
 /// the common `clippy.toml`.
 #[must_use]
-pub fn check(house: &House) -> Vec<Complaint> {
-    let mut complaints = check_with(house, ALLOWED);
-    complaints.extend(check_clippy(house));
-    complaints
+pub fn check(repository: &Repository) -> Vec<Finding> {
+    let mut findings = check_with(repository, ALLOWED);
+    findings.extend(check_clippy(repository));
+    findings
 }
 
-fn check_with(house: &House, allowed: &[(&str, &str, &str)]) -> Vec<Complaint> {
-    let mut complaints = Vec::new();
+fn check_with(repository: &Repository, allowed: &[(&str, &str, &str)]) -> Vec<Finding> {
+    let mut findings = Vec::new();
     let mut used = Vec::new();
-    for (path, text) in house.ending_in(".rs").filter(|(path, _)| is_pure(house, path)) {
+    for (path, text) in repository.ending_in(".rs").filter(|(path, _)| is_pure(repository, path)) {
         let Ok(file) = syn::parse_file(text) else { continue };
         let mut names = Names::default();
         names.visit_file(&file);
@@ -45,7 +45,7 @@ fn check_with(house: &House, allowed: &[(&str, &str, &str)]) -> Vec<Complaint> {
             if allowed.iter().any(|(file, allowed, _)| (*file, *allowed) == (path, name.as_str())) {
                 used.push((path, name));
             } else if let Some((_, why)) = BANNED.iter().find(|(banned, _)| *banned == name) {
-                complaints.push(Complaint::at(path, line, format!("`{name}`: {why}")));
+                findings.push(Finding::at(path, line, format!("`{name}`: {why}")));
             }
         }
         let has_code = !file.items.is_empty();
@@ -53,7 +53,7 @@ fn check_with(house: &House, allowed: &[(&str, &str, &str)]) -> Vec<Complaint> {
             if allowed.iter().any(|(file, name, _)| (*file, *name) == (path, "no_std")) {
                 used.push((path, "no_std".to_string()));
             } else {
-                complaints.push(Complaint::about(
+                findings.push(Finding::about(
                     path,
                     "lacks `#![no_std]`, which keeps what is impure from compiling",
                 ));
@@ -64,26 +64,27 @@ fn check_with(house: &House, allowed: &[(&str, &str, &str)]) -> Vec<Complaint> {
         if !used.iter().any(|(file, used)| file == path && used == name) {
             let what =
                 format!("`{name}` is allowed in xtask/src/purity.rs but not used; strike it");
-            complaints.push(Complaint::about(path, what));
+            findings.push(Finding::about(path, what));
         }
     }
-    complaints
+    findings
 }
 
 /// Clippy reads only the nearest `clippy.toml`, so each pure layer and each pure crate of a service
 /// has a copy.
-fn check_clippy(house: &House) -> Vec<Complaint> {
-    let config = |folder: &str| house.files.get(&format!("{folder}/clippy.toml"));
-    let homes = house.packages.iter().map(|package| package.home.as_str());
-    let crates = homes.filter(|home| home.starts_with("services/") && layers::is_pure(house, home));
+fn check_clippy(repository: &Repository) -> Vec<Finding> {
+    let config = |folder: &str| repository.files.get(&format!("{folder}/clippy.toml"));
+    let homes = repository.packages.iter().map(|package| package.home.as_str());
+    let crates =
+        homes.filter(|home| home.starts_with("services/") && layers::is_pure(repository, home));
     let folders = PURE_LAYERS.iter().copied().chain(crates);
     let strays = folders.filter(|folder| config(folder) != config(PURE_LAYERS[0]));
     let what = || format!("differs from that of {}; link to it", PURE_LAYERS[0]);
-    strays.map(|folder| Complaint::about(&format!("{folder}/clippy.toml"), what())).collect()
+    strays.map(|folder| Finding::about(&format!("{folder}/clippy.toml"), what())).collect()
 }
 
-fn is_pure(house: &House, path: &str) -> bool {
-    path.split_once("/src/").is_some_and(|(home, _)| layers::is_pure(house, home))
+fn is_pure(repository: &Repository, path: &str) -> bool {
+    path.split_once("/src/").is_some_and(|(home, _)| layers::is_pure(repository, home))
 }
 
 /// The names outside of tests, with their lines; a float literal counts as `f64`.
@@ -155,16 +156,16 @@ mod tests {
 
     const HEAD: &str = "//! Pure.\n#![no_std]\n";
 
-    fn complaints(body: &str) -> Vec<String> {
+    fn findings(body: &str) -> Vec<String> {
         let text = format!("{HEAD}{body}\n");
-        let house = House::of_files(&[("core/a/src/lib.rs", &text)]);
-        check_with(&house, &[]).iter().map(ToString::to_string).collect()
+        let repository = Repository::of_files(&[("core/a/src/lib.rs", &text)]);
+        check_with(&repository, &[]).iter().map(ToString::to_string).collect()
     }
 
     #[test]
     fn every_banned_name_is_caught() {
         for (name, why) in BANNED {
-            let found = complaints(&format!("use a::{name};"));
+            let found = findings(&format!("use a::{name};"));
             assert_eq!(found, [format!("core/a/src/lib.rs:3: `{name}`: {why}")]);
         }
     }
@@ -180,7 +181,7 @@ mod tests {
             "struct A { share: f64 }",
             "macro_rules! a { () => { std::thread::park() } }",
         ] {
-            assert_ne!(complaints(body), [""; 0], "{body}");
+            assert_ne!(findings(body), [""; 0], "{body}");
         }
     }
 
@@ -191,7 +192,7 @@ mod tests {
             "fn f() -> u8 { assert!(pair.0.1 == 1); pair.0.1 }",
             "#[cfg(test)]\nmod tests { use std::collections::HashMap; }",
         ] {
-            assert_eq!(complaints(body), [""; 0], "{body}");
+            assert_eq!(findings(body), [""; 0], "{body}");
         }
     }
 
@@ -199,18 +200,19 @@ mod tests {
     fn other_layers_and_integration_tests_are_free() {
         let files =
             [("drivers/a/src/lib.rs", "use std::fs;"), ("core/a/tests/t.rs", "use std::fs;")];
-        assert_eq!(check_with(&House::of_files(&files), &[]), []);
+        assert_eq!(check_with(&Repository::of_files(&files), &[]), []);
     }
 
     #[test]
     fn a_crate_that_is_not_no_std_is_caught() {
-        let house = House::of_files(&[("services/a/core/src/lib.rs", "//! A.\nmod b;\n")]);
+        let repository =
+            Repository::of_files(&[("services/a/core/src/lib.rs", "//! A.\nmod b;\n")]);
         assert!(
-            check_with(&house, &[])[0]
+            check_with(&repository, &[])[0]
                 .to_string()
                 .contains("lacks `#![no_std]`, which keeps what is impure from compiling")
         );
-        assert_eq!(check_with(&house, &[("services/a/core/src/lib.rs", "no_std", "why")]), []);
+        assert_eq!(check_with(&repository, &[("services/a/core/src/lib.rs", "no_std", "why")]), []);
     }
 
     #[test]
@@ -218,16 +220,16 @@ mod tests {
         let paths: Vec<_> =
             PURE_LAYERS.iter().map(|layer| format!("{layer}/clippy.toml")).collect();
         let mut files: Vec<_> = paths.iter().map(|path| (path.as_str(), "a")).collect();
-        assert_eq!(check_clippy(&House::of_files(&files)), []);
+        assert_eq!(check_clippy(&Repository::of_files(&files)), []);
         files[1].1 = "b";
         files.pop();
-        assert_eq!(check_clippy(&House::of_files(&files)).len(), 2);
+        assert_eq!(check_clippy(&Repository::of_files(&files)).len(), 2);
     }
 
     #[test]
     fn an_allowance_that_nobody_uses_is_caught() {
-        let house = House::of_files(&[("core/a/src/b.rs", "//! B.\nuse c::f64;\n")]);
-        assert_eq!(check_with(&house, &[("core/a/src/b.rs", "f64", "why")]), []);
-        assert_eq!(check_with(&house, &[("core/a/src/b.rs", "f32", "why")]).len(), 2);
+        let repository = Repository::of_files(&[("core/a/src/b.rs", "//! B.\nuse c::f64;\n")]);
+        assert_eq!(check_with(&repository, &[("core/a/src/b.rs", "f64", "why")]), []);
+        assert_eq!(check_with(&repository, &[("core/a/src/b.rs", "f32", "why")]).len(), 2);
     }
 }

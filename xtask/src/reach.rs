@@ -2,37 +2,37 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Complaint, House};
+use crate::{Finding, Repository};
 
-/// Complains about `.rs` files that no target reaches through its `mod` declarations, and about
+/// Reports `.rs` files that no target reaches through its `mod` declarations, and about
 /// `tests/scripts/*.txt` that no test of the same crate names.
 #[must_use]
-pub fn check(house: &House) -> Vec<Complaint> {
+pub fn check(repository: &Repository) -> Vec<Finding> {
     let mut reached = BTreeSet::new();
-    for root in house.packages.iter().flat_map(|package| &package.roots) {
-        follow(house, root, &folder_of(root), &mut reached);
+    for root in repository.packages.iter().flat_map(|package| &package.roots) {
+        follow(repository, root, &folder_of(root), &mut reached);
     }
-    for root in apart(house) {
-        follow(house, &root, &folder_of(&root), &mut reached);
+    for root in apart(repository) {
+        follow(repository, &root, &folder_of(&root), &mut reached);
     }
-    let sources = house.ending_in(".rs").map(|(path, _)| path);
+    let sources = repository.ending_in(".rs").map(|(path, _)| path);
     let dead = sources.filter(|path| !reached.contains(*path)).map(|path| {
-        Complaint::about(
+        Finding::about(
             path,
             "is not compiled; declare it with `mod` where it belongs, or delete it",
         )
     });
-    let scripts = house.ending_in(".txt").map(|(path, _)| path);
-    let unused = scripts.filter(|path| is_script(path) && !is_run(house, path)).map(|path| {
-        Complaint::about(path, "is not run; name it in a test of its crate, or delete it")
+    let scripts = repository.ending_in(".txt").map(|(path, _)| path);
+    let unused = scripts.filter(|path| is_script(path) && !is_run(repository, path)).map(|path| {
+        Finding::about(path, "is not run; name it in a test of its crate, or delete it")
     });
     dead.chain(unused).collect()
 }
 
 /// The root source files of packages with their own workspace. Benchmark baselines and fuzzing stay
 /// out of the main workspace.
-fn apart(house: &House) -> impl Iterator<Item = String> {
-    let manifests = house.ending_in("/Cargo.toml");
+fn apart(repository: &Repository) -> impl Iterator<Item = String> {
+    let manifests = repository.ending_in("/Cargo.toml");
     let apart = manifests.filter(|(_, text)| text.lines().any(|line| line == "[workspace]"));
     apart.flat_map(|(path, text)| {
         let named = text.lines().filter_map(|line| line.strip_prefix("path = \""));
@@ -43,18 +43,18 @@ fn apart(house: &House) -> impl Iterator<Item = String> {
     })
 }
 
-fn follow(house: &House, path: &str, folder: &str, reached: &mut BTreeSet<String>) {
-    let Some(text) = house.files.get(path) else { return };
+fn follow(repository: &Repository, path: &str, folder: &str, reached: &mut BTreeSet<String>) {
+    let Some(text) = repository.files.get(path) else { return };
     if !reached.insert(path.to_string()) {
         return;
     }
     if let Ok(file) = syn::parse_file(text) {
-        follow_modules(house, &file.items, folder, reached);
+        follow_modules(repository, &file.items, folder, reached);
     }
 }
 
 fn follow_modules(
-    house: &House,
+    repository: &Repository,
     items: &[syn::Item],
     folder: &str,
     reached: &mut BTreeSet<String>,
@@ -63,10 +63,10 @@ fn follow_modules(
         let syn::Item::Mod(module) = item else { continue };
         let inside = format!("{folder}/{}", module.ident);
         match &module.content {
-            Some((_, items)) => follow_modules(house, items, &inside, reached),
+            Some((_, items)) => follow_modules(repository, items, &inside, reached),
             None => {
-                follow(house, &format!("{inside}.rs"), &inside, reached);
-                follow(house, &format!("{inside}/mod.rs"), &inside, reached);
+                follow(repository, &format!("{inside}.rs"), &inside, reached);
+                follow(repository, &format!("{inside}/mod.rs"), &inside, reached);
             }
         }
     }
@@ -78,10 +78,10 @@ fn is_script(path: &str) -> bool {
 
 /// Whether a test beside the folder of scripts has the script's name between quotes, or as a name
 /// of its own.
-fn is_run(house: &House, script: &str) -> bool {
+fn is_run(repository: &Repository, script: &str) -> bool {
     let tests = format!("{}/", folder_of(&folder_of(script)));
     let name = script.rsplit('/').next().unwrap_or(script).trim_end_matches(".txt");
-    house.ending_in(".rs").filter(|(path, _)| path.starts_with(&tests)).any(|(_, text)| {
+    repository.ending_in(".rs").filter(|(path, _)| path.starts_with(&tests)).any(|(_, text)| {
         let mut words = text.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
         words.any(|word| word == name)
     })
@@ -94,17 +94,17 @@ fn folder_of(path: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::house::Package;
+    use crate::repository::Package;
 
-    fn complaints(files: &[(&str, &str)]) -> Vec<String> {
-        let mut house = House::of_files(files);
-        house.packages.push(Package {
+    fn findings(files: &[(&str, &str)]) -> Vec<String> {
+        let mut repository = Repository::of_files(files);
+        repository.packages.push(Package {
             name: "synod-a".into(),
             home: "a".into(),
             dependencies: vec![],
             roots: vec!["a/src/lib.rs".into(), "a/tests/scripts.rs".into()],
         });
-        check(&house).iter().map(ToString::to_string).collect()
+        check(&repository).iter().map(ToString::to_string).collect()
     }
 
     #[test]
@@ -117,15 +117,15 @@ mod tests {
             ("a/src/role/leader.rs", ""),
             ("a/src/inline/deep.rs", ""),
         ];
-        assert_eq!(complaints(&files), [""; 0]);
+        assert_eq!(findings(&files), [""; 0]);
     }
 
     #[test]
     fn a_file_that_no_module_declares_is_caught() {
         let files = [("a/src/lib.rs", "// mod old;"), ("a/src/old.rs", ""), ("a/src/b/old.rs", "")];
-        let complaints = complaints(&files);
-        assert!(complaints[0].starts_with("a/src/b/old.rs: is not compiled"), "{complaints:?}");
-        assert!(complaints[1].starts_with("a/src/old.rs: is not compiled"), "{complaints:?}");
+        let findings = findings(&files);
+        assert!(findings[0].starts_with("a/src/b/old.rs: is not compiled"), "{findings:?}");
+        assert!(findings[1].starts_with("a/src/old.rs: is not compiled"), "{findings:?}");
     }
 
     #[test]
@@ -143,9 +143,9 @@ mod tests {
             ("fuzz/targets/log.rs", ""),
             ("benches/b/src/unused.rs", ""),
         ];
-        let complaints = complaints(&files);
-        assert_eq!(complaints.len(), 1);
-        assert!(complaints[0].starts_with("benches/b/src/unused.rs"), "{complaints:?}");
+        let findings = findings(&files);
+        assert_eq!(findings.len(), 1);
+        assert!(findings[0].starts_with("benches/b/src/unused.rs"), "{findings:?}");
     }
 
     #[test]
@@ -155,7 +155,7 @@ mod tests {
             ("a/tests/scripts/split_vote.txt", ""),
             ("a/tests/scripts/split.txt", ""),
         ];
-        assert_eq!(complaints(&files).len(), 1);
-        assert!(complaints(&files)[0].starts_with("a/tests/scripts/split.txt: is not run"));
+        assert_eq!(findings(&files).len(), 1);
+        assert!(findings(&files)[0].starts_with("a/tests/scripts/split.txt: is not run"));
     }
 }

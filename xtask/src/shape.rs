@@ -3,38 +3,38 @@
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
-use crate::{Complaint, House};
+use crate::{Finding, Repository};
 
 const MAX_FILE_LINES: usize = 500;
 const MAX_FUNCTION_LINES: usize = 80;
 
 /// Reports files without a header comment, and files and functions that are too long.
 #[must_use]
-pub fn check(house: &House) -> Vec<Complaint> {
-    house.ending_in(".rs").flat_map(|(path, text)| check_file(path, text)).collect()
+pub fn check(repository: &Repository) -> Vec<Finding> {
+    repository.ending_in(".rs").flat_map(|(path, text)| check_file(path, text)).collect()
 }
 
-fn check_file(path: &str, text: &str) -> Vec<Complaint> {
-    let mut complaints = Vec::new();
+fn check_file(path: &str, text: &str) -> Vec<Finding> {
+    let mut findings = Vec::new();
     if !text.starts_with("//! ") {
-        let what = "does not open with a `//!` that says what it is for and where to read next";
-        complaints.push(Complaint::at(path, 1, what));
+        let what = "does not open with a `//!` that describes its purpose";
+        findings.push(Finding::at(path, 1, what));
     }
     let lines = text.lines().count();
     if lines > MAX_FILE_LINES {
         let what = format!("has {lines} lines; split it by concept, at most {MAX_FILE_LINES}");
-        complaints.push(Complaint::about(path, what));
+        findings.push(Finding::about(path, what));
     }
     match syn::parse_file(text) {
-        Ok(file) => Functions { path, complaints: &mut complaints }.visit_file(&file),
-        Err(error) => complaints.push(Complaint::at(path, error.span().start().line, error)),
+        Ok(file) => Functions { path, findings: &mut findings }.visit_file(&file),
+        Err(error) => findings.push(Finding::at(path, error.span().start().line, error)),
     }
-    complaints
+    findings
 }
 
 struct Functions<'a> {
     path: &'a str,
-    complaints: &'a mut Vec<Complaint>,
+    findings: &'a mut Vec<Finding>,
 }
 
 impl Functions<'_> {
@@ -45,7 +45,7 @@ impl Functions<'_> {
             let name = &signature.ident;
             let what =
                 format!("{name} has {lines} lines; carve it up, at most {MAX_FUNCTION_LINES}");
-            self.complaints.push(Complaint::at(self.path, first, what));
+            self.findings.push(Finding::at(self.path, first, what));
         }
     }
 }
@@ -73,7 +73,7 @@ impl<'ast> Visit<'ast> for Functions<'_> {
 mod tests {
     use super::*;
 
-    fn complaints(text: &str) -> Vec<String> {
+    fn findings(text: &str) -> Vec<String> {
         check_file("a.rs", text).iter().map(ToString::to_string).collect()
     }
 
@@ -83,17 +83,17 @@ mod tests {
 
     #[test]
     fn a_file_without_a_module_doc_is_caught() {
-        assert_eq!(complaints("//! What it is.\n"), [""; 0]);
+        assert_eq!(findings("//! What it is.\n"), [""; 0]);
         for text in ["", "fn f() {}\n", "// not a doc\n", "//!\n"] {
-            assert!(complaints(text)[0].starts_with("a.rs:1:"), "{text:?}");
+            assert!(findings(text)[0].starts_with("a.rs:1:"), "{text:?}");
         }
     }
 
     #[test]
     fn a_long_file_is_caught() {
         let lines = |count| format!("//! Long.\n{}", "\n".repeat(count - 1));
-        assert_eq!(complaints(&lines(MAX_FILE_LINES)), [""; 0]);
-        assert!(complaints(&lines(MAX_FILE_LINES + 1))[0].contains("split it by concept"));
+        assert_eq!(findings(&lines(MAX_FILE_LINES)), [""; 0]);
+        assert!(findings(&lines(MAX_FILE_LINES + 1))[0].contains("split it by concept"));
     }
 
     #[test]
@@ -104,14 +104,14 @@ mod tests {
             [("", ""), ("impl A {\n", "}"), ("trait A {\n", "}"), ("mod a {\n", "}")]
         {
             let file = |function: &str| format!("//! Long.\n{before}{function}{after}\n");
-            assert_eq!(complaints(&file(&longest)), [""; 0], "{before}");
-            assert!(complaints(&file(&longer))[0].contains("long has 81 lines"), "{before}");
+            assert_eq!(findings(&file(&longest)), [""; 0], "{before}");
+            assert!(findings(&file(&longer))[0].contains("long has 81 lines"), "{before}");
         }
     }
 
     #[test]
     fn braces_in_strings_and_comments_do_not_end_a_function() {
         let body = format!("let a = \"}}\"; // }}\n{}", "step();\n".repeat(MAX_FUNCTION_LINES));
-        assert_eq!(complaints(&format!("//! Long.\nfn f() {{\n{body}}}\n")).len(), 1);
+        assert_eq!(findings(&format!("//! Long.\nfn f() {{\n{body}}}\n")).len(), 1);
     }
 }

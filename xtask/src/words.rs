@@ -1,6 +1,6 @@
 //! Checks for markers of unfinished work and for machine-specific paths.
 
-use crate::{Complaint, House};
+use crate::{Finding, Repository};
 
 const ENDINGS: &[&str] = &[".rs", ".md", ".toml", ".txt", ".ci/run", ".ci/mutants"];
 
@@ -18,27 +18,27 @@ const UNFINISHED: &[(&str, &str)] = &[
 const MACHINE: &[(&str, &str)] =
     &[("/ho", "me/"), ("/ro", "ot/"), ("/Us", "ers/"), ("/wo", "rk/"), ("C:", "\\")];
 
-/// Complains about each line that has such a word.
+/// Reports each line that has such a word.
 #[must_use]
-pub fn check(house: &House) -> Vec<Complaint> {
-    let texts = ENDINGS.iter().flat_map(|ending| house.ending_in(ending));
+pub fn check(repository: &Repository) -> Vec<Finding> {
+    let texts = ENDINGS.iter().flat_map(|ending| repository.ending_in(ending));
     texts.flat_map(|(path, text)| check_text(path, text)).collect()
 }
 
-fn check_text(path: &str, text: &str) -> Vec<Complaint> {
+fn check_text(path: &str, text: &str) -> Vec<Finding> {
     let whole = |halves: &(&str, &str)| format!("{}{}", halves.0, halves.1);
-    let mut complaints = Vec::new();
+    let mut findings = Vec::new();
     for (line, number) in text.lines().zip(1..) {
         for word in UNFINISHED.iter().map(whole).filter(|word| has_word(line, word)) {
             let what = format!("`{word}`: finish it, or write down what is missing and where");
-            complaints.push(Complaint::at(path, number, what));
+            findings.push(Finding::at(path, number, what));
         }
         for place in MACHINE.iter().map(whole).filter(|place| starts_word(line, place)) {
             let what = format!("`{place}` is a path of one machine");
-            complaints.push(Complaint::at(path, number, what));
+            findings.push(Finding::at(path, number, what));
         }
     }
-    complaints
+    findings
 }
 
 fn has_word(line: &str, word: &str) -> bool {
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_is_told() {
+    fn the_line_is_reported() {
         let text = format!("one\n{}{}\n", "TO", "DO");
         assert!(check_text("a.rs", &text)[0].to_string().starts_with("a.rs:2:"));
     }

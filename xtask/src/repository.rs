@@ -8,7 +8,7 @@ use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 
 /// The repository, read once. Paths are relative to its root, with forward slashes.
 #[derive(Default)]
-pub struct House {
+pub struct Repository {
     /// Every file by its path; a file that is not text counts as empty.
     pub files: BTreeMap<String, String>,
     /// The members of the workspace.
@@ -41,9 +41,9 @@ pub struct Dependency {
 
 /// A problem that a check found, with its location and remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Complaint(String);
+pub struct Finding(String);
 
-impl Complaint {
+impl Finding {
     /// Reports a problem with a whole file, folder or package.
     pub fn about(place: &str, what: impl fmt::Display) -> Self {
         Self(format!("{place}: {what}"))
@@ -55,7 +55,7 @@ impl Complaint {
     }
 }
 
-impl fmt::Display for Complaint {
+impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
@@ -81,7 +81,7 @@ impl fmt::Display for ReadError {
 
 impl std::error::Error for ReadError {}
 
-impl House {
+impl Repository {
     /// Reads the repository at `root`, without what its `.gitignore` names.
     ///
     /// # Errors

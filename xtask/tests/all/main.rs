@@ -1,0 +1,10 @@
+//! Runs all checks on the repository.
+
+mod lines;
+
+#[test]
+fn the_repository_passes_all_checks() {
+    let findings = xtask::tidy(&xtask::root()).unwrap();
+    let lines: Vec<_> = findings.iter().map(ToString::to_string).collect();
+    assert!(lines.is_empty(), "\n{}\n", lines.join("\n"));
+}
