@@ -35,8 +35,8 @@ fn main() {
 fn commit(package: &Path) -> Option<String> {
     let git = |arguments: &[&str]| {
         let ran = Command::new("git").current_dir(package).args(arguments).output().ok()?;
-        let told = String::from_utf8(ran.stdout).ok().filter(|_| ran.status.success())?;
-        Some(told.trim().to_owned())
+        let output = String::from_utf8(ran.stdout).ok().filter(|_| ran.status.success())?;
+        Some(output.trim().to_owned())
     };
     if git(&["rev-parse", "--show-prefix"])? != "apps/synod/" {
         return None;

@@ -18,12 +18,12 @@ fuzz_target!(|frames: Vec<(u8, Vec<u8>)>| {
         frame::write(kind % 20, 0, &mut bytes, |out| out.extend_from_slice(payload));
     }
     let mut buffer = BytesMut::from(&bytes[..]);
-    while let Ok(Some(said)) = FromServer::read(&mut buffer) {
-        drop(said);
+    while let Ok(Some(message)) = FromServer::read(&mut buffer) {
+        drop(message);
     }
     let (mut buffer, mut store, mut index) = (BytesMut::from(&bytes[..]), Store::new(), 0);
-    while let Ok(Some(said)) = FromClient::read(&mut buffer, MAX_REQUEST_BYTES) {
-        let FromClient::Request(request) = said else { continue };
+    while let Ok(Some(message)) = FromClient::read(&mut buffer, MAX_REQUEST_BYTES) {
+        let FromClient::Request(request) = message else { continue };
         match request.ask {
             Ask::Write(command) => {
                 index += 1;

@@ -20,9 +20,9 @@ fuzz_target!(|input: (u8, Vec<u8>)| {
 });
 
 fn again<T: Serialize + DeserializeOwned + Debug>(bytes: &[u8]) {
-    let Ok(said) = synod_codec::decode::<T>(bytes) else { return };
+    let Ok(message) = synod_codec::decode::<T>(bytes) else { return };
     let mut written = Vec::new();
-    synod_codec::encode(&said, &mut written);
+    synod_codec::encode(&message, &mut written);
     let same: T = synod_codec::decode(&written).expect("what was written is read");
-    assert_eq!(format!("{said:?}"), format!("{same:?}"));
+    assert_eq!(format!("{message:?}"), format!("{same:?}"));
 }

@@ -26,12 +26,12 @@ struct Call {
 
 /// Where the clients leave their writes.
 #[derive(Default)]
-struct Door {
+struct RequestQueue {
     calls: RefCell<Vec<Call>>,
     wake: Notify,
 }
 
-impl Door {
+impl RequestQueue {
     fn enter(&self, call: Call) {
         let mut calls = self.calls.borrow_mut();
         calls.push(call);
@@ -126,7 +126,7 @@ struct Node {
     host: Host<Raft>,
     memory: Memory,
     inbox: Vec<(NodeId, Message)>,
-    told_applied: u64,
+    reported_applied: u64,
 }
 
 impl Node {
@@ -138,7 +138,7 @@ impl Node {
         config.bounds.max_cached_log_bytes = 5_000 * 256;
         let engine = Raft::new(config);
         let host = Host::new(node, others, engine, Random::new(node.0));
-        Self { host, memory: Memory::default(), inbox: Vec::new(), told_applied: 0 }
+        Self { host, memory: Memory::default(), inbox: Vec::new(), reported_applied: 0 }
     }
 
     fn is_idle(&self) -> bool {
@@ -156,9 +156,9 @@ impl Node {
             let output = Output::Snapshot { index, blob };
             self.host.step(now, Input::TaskDone { id, output });
         }
-        if self.memory.applied > self.told_applied {
-            self.told_applied = self.memory.applied;
-            self.host.step(now, Input::Applied(self.told_applied));
+        if self.memory.applied > self.reported_applied {
+            self.reported_applied = self.memory.applied;
+            self.host.step(now, Input::Applied(self.reported_applied));
         }
         self.host.flush(now, &mut self.memory);
         self.host.durable(now, self.host.persisted(), &mut self.memory);
@@ -237,16 +237,16 @@ pub(crate) fn run(shape: Shape) -> Found {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.expect("a runtime of one thread");
     let cluster = Rc::new(RefCell::new(Cluster::start()));
-    let door = Rc::new(Door::default());
+    let requests = Rc::new(RequestQueue::default());
     LocalSet::new().block_on(&runtime, async {
-        let core = spawn_local(serve(cluster.clone(), door.clone()));
+        let core = spawn_local(serve(cluster.clone(), requests.clone()));
         let (per_second, answered) = measure(shape, |number, clock| {
-            let door = door.clone();
+            let requests = requests.clone();
             let write = move |command| {
-                let door = door.clone();
+                let requests = requests.clone();
                 let (reply, answer) = oneshot::channel();
                 async move {
-                    door.enter(Call { command, reply });
+                    requests.enter(Call { command, reply });
                     answer.await.expect("the leader answers");
                 }
             };
@@ -267,11 +267,11 @@ pub(crate) fn run(shape: Shape) -> Found {
 }
 
 /// The task that owns the engines: takes all calls that are at hand, as one batch.
-async fn serve(cluster: Rc<RefCell<Cluster>>, door: Rc<Door>) {
+async fn serve(cluster: Rc<RefCell<Cluster>>, requests: Rc<RequestQueue>) {
     let mut calls = Vec::new();
     loop {
-        door.wake.notified().await;
-        std::mem::swap(&mut calls, &mut *door.calls.borrow_mut());
+        requests.wake.notified().await;
+        std::mem::swap(&mut calls, &mut *requests.calls.borrow_mut());
         cluster.borrow_mut().turn(&mut calls);
     }
 }

@@ -19,11 +19,17 @@ mod network;
 mod nodes;
 mod peers;
 mod persistence;
+pub mod report;
 mod rounds;
 mod service;
 mod snapshots;
 mod store;
-pub mod told;
+
+/// The former name of [`report`].
+#[deprecated(note = "renamed to `report`")]
+pub mod told {
+    pub use super::report::*;
+}
 
 use synod_sim::{Plan, Report, Transport, Verdict};
 
@@ -36,7 +42,7 @@ use peers::Peers;
 use service::Service;
 
 /// The result of a scenario.
-type Told = Result<(), Verdict>;
+type Checked = Result<(), Verdict>;
 
 /// A lab test and the cluster that it runs on.
 pub struct Scenario {
@@ -47,23 +53,23 @@ pub struct Scenario {
     /// Number of nodes.
     pub nodes: u64,
     network: Network,
-    story: Story,
+    script: Script,
 }
 
 /// The body of a scenario, by the system that it tests.
-enum Story {
+enum Script {
     /// The replicated log.
-    Log(fn(&mut Peers) -> Told),
+    Log(fn(&mut Peers) -> Checked),
     /// The replicated log, with a snapshot after every ten entries.
-    ShortLog(fn(&mut Peers) -> Told),
+    ShortLog(fn(&mut Peers) -> Checked),
     /// The key-value store, with this number of clerks.
-    Store(usize, fn(&mut Service) -> Told),
+    Store(usize, fn(&mut Service) -> Checked),
     /// Like `Store`, with a snapshot after every ten entries.
-    SmallStore(usize, fn(&mut Service) -> Told),
+    SmallStore(usize, fn(&mut Service) -> Checked),
 }
 
 use Network::{Reliable, Unreliable};
-use Story::{Log, ShortLog, SmallStore, Store};
+use Script::{Log, ShortLog, SmallStore, Store};
 
 /// Every scenario, in the order of the course.
 pub const SCENARIOS: &[Scenario] = &[
@@ -149,9 +155,9 @@ const fn scenario(
     part: &'static str,
     nodes: u64,
     network: Network,
-    story: Story,
+    script: Script,
 ) -> Scenario {
-    Scenario { name, part, nodes, network, story }
+    Scenario { name, part, nodes, network, script }
 }
 
 /// A run of a scenario.
@@ -184,15 +190,15 @@ impl Scenario {
             trace: setting.trace,
             ..Plan::default()
         };
-        let (count, patient, short) = (self.nodes, LogKnobs::default(), short_log());
-        match self.story {
-            Log(story) => tell(Peers::new(setting, plan, count, &patient), story),
-            ShortLog(story) => tell(Peers::new(setting, plan, count, &short), story),
-            Store(clerks, story) => {
-                tell(Service::new(setting, plan, (count, &patient), clerks), story)
+        let (count, default_log, short) = (self.nodes, LogKnobs::default(), short_log());
+        match self.script {
+            Log(script) => run_script(Peers::new(setting, plan, count, &default_log), script),
+            ShortLog(script) => run_script(Peers::new(setting, plan, count, &short), script),
+            Store(clerks, script) => {
+                run_script(Service::new(setting, plan, count, &default_log, clerks), script)
             }
-            SmallStore(clerks, story) => {
-                tell(Service::new(setting, plan, (count, &short), clerks), story)
+            SmallStore(clerks, script) => {
+                run_script(Service::new(setting, plan, count, &short, clerks), script)
             }
         }
     }
@@ -210,12 +216,15 @@ fn short_log() -> LogKnobs {
 
 /// Runs a scenario. A violation of the log's invariants takes precedence over the scenario's own
 /// failure.
-fn tell<P: AsMut<dyn Nodes>>(mut of: P, story: fn(&mut P) -> Told) -> (Report, Option<String>) {
-    let told = Verdict::guard(|| story(&mut of)).and_then(|told| told);
+fn run_script<P: AsMut<dyn Nodes>>(
+    mut of: P,
+    script: fn(&mut P) -> Checked,
+) -> (Report, Option<String>) {
+    let result = Verdict::guard(|| script(&mut of)).and_then(|result| result);
     let nodes = of.as_mut();
-    nodes.judge();
+    nodes.check_history();
     let mut report = nodes.report();
-    if let (true, Err(verdict)) = (report.verdict.is_sound(), told) {
+    if let (true, Err(verdict)) = (report.verdict.is_sound(), result) {
         report.verdict = verdict;
     }
     (report, nodes.trace())

@@ -6,11 +6,11 @@
 //! history is linearizable, and watchers received the correct events.
 
 mod callers;
-mod canaries;
 mod clients;
 mod core;
 mod draw;
 mod history;
+mod injected_bugs;
 mod lanes;
 mod operation;
 mod operator;
@@ -37,17 +37,21 @@ use synod_sim::{App, Plan, Run, Sim, Wipe, Workload};
 use crate::engines::Wired;
 
 pub use callers::Simulated;
-pub use canaries::{Canary, Found};
 pub use clients::Clients;
-use draw::{Drawn, Habits};
+use draw::{ClientSettings, Drawn};
 pub(crate) use history::History;
+pub use injected_bugs::{Found, InjectedBug};
 pub(crate) use lanes::write;
 pub(crate) use operation::op;
 pub use planted::Planted;
 pub use runs::Runs;
-use served::{Crew, Served};
+use served::{ClientSet, Served};
 pub use shrink::{Budget, Shrunk, shrink, shrink_while};
 pub use subject::Subject;
+
+/// The former name of [`InjectedBug`].
+#[deprecated(note = "renamed to `InjectedBug`")]
+pub type Canary = InjectedBug;
 
 /// A simulated cluster: the log `L`, the store keeping the rules `S`.
 pub type Cluster<L, S> = Sim<L, Replica<Store<S>>, <L as Scripted>::Invariants, Clients>;
@@ -67,7 +71,7 @@ fn serve<L, S, A, W>(
     mut plan: Plan,
     rules: L::Rules,
     empty: S,
-    clients: impl FnOnce(Habits) -> W,
+    clients: impl FnOnce(ClientSettings) -> W,
 ) -> Sim<L, A, L::Invariants, W>
 where
     L: Wired<Rules: Copy>,
@@ -75,22 +79,22 @@ where
     W: Workload<L, A>,
 {
     let drawn = draw::draw(plan.seed, &plan.mix);
-    let Drawn { knobs, founders, spares, mut habits, lag, cancel_ppm } = drawn;
-    habits.arbiters = L::ARBITERS;
-    if habits.rivals.is_some() {
+    let Drawn { options, founders, spares, mut settings, lag, cancel_ppm } = drawn;
+    settings.arbiters = L::ARBITERS;
+    if settings.rivals.is_some() {
         plan.mix = draw::stormy(&plan.mix);
     }
     let app = Replicated { lag, cancel_ppm, ..Replicated::new(empty) };
     let count = founders.len() as u64 + spares;
     let engines = (1..=count).map(NodeId).map(|node| {
         let initial_voters = founders.contains(&node).then(|| Voters::new(founders.clone()));
-        (node, L::config(Part { node, initial_voters, incarnation: None }, &knobs, rules))
+        (node, L::config(Part { node, initial_voters, incarnation: None }, &options, rules))
     });
-    let sim = Sim::new(plan, engines, app, L::Invariants::default(), clients(habits));
+    let sim = Sim::new(plan, engines, app, L::Invariants::default(), clients(settings));
     sim.with_wipes(newborn::<L>)
 }
 
-/// The configuration of a node that comes back as this incarnation, after it lost all that it had.
+/// The configuration of a node that comes back as this incarnation, after its disk was wiped.
 pub fn newborn<L: Wired>(config: &L::Config, wipe: Wipe, incarnation: Incarnation) -> L::Config {
     let part = L::part(config);
     let part = match wipe {
@@ -101,11 +105,11 @@ pub fn newborn<L: Wired>(config: &L::Config, wipe: Wipe, incarnation: Incarnatio
 }
 
 /// Runs the fault phase, then checks recovery and the history.
-fn finish<L: Wired, A: Served<L>, W: Workload<L, A> + Crew>(
+fn finish<L: Wired, A: Served<L>, W: Workload<L, A> + ClientSet>(
     cluster: &mut Sim<L, A, L::Invariants, W>,
 ) -> Run {
     cluster.run_events();
     recovery::recover(cluster);
-    cluster.judge();
+    cluster.check_history();
     cluster.made()
 }

@@ -4,13 +4,13 @@
 //! They are behind the default feature `tools`. Without it, the build takes half the time.
 
 pub(crate) mod bench;
-mod canaries;
 mod check;
 mod compare;
 mod elect;
 mod elections;
 mod epidemics;
 mod explore;
+mod injected_bugs;
 mod mit;
 mod paxos;
 mod runs;
@@ -30,12 +30,12 @@ use synod_cluster::config::Member;
 use synod_workload::Server;
 
 use bench::{BenchArgs, FailoverArgs, MachineArgs, QueueArgs, SuccessionArgs};
-use canaries::CanariesArgs;
 use check::CheckArgs;
 use compare::CompareArgs;
 use elect::{ElectArgs, WatchdogArgs};
 use elections::ElectionsArgs;
 use explore::ExploreArgs;
+use injected_bugs::CanariesArgs;
 use mit::MitArgs;
 use paxos::Paxos;
 use script::ScriptArgs;
@@ -125,7 +125,7 @@ pub(crate) fn run(tool: Tool, log_format: LogFormat) -> Result<Exit> {
         Tool::Sim { what } => match what {
             Sim::Run(args) => sim::run(&args),
             Sim::Script(args) => script::run(&args),
-            Sim::Canaries(args) => canaries::run(&args),
+            Sim::Canaries(args) => injected_bugs::run(&args),
             Sim::Compare(args) => Ok(compare::run(&args)),
             Sim::Elections(args) => Ok(elections::run(&args)),
             Sim::Staleness(args) => Ok(staleness::run(&args)),

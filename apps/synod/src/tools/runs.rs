@@ -5,7 +5,7 @@ use comfy_table::Table;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::table;
 use synod_sim::{Kind, Mix, Transport};
-use synod_simulations::told::Rows;
+use synod_simulations::report::Rows;
 
 use crate::sim::{Planted, Runs, Subject};
 

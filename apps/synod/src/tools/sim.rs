@@ -10,7 +10,7 @@ use synod_cli::output::{tell, write_bytes};
 use synod_cli::program::program;
 use synod_cli::{interrupt, say};
 use synod_sim::{Chance, Decisions, Plan, Run};
-use synod_simulations::told::{Small, Teller, as_json, points, write};
+use synod_simulations::report::{Program, Small, as_json, points, write};
 
 use super::epidemics;
 use super::runs::{RunArgs, exit, rows};
@@ -94,11 +94,11 @@ fn one(args: &SimArgs, runs: &Runs) -> Result<Exit> {
     }
     let run = play(args, runs, plan)?;
     if let (Some(file), Some(decisions)) = (&args.record, &run.decisions) {
-        write(file, decisions).map_err(|error| unwritten(file, &error))?;
+        write(file, decisions).map_err(|error| write_failure(file, &error))?;
     }
     let file = || format!("{}-{}.decisions", runs.of, args.seed).into();
     let file = args.record.clone().unwrap_or_else(file);
-    tell_one(args, &run, &file)
+    print_run(args, &run, &file)
 }
 
 fn play(args: &SimArgs, runs: &Runs, plan: Plan) -> Result<Run> {
@@ -127,11 +127,11 @@ fn replay(args: &SimArgs, file: &Path) -> Result<Exit> {
     if now != ended && !args.json {
         say!("It ended otherwise when it was recorded, by another version perhaps: {ended}.");
     }
-    tell_one(args, &run, file)
+    print_run(args, &run, file)
 }
 
 /// Prints a run. If it failed and `--shrink` is set, the shrunk run is written to `file`.
-fn tell_one(args: &SimArgs, run: &Run, file: &Path) -> Result<Exit> {
+fn print_run(args: &SimArgs, run: &Run, file: &Path) -> Result<Exit> {
     if let Some(trace) = &run.trace {
         write_bytes(trace.as_bytes());
     }
@@ -154,23 +154,23 @@ fn shrunk(args: &SimArgs, run: &Run, file: &Path) -> Result<()> {
     let time = Duration::from_secs(args.shrink_seconds);
     let log = run.decisions.as_ref().expect("it was recorded, or replayed");
     let small = Small::of(log, time, &|| !interrupt::is_asked(), file);
-    let Some(small) = small.map_err(|error| unwritten(file, &error))? else {
+    let Some(small) = small.map_err(|error| write_failure(file, &error))? else {
         let what = "the run failed, and its replay ends otherwise: something is not deterministic";
         return Err(Failure::new(Exit::Parted, what));
     };
     if args.json {
-        tell(&small.as_json(teller()));
+        tell(&small.as_json(this_program()));
     } else {
-        say!("{}", small.as_text(teller()));
+        say!("{}", small.as_text(this_program()));
     }
     Ok(())
 }
 
-pub(super) fn unwritten(file: &Path, error: &std::io::Error) -> Failure {
+pub(super) fn write_failure(file: &Path, error: &std::io::Error) -> Failure {
     Failure::usage(format!("cannot write {}: {error}", file.display()))
 }
 
 /// This program, as commands that it prints call it.
-pub(super) fn teller() -> Teller {
-    Teller { program: program(), version: VERSION }
+pub(super) fn this_program() -> Program {
+    Program { program: program(), version: VERSION }
 }

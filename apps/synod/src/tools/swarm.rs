@@ -11,10 +11,10 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::tell;
 use synod_cli::{interrupt, say};
 use synod_sim::{Chance, Report, Swarm};
-use synod_simulations::told::{Batch, Small};
+use synod_simulations::report::{Batch, Small};
 
 use super::runs::{RunArgs, exit, rows};
-use super::sim::{teller, unwritten};
+use super::sim::{this_program, write_failure};
 use crate::sim::{Runs, Subject};
 
 #[derive(Args, Debug)]
@@ -78,13 +78,13 @@ pub(crate) fn run(args: &SwarmArgs) -> Result<Exit> {
     );
     bar.bar.finish_and_clear();
     let seconds = begin.elapsed().as_secs_f64();
-    let small = make_small(args, &runs, &summary.failures)?;
+    let small = shrink_failures(args, &runs, &summary.failures)?;
     let batch = Batch { runs: &runs, summary: &summary, small: &small, seconds };
     if args.json {
-        tell(&batch.as_json(teller()));
+        tell(&batch.as_json(this_program()));
     } else {
         batch.tables().iter().for_each(|table| say!("{}\n", rows(table)));
-        say!("{}", batch.as_text(teller()));
+        say!("{}", batch.as_text(this_program()));
     }
     Ok(match exit(summary.worst()) {
         Exit::Done if !batch.missed().is_empty() && summary.runs >= ENOUGH => Exit::Missed,
@@ -116,7 +116,7 @@ struct Bar {
     by_time: bool,
     begin: Instant,
     failures: AtomicUsize,
-    told: Mutex<()>,
+    print_lock: Mutex<()>,
 }
 
 impl Bar {
@@ -132,7 +132,7 @@ impl Bar {
         };
         bar.set_style(ProgressStyle::with_template(style).expect("a template that was tried"));
         bar.set_message("0 failures");
-        Self { bar, by_time, begin, failures: AtomicUsize::new(0), told: Mutex::new(()) }
+        Self { bar, by_time, begin, failures: AtomicUsize::new(0), print_lock: Mutex::new(()) }
     }
 
     /// Counts a finished run. A failure is printed at once, in case the user interrupts.
@@ -145,14 +145,18 @@ impl Bar {
         if !report.verdict.is_sound() {
             let count = self.failures.fetch_add(1, Ordering::Relaxed) + 1;
             self.bar.set_message(format!("{count} failures"));
-            let _one_by_one = self.told.lock();
+            let _one_by_one = self.print_lock.lock();
             self.bar.println(report.to_string());
         }
     }
 }
 
 /// Smaller runs of the first failures, in their order.
-fn make_small(args: &SwarmArgs, runs: &Runs, failures: &[Report]) -> Result<Vec<Option<Small>>> {
+fn shrink_failures(
+    args: &SwarmArgs,
+    runs: &Runs,
+    failures: &[Report],
+) -> Result<Vec<Option<Small>>> {
     let time = Duration::from_secs(args.shrink_seconds);
     let most = if time.is_zero() { 0 } else { SHRUNK };
     // An interrupt skips the shrinking.
@@ -165,7 +169,7 @@ fn make_small(args: &SwarmArgs, runs: &Runs, failures: &[Report]) -> Result<Vec<
         let log = run.decisions.expect("it was recorded");
         let file = args.keep.join(format!("{}-{seed}.decisions", runs.of));
         let small = Small::of(&log, time, &|| !interrupt::is_asked(), &file);
-        small.map_err(|error| unwritten(&file, &error))
+        small.map_err(|error| write_failure(&file, &error))
     });
     small.collect()
 }

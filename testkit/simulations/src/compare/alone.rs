@@ -111,7 +111,7 @@ impl Cost {
 
 fn cost<L: Measured>(members: u64, errand: Errand, follower: bool) -> Cost {
     let mut setting = Setting::of(members).without_timers();
-    setting.knobs.lease_max_drift_percent = (errand == Errand::LeasedRead).then_some(1);
+    setting.options.lease_max_drift_percent = (errand == Errand::LeasedRead).then_some(1);
     let slow = errands::<L>(&setting, errand, follower);
     let fast = errands::<L>(&Setting { sync: Duration::ZERO, ..setting }, errand, follower);
     Cost {
@@ -147,8 +147,8 @@ fn errands<L: Measured>(setting: &Setting, errand: Errand, follower: bool) -> Er
         let done = stand.done(asked, token).expect("nothing stands in its way");
         all.answered = all.answered.max(done.at - began);
         if errand == Errand::Write {
-            let told = stand.nodes().map(|node| stand.told(node, done.index));
-            let last = told.max().expect("there are nodes");
+            let committed_at = stand.nodes().map(|node| stand.committed_at(node, done.index));
+            let last = committed_at.max().expect("there are nodes");
             all.everywhere = all.everywhere.max(last - began);
         }
     }

@@ -53,7 +53,7 @@ pub(super) fn table(seeds: u64) -> Table {
 
 fn outage<L: Measured>(members: u64, transport: Transport, seed: u64) -> Outage {
     let mut setting = Setting { transport, seed, in_detail: false, ..Setting::of(members) };
-    setting.knobs.forward_proposals = Some(false);
+    setting.options.forward_proposals = Some(false);
     let mut stand = Stand::<L>::new(&setting);
     // At any time between two heartbeats.
     let calm = Random::new(seed).duration(Duration::from_secs(1), Duration::from_millis(1_100));

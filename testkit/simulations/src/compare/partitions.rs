@@ -194,7 +194,7 @@ fn aftermath<L: Measured>(
     let mut stand = Stand::<L>::new(&Setting { in_detail: false, ..setting });
     stand.sim.run_for(Duration::from_secs(1));
     shape.strike(&mut stand);
-    let (first, began, led) = (stand.next(), stand.sim.now(), stand.reigns());
+    let (first, began, led) = (stand.next(), stand.sim.now(), stand.led_epochs());
     let (end, mut goes_on) = (began + MINUTE, false);
     while stand.sim.now() < end {
         for node in stand.nodes() {
@@ -215,7 +215,7 @@ fn aftermath<L: Measured>(
     let longest = gaps.max().expect("at least one");
     Aftermath {
         stands_still: (served > 0).then_some(longest),
-        leaders: stand.reigns().difference(&led).count(),
+        leaders: stand.led_epochs().difference(&led).count(),
         served,
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use synod_consensus::{Epoch, Event, Index, Output, ReplicatedLog, Role, Task};
 use synod_engine::{Input, TaskId, Token};
-use synod_sim::{App, Desk};
+use synod_sim::{App, AppContext};
 
 /// The events that a node's user received, with their times.
 #[derive(Default)]
@@ -14,9 +14,9 @@ pub(super) struct Probe {
     /// The requests that took effect here.
     done: BTreeMap<Token, Done>,
     /// The time of each commit event, by its last index.
-    told: BTreeMap<Index, Duration>,
+    committed_at: BTreeMap<Index, Duration>,
     /// The epochs in which this node came to lead.
-    reigns: Vec<Epoch>,
+    led_epochs: Vec<Epoch>,
 }
 
 /// A request that took effect.
@@ -40,13 +40,13 @@ impl Probe {
     }
 
     /// The time at which this node reported the entry as committed.
-    pub(super) fn told(&self, index: Index) -> Option<Duration> {
-        self.told.range(index..).next().map(|(_, at)| *at)
+    pub(super) fn committed_at(&self, index: Index) -> Option<Duration> {
+        self.committed_at.range(index..).next().map(|(_, at)| *at)
     }
 
     /// The epochs in which this node came to lead.
-    pub(super) fn reigns(&self) -> &[Epoch] {
-        &self.reigns
+    pub(super) fn led_epochs(&self) -> &[Epoch] {
+        &self.led_epochs
     }
 }
 
@@ -55,25 +55,25 @@ impl<L: ReplicatedLog> App<L> for Probe {
     type Call = ();
     type Answer = ();
 
-    fn start((): &(), _: &mut Desk<'_, L, Self>) -> Self {
+    fn start((): &(), _: &mut AppContext<'_, L, Self>) -> Self {
         Self::default()
     }
 
-    fn event(&mut self, desk: &mut Desk<'_, L, Self>, event: Event) {
-        let at = desk.now();
+    fn event(&mut self, context: &mut AppContext<'_, L, Self>, event: Event) {
+        let at = context.now();
         match event {
             Event::Committed { batch, own } => {
-                self.told.insert(batch.last(), at);
+                self.committed_at.insert(batch.last(), at);
                 let done = own.into_iter().map(|(index, token)| (token, Done { at, index }));
                 self.done.extend(done);
-                desk.submit(Input::Applied(batch.last().0));
+                context.submit(Input::Applied(batch.last().0));
             }
             Event::ReadReady { index, tokens } => {
                 self.done.extend(tokens.into_iter().map(|token| (token, Done { at, index })));
             }
             Event::Leadership { role: Role::Leader, epoch, .. } => {
-                if self.reigns.last() != Some(&epoch) {
-                    self.reigns.push(epoch);
+                if self.led_epochs.last() != Some(&epoch) {
+                    self.led_epochs.push(epoch);
                 }
             }
             Event::Leadership { role: Role::Follower | Role::Candidate, .. }
@@ -85,13 +85,13 @@ impl<L: ReplicatedLog> App<L> for Probe {
         }
     }
 
-    fn task(&mut self, desk: &mut Desk<'_, L, Self>, id: TaskId, task: Task) {
+    fn task(&mut self, context: &mut AppContext<'_, L, Self>, id: TaskId, task: Task) {
         let output = match task {
             Task::Snapshot => Output::SnapshotFailed,
             Task::ReadLog { .. } => Output::LogFailed,
         };
-        desk.submit(Input::TaskDone { id, output });
+        context.submit(Input::TaskDone { id, output });
     }
 
-    fn call(&mut self, _: &mut Desk<'_, L, Self>, _: synod_sim::Caller, (): ()) {}
+    fn call(&mut self, _: &mut AppContext<'_, L, Self>, _: synod_sim::Caller, (): ()) {}
 }

@@ -39,7 +39,7 @@ pub(super) struct Setting {
     pub(super) transport: Transport,
     /// Time until both ends detect a broken link.
     pub(super) notice: Duration,
-    pub(super) knobs: LogKnobs,
+    pub(super) options: LogKnobs,
     /// Whether anything but the engines' own timeouts is left to chance: what arrives at the same moment is
     /// one batch, and a sync takes up to half as long again. Otherwise each input is its own batch.
     pub(super) batches: bool,
@@ -51,17 +51,17 @@ pub(super) struct Setting {
 impl Setting {
     /// The default settings for `members` nodes.
     pub(super) fn of(members: u64) -> Self {
-        let knobs = LogKnobs { forward_proposals: Some(true), ..LogKnobs::default() };
+        let options = LogKnobs { forward_proposals: Some(true), ..LogKnobs::default() };
         let (sync, transport, notice) = (SYNC, Transport::Sessions, DELAY);
-        Self { members, sync, transport, notice, knobs, batches: false, in_detail: true, seed: 1 }
+        Self { members, sync, transport, notice, options, batches: false, in_detail: true, seed: 1 }
     }
 
     /// No heartbeat and no timeout falls into the time that is measured.
     pub(super) fn without_timers(mut self) -> Self {
         const HOUR_MS: u64 = 3_600_000;
-        self.knobs.heartbeat_ms = Some(HOUR_MS);
-        self.knobs.election_timeout_min_ms = Some(2 * HOUR_MS);
-        self.knobs.election_timeout_max_ms = Some(4 * HOUR_MS);
+        self.options.heartbeat_ms = Some(HOUR_MS);
+        self.options.election_timeout_min_ms = Some(2 * HOUR_MS);
+        self.options.election_timeout_max_ms = Some(4 * HOUR_MS);
         self
     }
 
@@ -101,10 +101,10 @@ impl<L: Measured> Stand<L> {
         let engines = ids.iter().map(|&node| {
             let part =
                 Part { node, initial_voters: Some(Voters::new(ids.clone())), incarnation: None };
-            (node, L::config(part, &setting.knobs, Sound))
+            (node, L::config(part, &setting.options, Sound))
         });
         let sim = Sim::new(setting.plan(), engines, (), Tally::new(setting.in_detail), ());
-        let heartbeat = Duration::from_millis(setting.knobs.heartbeat_ms.unwrap_or(50));
+        let heartbeat = Duration::from_millis(setting.options.heartbeat_ms.unwrap_or(50));
         let mut stand = Self { sim, members: setting.members, heartbeat, tokens: 0 };
         stand.settle();
         // Offset the measurement from the new leader's next heartbeat.
@@ -175,14 +175,14 @@ impl<L: Measured> Stand<L> {
     }
 
     /// The epochs in which a running node became leader.
-    pub(super) fn reigns(&self) -> BTreeSet<Epoch> {
+    pub(super) fn led_epochs(&self) -> BTreeSet<Epoch> {
         let probes = self.nodes().filter_map(|node| self.sim.app(node));
-        probes.flat_map(Probe::reigns).copied().collect()
+        probes.flat_map(Probe::led_epochs).copied().collect()
     }
 
     /// The time at which a node reported an entry as committed, or `Duration::MAX`.
-    pub(super) fn told(&self, node: NodeId, index: Index) -> Duration {
-        self.sim.app(node).and_then(|probe| probe.told(index)).unwrap_or(Duration::MAX)
+    pub(super) fn committed_at(&self, node: NodeId, index: Index) -> Duration {
+        self.sim.app(node).and_then(|probe| probe.committed_at(index)).unwrap_or(Duration::MAX)
     }
 
     /// The total cost so far.

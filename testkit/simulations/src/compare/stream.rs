@@ -78,15 +78,15 @@ pub(super) fn idle() -> Table {
             let spent = with_engine!(engine, Log => nothing::<Log>(members));
             let beats = IDLE.as_millis() as u64 / 50;
             let seconds = IDLE.as_secs();
-            let said = spent.kinds.iter();
-            let said = said.map(|(kind, count)| format!("{} {kind}", per(*count, beats, 1)));
+            let kinds = spent.kinds.iter();
+            let kinds = kinds.map(|(kind, count)| format!("{} {kind}", per(*count, beats, 1)));
             table.rows.push(vec![
                 members.to_string(),
                 engine.to_string(),
                 per(spent.messages, seconds, 0),
                 per(spent.bytes, seconds, 0),
                 per(spent.syncs, seconds, 0),
-                said.collect::<Vec<_>>().join(", "),
+                kinds.collect::<Vec<_>>().join(", "),
             ]);
         }
     }

@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn no_digits_that_say_nothing() {
+    fn numbers_have_no_trailing_zeros() {
         assert_eq!([per(60, 10, 1), per(64, 10, 1), per(1200, 1, 0)], ["6", "6.4", "1200"]);
         assert_eq!([0, 50, 90, 100].map(|percent| quantile(&[1, 2, 3], percent)), [1, 2, 2, 3]);
     }

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use super::Told;
+use super::Checked;
 use super::peers::{ELECTION, Peers, must};
 use crate::engines::EngineName;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Commands are applied by all in the order in which they were given, and not before.
-pub(super) fn basic(peers: &mut Peers) -> Told {
+pub(super) fn basic(peers: &mut Peers) -> Checked {
     let mut last = None;
     for count in 0..3 {
         must(peers.count() == count, "Nothing Is Committed Unasked", || peers.count().to_string())?;
@@ -22,7 +22,7 @@ pub(super) fn basic(peers: &mut Peers) -> Told {
 }
 
 /// Each command goes to each node once.
-pub(super) fn bytes(peers: &mut Peers) -> Told {
+pub(super) fn bytes(peers: &mut Peers) -> Checked {
     const LENGTH: usize = 5_000;
     peers.one_at_once(3)?;
     let before = peers.sent().bytes;
@@ -34,7 +34,7 @@ pub(super) fn bytes(peers: &mut Peers) -> Told {
 }
 
 /// Losing one follower does no harm. After losing two, the leader commits nothing.
-pub(super) fn followers_fail(peers: &mut Peers) -> Told {
+pub(super) fn followers_fail(peers: &mut Peers) -> Checked {
     peers.one_at_once(3)?;
     let leader = peers.leader()?;
     let others = [peers.after(leader, 1), peers.after(leader, 2)];
@@ -51,7 +51,7 @@ pub(super) fn followers_fail(peers: &mut Peers) -> Told {
 
 /// A new leader takes over when the leader is cut off. Nothing commits once that one is cut off
 /// too.
-pub(super) fn leaders_fail(peers: &mut Peers) -> Told {
+pub(super) fn leaders_fail(peers: &mut Peers) -> Checked {
     peers.one_at_once(3)?;
     let first = peers.leader()?;
     peers.cut(&[first]);
@@ -67,7 +67,7 @@ pub(super) fn leaders_fail(peers: &mut Peers) -> Told {
 }
 
 /// A follower that was away gets what it missed.
-pub(super) fn a_follower_comes_back(peers: &mut Peers) -> Told {
+pub(super) fn a_follower_comes_back(peers: &mut Peers) -> Checked {
     peers.one_at_once(3)?;
     let leader = peers.leader()?;
     let away = peers.after(leader, 1);
@@ -84,7 +84,7 @@ pub(super) fn a_follower_comes_back(peers: &mut Peers) -> Told {
 }
 
 /// An entry on two of five nodes is not committed. When the others return, the log continues.
-pub(super) fn too_many_are_away(peers: &mut Peers) -> Told {
+pub(super) fn too_many_are_away(peers: &mut Peers) -> Checked {
     let last = peers.one_at_once(5)?;
     let leader = peers.leader()?;
     let away = [1, 2, 3].map(|places| peers.after(leader, places));
@@ -103,7 +103,7 @@ pub(super) fn too_many_are_away(peers: &mut Peers) -> Told {
 }
 
 /// Commands that a leader is given at one moment are all applied.
-pub(super) fn at_one_moment(peers: &mut Peers) -> Told {
+pub(super) fn at_one_moment(peers: &mut Peers) -> Checked {
     for attempt in 0..5 {
         if attempt > 0 {
             peers.pass(3 * SECOND)?;
@@ -126,7 +126,7 @@ pub(super) fn at_one_moment(peers: &mut Peers) -> Told {
 
 /// A leader comes back with commands that nobody else has: a log may drop them or take them in, but all
 /// come to the same.
-pub(super) fn an_old_leader_comes_back(peers: &mut Peers) -> Told {
+pub(super) fn an_old_leader_comes_back(peers: &mut Peers) -> Checked {
     peers.one(3)?;
     let first = peers.leader()?;
     peers.cut(&[first]);
@@ -143,7 +143,7 @@ pub(super) fn an_old_leader_comes_back(peers: &mut Peers) -> Told {
 }
 
 /// Logs part by fifty commands, twice, and come together soon: not by one entry for each message.
-pub(super) fn logs_that_parted(peers: &mut Peers) -> Told {
+pub(super) fn logs_that_parted(peers: &mut Peers) -> Checked {
     peers.one(5)?;
     let first = peers.leader()?;
     let (minority, majority) =
@@ -178,7 +178,7 @@ pub(super) fn logs_that_parted(peers: &mut Peers) -> Told {
 /// Elections, commands and idle time cost few messages. The course counts calls, which are two messages each.
 /// It allows 30 for an election; five more are for votes that were split once. ZAB elects by telling all others of
 /// every better vote, and begins an epoch with two rounds more.
-pub(super) fn few_messages(peers: &mut Peers) -> Told {
+pub(super) fn few_messages(peers: &mut Peers) -> Checked {
     let few = |sent: u64, calls: u64, what: &'static str| {
         must((2..=2 * calls).contains(&sent), what, || format!("{sent}, {} at most", 2 * calls))
     };

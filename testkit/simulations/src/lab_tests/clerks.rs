@@ -14,7 +14,7 @@ use synod_kv::Store;
 use synod_kv::message::{Answer, Command, Query, Response, SessionId};
 use synod_kv::rules::Rules;
 use synod_sim::replicated::{Answer as Reply, Call, Replica};
-use synod_sim::{ClientId, Dice, Outside, Verdict, Workload};
+use synod_sim::{ClientId, Outside, Rng, Verdict, Workload};
 
 use crate::sim::{History, op, write};
 
@@ -38,9 +38,9 @@ pub(super) enum Habit {
 
 /// All clerks of a run, shared by the scenario and the simulation.
 #[derive(Clone)]
-pub(super) struct Clerks(Rc<RefCell<Desk>>);
+pub(super) struct Clerks(Rc<RefCell<Shared>>);
 
-struct Desk {
+struct Shared {
     clerks: Vec<Clerk>,
     habit: Habit,
     history: History,
@@ -84,8 +84,8 @@ pub(super) fn part(clerk: usize, number: u64) -> String {
 impl Clerks {
     pub(super) fn new(count: usize) -> Self {
         let clerks = (0..count).map(|node| Clerk { node, ..Clerk::default() }).collect();
-        let desk = Desk { clerks, habit: Habit::Rest, history: History::default() };
-        Self(Rc::new(RefCell::new(desk)))
+        let shared = Shared { clerks, habit: Habit::Rest, history: History::default() };
+        Self(Rc::new(RefCell::new(shared)))
     }
 
     pub(super) fn count(&self) -> usize {
@@ -136,21 +136,21 @@ impl Clerk {
     }
 }
 
-impl Desk {
+impl Shared {
     /// Draws a clerk's next background call.
-    fn by_habit(&mut self, clerk: usize, dice: &mut Dice) -> Option<Input> {
+    fn by_habit(&mut self, clerk: usize, rng: &mut Rng) -> Option<Input> {
         let count = self.clerks.len() as u64;
         let key = match self.habit {
             Habit::Rest => return None,
             Habit::OwnKeys => key_of(clerk),
-            Habit::AnyKey => key_of(dice.below(count) as usize),
+            Habit::AnyKey => key_of(rng.below(count) as usize),
         };
-        if dice.chance(500_000) {
+        if rng.chance(500_000) {
             let number = self.clerks[clerk].appended;
             self.clerks[clerk].appended += 1;
             return Some(Input::Append { key, value: part(clerk, number).into() });
         }
-        if self.habit == Habit::AnyKey && dice.chance(100_000) {
+        if self.habit == Habit::AnyKey && rng.chance(100_000) {
             let number = self.clerks[clerk].appended;
             self.clerks[clerk].appended += 1;
             return Some(Input::Put { key, value: part(clerk, number).into() });
@@ -174,7 +174,7 @@ impl Desk {
             return self.begin(world, client, open, None);
         };
         let asked = self.clerks[place].asked.pop_front();
-        let Some(input) = asked.or_else(|| self.by_habit(place, world.dice())) else { return };
+        let Some(input) = asked.or_else(|| self.by_habit(place, world.rng())) else { return };
         let call = self.clerks[place].call(session, &input);
         let operation = self.history.invoke(client, world.now(), input);
         self.begin(world, client, call, Some(operation));
@@ -276,7 +276,7 @@ impl Desk {
         } else {
             // Scale the pause so that the total load does not grow with the number of clerks.
             let most = PAUSE * self.clerks.len().div_ceil(5) as u32;
-            let thinks = world.dice().duration(Duration::ZERO, most);
+            let thinks = world.rng().duration(Duration::ZERO, most);
             self.later(world, client, thinks);
         }
         Ok(())
@@ -285,21 +285,21 @@ impl Desk {
 
 impl<L: ReplicatedLog, R: Rules> Workload<L, Replica<Store<R>>> for Clerks {
     fn begin(&mut self, world: &mut World<'_, L, R>) {
-        let mut desk = self.0.borrow_mut();
-        (0..desk.clerks.len() as u32).for_each(|clerk| desk.turn(world, ClientId(clerk)));
+        let mut shared = self.0.borrow_mut();
+        (0..shared.clerks.len() as u32).for_each(|clerk| shared.turn(world, ClientId(clerk)));
     }
 
     fn woken(&mut self, world: &mut World<'_, L, R>, client: ClientId) {
-        let mut desk = self.0.borrow_mut();
-        let clerk = &mut desk.clerks[client.0 as usize];
+        let mut shared = self.0.borrow_mut();
+        let clerk = &mut shared.clerks[client.0 as usize];
         if world.now() < clerk.due {
             return;
         }
         if clerk.busy.is_some() {
             clerk.node += 1;
-            desk.send(world, client);
+            shared.send(world, client);
         } else {
-            desk.turn(world, client);
+            shared.turn(world, client);
         }
     }
 
@@ -310,26 +310,26 @@ impl<L: ReplicatedLog, R: Rules> Workload<L, Replica<Store<R>>> for Clerks {
         call: u64,
         reply: Reply<Response, Answer>,
     ) {
-        let mut desk = self.0.borrow_mut();
-        let Some(clerk) = desk.clerks.get_mut(client.0 as usize) else { return };
+        let mut shared = self.0.borrow_mut();
+        let Some(clerk) = shared.clerks.get_mut(client.0 as usize) else { return };
         if !clerk.busy.as_ref().is_some_and(|busy| busy.numbers.contains(&call)) {
             return;
         }
         match reply {
             Reply::Written(Outcome::Refused(refusal)) | Reply::Read(Outcome::Refused(refusal)) => {
-                desk.refused(world, client, refusal);
+                shared.refused(world, client, refusal);
             }
             Reply::Written(Outcome::Unknown) | Reply::Read(Outcome::Unknown) => {
-                desk.later(world, client, PAUSE);
+                shared.later(world, client, PAUSE);
             }
             reply => {
-                let done = desk.done(world, client, reply);
+                let done = shared.done(world, client, reply);
                 done.unwrap_or_else(|violation| world.violated(violation));
             }
         }
     }
 
     fn finish(&mut self) -> Verdict {
-        self.0.borrow_mut().history.judge()
+        self.0.borrow_mut().history.check_history()
     }
 }

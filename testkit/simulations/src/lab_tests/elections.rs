@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::Told;
+use super::Checked;
 use super::peers::{ELECTION, Peers, must};
 
 /// A leader is elected and stays if there are no faults.
-pub(super) fn initial(peers: &mut Peers) -> Told {
+pub(super) fn initial(peers: &mut Peers) -> Checked {
     peers.leader()?;
     peers.pass(Duration::from_millis(50))?;
     let before = peers.epoch()?;
@@ -18,7 +18,7 @@ pub(super) fn initial(peers: &mut Peers) -> Told {
 
 /// A new leader is elected when the leader is cut off, and its return does no harm. No node leads
 /// without a majority.
-pub(super) fn after_failures(peers: &mut Peers) -> Told {
+pub(super) fn after_failures(peers: &mut Peers) -> Checked {
     let first = peers.leader()?;
     peers.cut(&[first]);
     peers.leader()?;
@@ -35,7 +35,7 @@ pub(super) fn after_failures(peers: &mut Peers) -> Told {
 }
 
 /// Any three of seven are cut off, again and again.
-pub(super) fn many(peers: &mut Peers) -> Told {
+pub(super) fn many(peers: &mut Peers) -> Checked {
     peers.leader()?;
     for _ in 0..9 {
         let away = [peers.any(), peers.any(), peers.any()];

@@ -41,7 +41,7 @@ pub(super) trait Nodes {
     /// Bytes that a snapshot of a node's service takes; none if it is down.
     fn snapshot_bytes(&self, node: NodeId) -> usize;
     /// Checks everything, and what the clients saw.
-    fn judge(&mut self);
+    fn check_history(&mut self);
     fn report(&self) -> Report;
     fn trace(&self) -> Option<String>;
 }
@@ -58,7 +58,8 @@ impl<L: Wired<Rules = Without, Message: Serialize, Record: Serialize>> Weighed f
 pub(super) fn nodes<L, S, W>(
     plan: Plan,
     count: u64,
-    (knobs, rules): (&LogKnobs, Without),
+    options: &LogKnobs,
+    rules: Without,
     empty: S,
     workload: W,
 ) -> Sim<L, Replica<S>, Metered<L::Invariants>, W>
@@ -69,7 +70,7 @@ where
 {
     let engines = (1..=count).map(|node| {
         let part = Part::founder(NodeId(node), (1..=count).map(NodeId));
-        (NodeId(node), L::config(part, knobs, rules))
+        (NodeId(node), L::config(part, options, rules))
     });
     Sim::new(plan, engines, Replicated::new(empty), Metered::default(), workload)
 }
@@ -142,8 +143,8 @@ where
         state.map_or(0, |state| S::chunks(&state.freeze()).map(|chunk| chunk.len()).sum())
     }
 
-    fn judge(&mut self) {
-        self.judge();
+    fn check_history(&mut self) {
+        self.check_history();
     }
 
     fn report(&self) -> Report {

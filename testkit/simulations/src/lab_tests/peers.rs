@@ -13,13 +13,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_consensus::{Epoch, Index, Role, Status};
 use synod_engine::{NodeId, Violation};
-use synod_sim::{Dice, Plan, Verdict};
+use synod_sim::{Plan, Rng, Verdict};
 
 use super::ledger::{Ledger, Witness};
 use super::meter::Sent;
 use super::network::Network;
 use super::nodes::{Nodes, nodes};
-use super::{Setting, Told};
+use super::{Checked, Setting};
 use crate::engines::knobs::LogKnobs;
 use crate::engines::{EngineName, with_engine};
 
@@ -37,7 +37,7 @@ pub(super) struct Peers {
     pub(super) nodes: Box<dyn Nodes>,
     pub(super) all: Vec<NodeId>,
     /// The scenario's random number generator.
-    pub(super) dice: Dice,
+    pub(super) rng: Rng,
     ledger: Rc<RefCell<Ledger>>,
     cut: BTreeSet<NodeId>,
     /// Number of commands created.
@@ -45,7 +45,7 @@ pub(super) struct Peers {
 }
 
 /// A command on its way to agreement.
-struct Wish {
+struct Proposal {
     command: Bytes,
     /// The index at which a leader appended the command, and the time.
     tried: Option<(Index, Duration)>,
@@ -54,26 +54,26 @@ struct Wish {
 
 impl Peers {
     /// Creates `count` nodes of a log that record their applied commands in a ledger.
-    pub(super) fn new(setting: Setting, plan: Plan, count: u64, knobs: &LogKnobs) -> Self {
+    pub(super) fn new(setting: Setting, plan: Plan, count: u64, options: &LogKnobs) -> Self {
         let Setting { engine, planted, .. } = setting;
         let ledger = Rc::default();
         let empty = Witness::of(&ledger);
-        let of_log = (knobs, planted.rules(engine).0);
+        let rules = planted.rules(engine).0;
         let nodes: Box<dyn Nodes> = with_engine!(engine, without Log => {
-            Box::new(nodes::<Log, _, _>(plan, count, of_log, empty, ()))
+            Box::new(nodes::<Log, _, _>(plan, count, options, rules, empty, ()))
         });
         Self { ledger, ..Self::of(nodes, setting, count) }
     }
 
     /// Wraps an existing cluster of `count` nodes with any service.
     pub(super) fn of(nodes: Box<dyn Nodes>, setting: Setting, count: u64) -> Self {
-        let (all, dice) = ((1..=count).map(NodeId).collect(), Dice::new(!setting.seed));
+        let (all, rng) = ((1..=count).map(NodeId).collect(), Rng::new(!setting.seed));
         let (engine, ledger, cut) = (setting.engine, Rc::default(), BTreeSet::new());
-        Self { engine, nodes, all, dice, ledger, cut, commands: 0 }
+        Self { engine, nodes, all, rng, ledger, cut, commands: 0 }
     }
 
     /// Runs for `time` and fails on any violation.
-    pub(super) fn pass(&mut self, time: Duration) -> Told {
+    pub(super) fn pass(&mut self, time: Duration) -> Checked {
         self.nodes.run_for(time);
         if let Some(violation) = self.ledger.borrow_mut().broken.take() {
             return Err(Verdict::Violated(violation));
@@ -91,7 +91,7 @@ impl Peers {
     }
 
     pub(super) fn any(&mut self) -> NodeId {
-        self.all[self.dice.below(self.all.len() as u64) as usize]
+        self.all[self.rng.below(self.all.len() as u64) as usize]
     }
 
     pub(super) fn is_cut(&self, node: NodeId) -> bool {
@@ -153,7 +153,7 @@ impl Peers {
     /// leaders.
     pub(super) fn leader(&mut self) -> Result<NodeId, Verdict> {
         for _ in 0..10 {
-            let soon = self.dice.between(450, 549);
+            let soon = self.rng.between(450, 549);
             self.pass(Duration::from_millis(soon))?;
             let leaders = self.connected().filter(|status| status.role == Role::Leader);
             let mut leaders: Vec<_> = leaders.map(|status| (status.epoch, status.node)).collect();
@@ -169,7 +169,7 @@ impl Peers {
     }
 
     /// Checks that no connected node leads.
-    pub(super) fn nobody_leads(&self) -> Told {
+    pub(super) fn nobody_leads(&self) -> Checked {
         let leader = self.connected().find(|status| status.role == Role::Leader);
         leader.map_or(Ok(()), |it| Err(broken("No Leader Without a Majority", it.node.to_string())))
     }
@@ -226,7 +226,7 @@ impl Peers {
     }
 
     /// Waits until `by` nodes have applied `index`.
-    pub(super) fn wait(&mut self, index: Index, by: usize) -> Told {
+    pub(super) fn wait(&mut self, index: Index, by: usize) -> Checked {
         let end = self.nodes.now() + AGREEMENT;
         while self.applied_by(index) < by {
             if self.nodes.now() >= end {
@@ -258,14 +258,14 @@ impl Peers {
     }
 
     /// Checks that no node's log on disk exceeds `most_bytes`.
-    pub(super) fn logs_are_short(&self, most_bytes: usize) -> Told {
+    pub(super) fn logs_are_short(&self, most_bytes: usize) -> Checked {
         let longest = self.all.iter().map(|node| self.nodes.log_bytes(*node)).max().unwrap_or(0);
         let detail = || format!("{longest} bytes, {most_bytes} at most");
         must(longest <= most_bytes, "Snapshots Shorten the Log", detail)
     }
 
     /// Runs for `time` and checks that no new command is applied.
-    pub(super) fn stand_still(&mut self, time: Duration) -> Told {
+    pub(super) fn stand_still(&mut self, time: Duration) -> Checked {
         let before = self.count();
         self.pass(time)?;
         let detail = || format!("{} commands were applied meanwhile", self.count() - before);
@@ -296,20 +296,22 @@ impl Peers {
 
     fn agree(&mut self, commands: Vec<Bytes>, by: usize, again: bool) -> Result<Index, Verdict> {
         let end = self.nodes.now() + AGREEMENT;
-        let wish = |command| Wish { command, tried: None, agreed: None };
-        let mut wishes: Vec<Wish> = commands.into_iter().map(wish).collect();
+        let proposal = |command| Proposal { command, tried: None, agreed: None };
+        let mut proposals: Vec<Proposal> = commands.into_iter().map(proposal).collect();
         while self.nodes.now() < end {
-            for wish in wishes.iter_mut().filter(|wish| wish.agreed.is_none()) {
-                self.further(wish, by);
-                if wish.tried.is_some_and(|(_, at)| self.nodes.now() >= at + ATTEMPT) {
+            for proposal in proposals.iter_mut().filter(|proposal| proposal.agreed.is_none()) {
+                self.further(proposal, by);
+                if proposal.tried.is_some_and(|(_, at)| self.nodes.now() >= at + ATTEMPT) {
                     if !again {
                         return Err(self.disagreement(by));
                     }
                     // Retry with a new command, because the first may still be applied.
-                    (wish.tried, wish.command) = (None, self.command(wish.command.len()));
+                    (proposal.tried, proposal.command) =
+                        (None, self.command(proposal.command.len()));
                 }
             }
-            let agreed: Option<Vec<Index>> = wishes.iter().map(|wish| wish.agreed).collect();
+            let agreed: Option<Vec<Index>> =
+                proposals.iter().map(|proposal| proposal.agreed).collect();
             if let Some(last) = agreed.and_then(|all| all.into_iter().max()) {
                 return Ok(last);
             }
@@ -319,17 +321,19 @@ impl Peers {
     }
 
     /// Proposes a pending command, or checks whether it has been agreed.
-    fn further(&mut self, wish: &mut Wish, by: usize) {
-        match wish.tried {
+    fn further(&mut self, proposal: &mut Proposal, by: usize) {
+        match proposal.tried {
             Some((index, _)) => {
-                wish.agreed = Some(index).filter(|_| self.is_agreed(index, &wish.command, by));
+                proposal.agreed =
+                    Some(index).filter(|_| self.is_agreed(index, &proposal.command, by));
             }
             None => {
                 let first = self.any();
                 let nodes = (0..self.all.len()).map(|places| self.after(first, places));
                 let nodes: Vec<NodeId> = nodes.filter(|node| !self.is_cut(*node)).collect();
-                let index = nodes.iter().find_map(|node| self.propose(*node, wish.command.clone()));
-                wish.tried = index.map(|index| (index, self.nodes.now()));
+                let index =
+                    nodes.iter().find_map(|node| self.propose(*node, proposal.command.clone()));
+                proposal.tried = index.map(|index| (index, self.nodes.now()));
             }
         }
     }
@@ -347,7 +351,11 @@ impl AsMut<dyn Nodes> for Peers {
 }
 
 /// Fails with a violation of `invariant` unless `holds`.
-pub(super) fn must(holds: bool, invariant: &'static str, detail: impl FnOnce() -> String) -> Told {
+pub(super) fn must(
+    holds: bool,
+    invariant: &'static str,
+    detail: impl FnOnce() -> String,
+) -> Checked {
     if holds { Ok(()) } else { Err(broken(invariant, detail())) }
 }
 

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use synod_consensus::Index;
 use synod_engine::NodeId;
 
-use super::Told;
+use super::Checked;
 use super::network::Network;
 use super::peers::{ELECTION, Peers, must};
 
 /// Restarts all nodes, then the leader, then nodes that missed entries.
-pub(super) fn restarts(peers: &mut Peers) -> Told {
+pub(super) fn restarts(peers: &mut Peers) -> Checked {
     let all = peers.all.clone();
     peers.one(3)?;
     peers.restart(&all);
@@ -31,7 +31,7 @@ pub(super) fn restarts(peers: &mut Peers) -> Told {
 }
 
 /// Majorities of five change: each has only one node of the last.
-pub(super) fn changing_majorities(peers: &mut Peers) -> Told {
+pub(super) fn changing_majorities(peers: &mut Peers) -> Checked {
     for _ in 0..5 {
         peers.one(5)?;
         let leader = peers.leader()?;
@@ -49,7 +49,7 @@ pub(super) fn changing_majorities(peers: &mut Peers) -> Told {
 }
 
 /// The two nodes that committed an entry crash. One of them and the third node must preserve it.
-pub(super) fn a_majority_crashes(peers: &mut Peers) -> Told {
+pub(super) fn a_majority_crashes(peers: &mut Peers) -> Checked {
     peers.one(3)?;
     let leader = peers.leader()?;
     let [second, third] = [1, 2].map(|places| peers.after(leader, places));
@@ -64,7 +64,7 @@ pub(super) fn a_majority_crashes(peers: &mut Peers) -> Told {
 }
 
 /// Fifty times, five commands are given at one moment; messages are lost.
-pub(super) fn unreliable(peers: &mut Peers) -> Told {
+pub(super) fn unreliable(peers: &mut Peers) -> Checked {
     for _ in 1..50 {
         peers.several(5, 1)?;
     }
@@ -74,14 +74,14 @@ pub(super) fn unreliable(peers: &mut Peers) -> Told {
 
 /// A pause as in figure 8: mostly too short for agreement, now and then long enough for an election.
 fn moment(peers: &mut Peers) -> Duration {
-    let long = peers.dice.chance(100_000);
+    let long = peers.rng.chance(100_000);
     let most = if long { ELECTION / 2 } else { Duration::from_millis(13) };
-    peers.dice.duration(Duration::ZERO, most)
+    peers.rng.duration(Duration::ZERO, most)
 }
 
 /// Leaders crash right after they were given a command, a thousand times: the case of figure 8 of the Raft
 /// paper, in which an entry of an earlier term that a majority has may still be replaced.
-pub(super) fn figure_8(peers: &mut Peers) -> Told {
+pub(super) fn figure_8(peers: &mut Peers) -> Checked {
     peers.one(1)?;
     for _ in 0..1_000 {
         let leader = peers.start_at_all().map(|(leader, ..)| leader);
@@ -100,7 +100,7 @@ pub(super) fn figure_8(peers: &mut Peers) -> Told {
 }
 
 /// Like `figure_8`, but leaders are cut off, while messages are lost and later also delayed.
-pub(super) fn figure_8_unreliable(peers: &mut Peers) -> Told {
+pub(super) fn figure_8_unreliable(peers: &mut Peers) -> Checked {
     peers.one(1)?;
     for round in 0..1_000 {
         if round == 200 {
@@ -109,7 +109,7 @@ pub(super) fn figure_8_unreliable(peers: &mut Peers) -> Told {
         let leader = peers.start_at_all().map(|(leader, ..)| leader);
         let moment = moment(peers);
         peers.pass(moment)?;
-        if let Some(leader) = leader.filter(|_| peers.dice.chance(500_000)) {
+        if let Some(leader) = leader.filter(|_| peers.rng.chance(500_000)) {
             peers.cut(&[leader]);
         }
         let connected = peers.all.iter().filter(|node| !peers.is_cut(**node)).count();
@@ -146,28 +146,28 @@ impl Client {
                 Some((_, index, command)) => {
                     self.waits_for = Some((index, command, now + Self::PATIENCE));
                 }
-                None => self.rests_until = now + peers.dice.duration(ELECTION / 12, ELECTION / 8),
+                None => self.rests_until = now + peers.rng.duration(ELECTION / 12, ELECTION / 8),
             },
         }
     }
 }
 
 /// Nodes crash and disconnect while three clients write. Every command seen applied must survive.
-pub(super) fn churn(peers: &mut Peers) -> Told {
+pub(super) fn churn(peers: &mut Peers) -> Checked {
     let mut clients: [Client; 3] = Default::default();
     for _ in 0..20 {
-        if peers.dice.chance(200_000) {
+        if peers.rng.chance(200_000) {
             let node = peers.any();
             peers.cut(&[node]);
         }
-        if peers.dice.chance(500_000) {
+        if peers.rng.chance(500_000) {
             let node = peers.any();
             if !peers.is_up(node) {
                 peers.restart(&[node]);
             }
             peers.join(&[node]);
         }
-        if peers.dice.chance(200_000) {
+        if peers.rng.chance(200_000) {
             let node = peers.any();
             peers.crash(&[node]);
         }

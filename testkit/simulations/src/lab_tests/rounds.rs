@@ -7,7 +7,7 @@ use synod_check::registers::Input;
 use synod_engine::NodeId;
 use synod_sim::Verdict;
 
-use super::Told;
+use super::Checked;
 use super::clerks::{Habit, key_of, part};
 use super::peers::{ELECTION, must};
 use super::service::Service;
@@ -29,27 +29,27 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Maximum log size when a snapshot is due every ten entries.
 const MOST_LOG_BYTES: usize = 8_000;
 
-pub(super) fn calm(service: &mut Service) -> Told {
+pub(super) fn calm(service: &mut Service) -> Checked {
     three_rounds(service, CALM)
 }
 
-pub(super) fn parted(service: &mut Service) -> Told {
+pub(super) fn parted(service: &mut Service) -> Checked {
     three_rounds(service, Trouble { parts: true, ..CALM })
 }
 
-pub(super) fn crashed(service: &mut Service) -> Told {
+pub(super) fn crashed(service: &mut Service) -> Checked {
     three_rounds(service, Trouble { crashes: true, ..CALM })
 }
 
-pub(super) fn parted_and_crashed(service: &mut Service) -> Told {
+pub(super) fn parted_and_crashed(service: &mut Service) -> Checked {
     three_rounds(service, Trouble { parts: true, crashes: true, ..CALM })
 }
 
-pub(super) fn on_shared_keys(service: &mut Service) -> Told {
+pub(super) fn on_shared_keys(service: &mut Service) -> Checked {
     three_rounds(service, Trouble { parts: true, crashes: true, keys: Habit::AnyKey })
 }
 
-fn three_rounds(service: &mut Service, trouble: Trouble) -> Told {
+fn three_rounds(service: &mut Service, trouble: Trouble) -> Checked {
     let all = service.peers.all.clone();
     for _ in 0..3 {
         let before = all_keys_are_empty(service)?;
@@ -78,15 +78,15 @@ fn three_rounds(service: &mut Service, trouble: Trouble) -> Told {
 }
 
 /// Parts the nodes in two at random, about every second.
-fn shuffle(service: &mut Service) -> Told {
+fn shuffle(service: &mut Service) -> Checked {
     let end = service.peers.nodes.now() + ROUND;
     service.peers.pass(SECOND)?;
     while service.peers.nodes.now() < end {
         let all = service.peers.all.clone();
-        let side = all.into_iter().filter(|_| service.peers.dice.chance(500_000));
+        let side = all.into_iter().filter(|_| service.peers.rng.chance(500_000));
         let side: Vec<NodeId> = side.collect();
         service.part(&side);
-        let moment = service.peers.dice.duration(ELECTION, ELECTION + SECOND / 5);
+        let moment = service.peers.rng.duration(ELECTION, ELECTION + SECOND / 5);
         service.peers.pass(moment)?;
     }
     Ok(())
@@ -105,7 +105,7 @@ fn all_keys_are_empty(service: &mut Service) -> Result<Vec<u64>, Verdict> {
 }
 
 /// Checks that each clerk's own key holds exactly its appends, once each and in order.
-fn all_is_there(service: &mut Service, keys: Habit, before: &[u64]) -> Told {
+fn all_is_there(service: &mut Service, keys: Habit, before: &[u64]) -> Checked {
     for (clerk, before) in before.iter().enumerate() {
         let key = key_of(clerk);
         let found = service.get(clerk, &key)?;

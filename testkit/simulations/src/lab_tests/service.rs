@@ -11,7 +11,7 @@ use synod_sim::{Plan, Verdict};
 use super::clerks::Clerks;
 use super::nodes::{Nodes, nodes};
 use super::peers::{Peers, must};
-use super::{Setting, Told};
+use super::{Checked, Setting};
 use crate::engines::knobs::LogKnobs;
 use crate::engines::with_engine;
 
@@ -31,16 +31,17 @@ impl Service {
     pub(super) fn new(
         setting: Setting,
         plan: Plan,
-        (count, knobs): (u64, &LogKnobs),
+        count: u64,
+        options: &LogKnobs,
         clerks: usize,
     ) -> Self {
         let Setting { engine, planted, .. } = setting;
         let (of_log, of_store) = planted.rules(engine);
         let (clerks, empty) = (Clerks::new(clerks), Store::new().with_rules(of_store));
         let nodes: Box<dyn Nodes> = with_engine!(engine, without Log => {
-            Box::new(nodes::<Log, _, _>(plan, count, (knobs, of_log), empty, clerks.clone()))
+            Box::new(nodes::<Log, _, _>(plan, count, options, of_log, empty, clerks.clone()))
         });
-        let is_short = knobs.snapshot_every.is_some();
+        let is_short = options.snapshot_every.is_some();
         Self { peers: Peers::of(nodes, setting, count), clerks, is_short }
     }
 
@@ -77,7 +78,7 @@ impl Service {
         Err(Verdict::Stuck(format!("{what} is not answered")))
     }
 
-    pub(super) fn put(&mut self, clerk: usize, key: &str, value: &str) -> Told {
+    pub(super) fn put(&mut self, clerk: usize, key: &str, value: &str) -> Checked {
         self.call(clerk, put(key, value)).map(drop)
     }
 
@@ -90,7 +91,7 @@ impl Service {
     }
 
     /// Checks that the key has this value.
-    pub(super) fn has(&mut self, clerk: usize, key: &str, value: &str) -> Told {
+    pub(super) fn has(&mut self, clerk: usize, key: &str, value: &str) -> Checked {
         let found = self.get(clerk, &Bytes::copy_from_slice(key.as_bytes()))?;
         must(found == value, "A Key Has Its Last Value", || {
             format!("{key}: {found:?}, not {value}")

@@ -1,6 +1,6 @@
 //! Lab 2D: the log does not grow for ever.
 
-use super::Told;
+use super::Checked;
 use super::peers::{Peers, must};
 
 /// Maximum log size when a snapshot is due every ten entries.
@@ -14,21 +14,21 @@ enum Trouble {
     Crash,
 }
 
-pub(super) fn basic(peers: &mut Peers) -> Told {
+pub(super) fn basic(peers: &mut Peers) -> Checked {
     thirty_rounds(peers, Trouble::None)
 }
 
-pub(super) fn after_a_cut(peers: &mut Peers) -> Told {
+pub(super) fn after_a_cut(peers: &mut Peers) -> Checked {
     thirty_rounds(peers, Trouble::Cut)
 }
 
-pub(super) fn after_a_crash(peers: &mut Peers) -> Told {
+pub(super) fn after_a_crash(peers: &mut Peers) -> Checked {
     thirty_rounds(peers, Trouble::Crash)
 }
 
 /// Repeatedly writes enough for a snapshot while one node is away: a follower, or every third time
 /// the leader. The returning node needs entries that the others have discarded.
-fn thirty_rounds(peers: &mut Peers, trouble: Trouble) -> Told {
+fn thirty_rounds(peers: &mut Peers, trouble: Trouble) -> Checked {
     peers.one(3)?;
     let mut leader = peers.leader()?;
     for round in 0..30 {
@@ -41,7 +41,7 @@ fn thirty_rounds(peers: &mut Peers, trouble: Trouble) -> Told {
         }
         let present = if trouble == Trouble::None { 3 } else { 2 };
         peers.one(present)?;
-        for _ in 0..peers.dice.between(5, 14) {
+        for _ in 0..peers.rng.between(5, 14) {
             peers.start(asked);
         }
         peers.one(present)?;
@@ -58,11 +58,11 @@ fn thirty_rounds(peers: &mut Peers, trouble: Trouble) -> Told {
 }
 
 /// All crash, and the log goes on behind its snapshot.
-pub(super) fn all_crash(peers: &mut Peers) -> Told {
+pub(super) fn all_crash(peers: &mut Peers) -> Checked {
     let all = peers.all.clone();
     peers.one(3)?;
     for _ in 0..5 {
-        for _ in 0..peers.dice.between(5, 14) {
+        for _ in 0..peers.rng.between(5, 14) {
             peers.one(3)?;
         }
         let before = peers.one(3)?;
@@ -74,7 +74,7 @@ pub(super) fn all_crash(peers: &mut Peers) -> Told {
 }
 
 /// All crash right after a snapshot, and again after one more command.
-pub(super) fn all_crash_twice(peers: &mut Peers) -> Told {
+pub(super) fn all_crash_twice(peers: &mut Peers) -> Checked {
     let all = peers.all.clone();
     for _ in 0..14 {
         peers.one(3)?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_check::registers::Input;
 
-use super::Told;
+use super::Checked;
 use super::clerks::part;
 use super::peers::{ELECTION, must};
 use super::service::{Service, put};
@@ -20,7 +20,7 @@ fn append(key: &Bytes, clerk: usize, number: u64) -> Input {
 }
 
 /// A thousand calls, one after the other, take a third of the time between two heartbeats of the course each.
-pub(super) fn speed(service: &mut Service) -> Told {
+pub(super) fn speed(service: &mut Service) -> Checked {
     const CALLS: u32 = 1_000;
     const MOST: Duration = Duration::from_micros(33_333);
     let key = Bytes::from_static(b"x");
@@ -35,7 +35,7 @@ pub(super) fn speed(service: &mut Service) -> Told {
 }
 
 /// Five clerks append to one key, ten times each.
-pub(super) fn one_key(service: &mut Service) -> Told {
+pub(super) fn one_key(service: &mut Service) -> Checked {
     let key = Bytes::from_static(b"k");
     let clerks = service.clerks.count();
     for clerk in 0..clerks {
@@ -56,7 +56,7 @@ pub(super) fn one_key(service: &mut Service) -> Told {
 }
 
 /// A majority goes on without its old leader. Who asks that one is answered when all are back, and not before.
-pub(super) fn one_partition(service: &mut Service) -> Told {
+pub(super) fn one_partition(service: &mut Service) -> Checked {
     let leader = service.peers.leader()?;
     let minority = [leader, service.peers.after(leader, 1)];
     let majority = [2, 3, 4].map(|places| service.peers.after(leader, places));
@@ -85,7 +85,7 @@ pub(super) fn one_partition(service: &mut Service) -> Told {
 }
 
 /// A node that was away while the others compacted their logs catches up by snapshot.
-pub(super) fn behind_a_snapshot(service: &mut Service) -> Told {
+pub(super) fn behind_a_snapshot(service: &mut Service) -> Checked {
     let [first, second, third] = service.peers.all[..] else { unreachable!("three nodes") };
     service.put(0, "a", "A")?;
     service.has(0, "a", "A")?;
@@ -114,7 +114,7 @@ pub(super) fn behind_a_snapshot(service: &mut Service) -> Told {
 
 /// A key that is written again and again takes no more room for it; what watchers may still ask for takes some bytes
 /// a write.
-pub(super) fn small_snapshots(service: &mut Service) -> Told {
+pub(super) fn small_snapshots(service: &mut Service) -> Checked {
     const ROUNDS: usize = 200;
     const MOST_BYTES: usize = 500 + 2 * ROUNDS * 20;
     for _ in 0..ROUNDS {

@@ -16,10 +16,10 @@ use synod_sim::replicated::{Answer as Reply, Call, Replica};
 use synod_sim::{ClientId, Outside, Plan, Verdict, Workload};
 use synod_workload::{Calls, Outcome};
 
-use super::draw::Habits;
+use super::draw::ClientSettings;
 use super::operator::{OPERATOR, Operator};
 use super::rivals::{RIVALS, Rivals};
-use super::served::Crew;
+use super::served::ClientSet;
 
 /// Adapts a service's workload to the simulator.
 pub trait Simulated: synod_workload::Judged {
@@ -67,7 +67,7 @@ const WAKE_EVERY: Duration = Duration::from_secs(10);
 /// All clients of one run. The last one only looks at what is left in the end.
 pub(super) struct Callers<W: Simulated> {
     workload: W,
-    habits: Habits,
+    settings: ClientSettings,
     lanes: Vec<Lane<W>>,
     calls: Calls<W>,
     /// Calls that are no evidence: they surely did nothing, or were reads without an answer.
@@ -102,7 +102,7 @@ struct Task<W: Simulated> {
 }
 
 impl<W: Simulated> Callers<W> {
-    pub(super) fn new(workload: W, habits: Habits) -> Self {
+    pub(super) fn new(workload: W, settings: ClientSettings) -> Self {
         let lane = |number: u32| Lane {
             client: workload.client(number.into()),
             node: number as usize,
@@ -111,16 +111,16 @@ impl<W: Simulated> Callers<W> {
             task: None,
         };
         Self {
-            lanes: (0..=habits.sessions * habits.lanes).map(lane).collect(),
+            lanes: (0..=settings.sessions * settings.lanes).map(lane).collect(),
             workload,
             calls: Vec::new(),
             void: Vec::new(),
-            operator: habits.churn.map(|think| Operator::new(think, habits.arbiters)),
-            rivals: habits.rivals.map(Rivals::new),
+            operator: settings.churn.map(|think| Operator::new(think, settings.arbiters)),
+            rivals: settings.rivals.map(Rivals::new),
             is_quiet: false,
             is_closing: false,
             has_seen_all: false,
-            habits,
+            settings,
         }
     }
 
@@ -135,7 +135,7 @@ impl<W: Simulated> Callers<W> {
         let lane = &mut self.lanes[client.0 as usize];
         let call = match (self.is_closing, is_last) {
             (false, false) if !self.is_quiet || client.0 == 0 => {
-                Some(self.workload.draw(&mut lane.client, world.dice()))
+                Some(self.workload.draw(&mut lane.client, world.rng()))
             }
             // The final client waits for the others, which may still change the state.
             (true, true) if is_free && !self.has_seen_all => {
@@ -146,12 +146,12 @@ impl<W: Simulated> Callers<W> {
             _ => None,
         };
         let Some(call) = call else { return self.rest(world, client) };
-        let patience = Duration::from_millis(world.dice().between(5_000, 60_000));
-        let give_up = if is_last { Duration::MAX } else { world.now() + patience };
+        let timeout = Duration::from_millis(world.rng().between(5_000, 60_000));
+        let give_up = if is_last { Duration::MAX } else { world.now() + timeout };
         let (place, numbers) = (self.calls.len(), Vec::new());
         let now = world.now().as_nanos() as u64;
         self.calls.push(Operation::unknown(client.0.into(), now, call.clone()));
-        let twice = world.dice().chance(self.habits.twice_ppm) && self.workload.may_repeat(&call);
+        let twice = world.rng().chance(self.settings.twice_ppm) && self.workload.may_repeat(&call);
         lane.task = Some(Task { call, place, numbers, refused: 0, give_up });
         self.attempt(world, client);
         if twice {
@@ -162,19 +162,19 @@ impl<W: Simulated> Callers<W> {
     /// Makes the client's call, once more if it was made before.
     fn attempt<L: ReplicatedLog>(&mut self, world: &mut World<'_, L, W>, client: ClientId) {
         let nodes = world.nodes().len();
-        let patience = Duration::from_millis(world.dice().between(150, 900));
-        let patience = if self.is_quiet && !self.is_closing { 10 * patience } else { patience };
+        let timeout = Duration::from_millis(world.rng().between(150, 900));
+        let timeout = if self.is_quiet && !self.is_closing { 10 * timeout } else { timeout };
         let lane = &mut self.lanes[client.0 as usize];
         let node = world.nodes()[lane.node % nodes];
-        lane.due = world.now() + patience;
+        lane.due = world.now() + timeout;
         let Some(task) = &mut lane.task else { return };
         task.numbers.push(world.call(client, node, self.workload.request(&task.call)));
-        world.wake(client, patience);
+        world.wake(client, timeout);
     }
 
     fn rest<L: ReplicatedLog>(&mut self, world: &mut World<'_, L, W>, client: ClientId) {
-        let most = self.habits.think.as_nanos() as u64;
-        let pause = Duration::from_millis(1) + Duration::from_nanos(world.dice().below(most + 1));
+        let most = self.settings.think.as_nanos() as u64;
+        let pause = Duration::from_millis(1) + Duration::from_nanos(world.rng().below(most + 1));
         self.lanes[client.0 as usize].due = world.now() + pause;
         world.wake(client, pause);
     }
@@ -224,13 +224,13 @@ impl<W: Simulated> Callers<W> {
         let lane = &mut self.lanes[client.0 as usize];
         lane.node = hint.unwrap_or(lane.node + 1);
         lane.is_directed = true;
-        let soon = Duration::from_millis(world.dice().between(1, 60));
+        let soon = Duration::from_millis(world.rng().between(1, 60));
         lane.due = world.now() + soon;
         world.wake(client, soon);
     }
 }
 
-impl<W: Simulated> Crew for Callers<W> {
+impl<W: Simulated> ClientSet for Callers<W> {
     fn quieten(&mut self) {
         self.is_quiet = true;
         self.operator.iter_mut().for_each(Operator::close);

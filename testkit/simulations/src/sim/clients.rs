@@ -24,13 +24,13 @@ use synod_kv::rules::Rules;
 use synod_sim::replicated::{Answer as Reply, Call, Replica};
 use synod_sim::{ClientId, Outside, Verdict, Workload};
 
-use super::draw::Habits;
+use super::draw::ClientSettings;
 use super::history::History;
 use super::lanes::{Attempts, Lane, Session, Task, write};
 use super::operation;
 use super::operator::{OPERATOR, Operator};
 use super::rivals::{RIVALS, Rivals};
-use super::served::Crew;
+use super::served::ClientSet;
 use super::stale::{ONLOOKER, Stale};
 use super::watchers::{WATCHERS, Watchers};
 
@@ -38,7 +38,7 @@ type World<'a, L, R> = Outside<'a, L, Replica<Store<R>>>;
 
 /// All clients of one run.
 pub struct Clients {
-    habits: Habits,
+    settings: ClientSettings,
     sessions: Vec<Session>,
     lanes: Vec<Lane>,
     /// The last value read of each key, which a compare-and-swap expects.
@@ -62,26 +62,26 @@ const TICK_MS: u64 = 4_000;
 const LEASE_MS: u64 = 10_000;
 
 impl Clients {
-    pub(crate) fn new(habits: Habits) -> Self {
+    pub(crate) fn new(settings: ClientSettings) -> Self {
         Self {
-            sessions: vec![Session::default(); habits.sessions as usize],
-            lanes: vec![Lane::default(); (habits.sessions * habits.lanes) as usize],
-            seen: vec![None; habits.keys as usize],
+            sessions: vec![Session::default(); settings.sessions as usize],
+            lanes: vec![Lane::default(); (settings.sessions * settings.lanes) as usize],
+            seen: vec![None; settings.keys as usize],
             history: History::default(),
             stale: Stale::default(),
-            operator: habits.churn.map(|think| Operator::new(think, habits.arbiters)),
-            rivals: habits.rivals.map(Rivals::new),
-            watchers: Watchers::new(habits.watchers, habits.keys, habits.value_bytes > 0),
+            operator: settings.churn.map(|think| Operator::new(think, settings.arbiters)),
+            rivals: settings.rivals.map(Rivals::new),
+            watchers: Watchers::new(settings.watchers, settings.keys, settings.value_bytes > 0),
             is_quiet: false,
             closing: None,
-            habits,
+            settings,
         }
     }
 
     /// Stops starting new calls. Pending calls finish, and each key is read once more.
     pub fn close(&mut self) {
         self.quieten();
-        self.closing = Some((0..self.habits.keys).collect());
+        self.closing = Some((0..self.settings.keys).collect());
     }
 
     /// Describes the work that is still outstanding after `close`, if any.
@@ -100,7 +100,7 @@ impl Clients {
     }
 
     fn session_of(&self, client: ClientId) -> usize {
-        (client.0 / self.habits.lanes) as usize
+        (client.0 / self.settings.lanes) as usize
     }
 
     /// Starts an idle lane's next call, or pauses it.
@@ -110,9 +110,9 @@ impl Clients {
         client: ClientId,
     ) {
         let session = self.session_of(client);
-        let give_up = world.now() + Duration::from_millis(world.dice().between(5_000, 60_000));
+        let give_up = world.now() + Duration::from_millis(world.rng().between(5_000, 60_000));
         let attempts = |call| Attempts { call, numbers: Vec::new(), refused: 0, give_up };
-        let mut key = world.dice().below(self.habits.keys);
+        let mut key = world.rng().below(self.settings.keys);
         let last = self.closing.as_mut().map(Vec::pop);
         if let Some(last) = last {
             let Some(last) = last else { return self.rest(world, client) };
@@ -120,11 +120,11 @@ impl Clients {
         }
         // When quiet, alternate reads and writes: both must succeed, and a session that rarely
         // writes expires.
-        let drawn = world.dice().chance(self.habits.reads_ppm);
+        let drawn = world.rng().chance(self.settings.reads_ppm);
         let reads = if self.is_quiet { self.history.len().is_multiple_of(2) } else { drawn };
         let task = if last.is_some() || reads {
-            if world.dice().chance(self.habits.anywhere_ppm) {
-                self.lanes[client.0 as usize].node = world.dice().below(1 << 16) as usize;
+            if world.rng().chance(self.settings.anywhere_ppm) {
+                self.lanes[client.0 as usize].node = world.rng().below(1 << 16) as usize;
             }
             let query = Query::Get { key: operation::key(key) };
             let operation =
@@ -136,8 +136,8 @@ impl Clients {
             let answered_below = self.sessions[session].answered_below();
             let command = Command::Write { session: id, number, answered_below, op };
             let operations = self.history.invoke_all(client, world.now(), drawn);
-            if world.dice().chance(self.habits.writes_anywhere_ppm) {
-                self.lanes[client.0 as usize].node = world.dice().below(1 << 16) as usize;
+            if world.rng().chance(self.settings.writes_anywhere_ppm) {
+                self.lanes[client.0 as usize].node = world.rng().below(1 << 16) as usize;
             }
             Task::Write { session: id, number, operations, attempts: attempts(write(&command)) }
         } else {
@@ -145,7 +145,7 @@ impl Clients {
         };
         self.lanes[client.0 as usize].task = task;
         self.attempt(world, client);
-        let twice = world.dice().chance(self.habits.twice_ppm);
+        let twice = world.rng().chance(self.settings.twice_ppm);
         if twice && matches!(self.lanes[client.0 as usize].task, Task::Write { .. }) {
             self.attempt(world, client);
         }
@@ -158,23 +158,24 @@ impl Clients {
         world: &mut World<'_, L, R>,
         key: u64,
     ) -> (Vec<Input>, Op) {
-        let (serial, Habits { keys, value_bytes, .. }) = (self.history.len(), self.habits);
-        let dice = world.dice();
-        if keys > 1 && value_bytes == 0 && dice.chance(150_000) {
-            let drawn = (serial..).zip(operation::draw_keys(dice, key, keys));
+        let (serial, ClientSettings { keys, value_bytes, .. }) =
+            (self.history.len(), self.settings);
+        let rng = world.rng();
+        if keys > 1 && value_bytes == 0 && rng.chance(150_000) {
+            let drawn = (serial..).zip(operation::draw_keys(rng, key, keys));
             let drawn: Vec<_> = drawn
                 .map(|(serial, key)| {
                     let seen = self.seen[key as usize].clone();
-                    operation::draw_part(dice, operation::key(key), (serial, value_bytes), seen)
+                    operation::draw_part(rng, operation::key(key), (serial, value_bytes), seen)
                 })
                 .collect();
             let op = operation::txn(&drawn).expect("its parts are puts, on condition or not");
             return (drawn, op);
         }
         let seen = self.seen[key as usize].clone();
-        let drawn = operation::draw_write(dice, operation::key(key), (serial, value_bytes), seen);
+        let drawn = operation::draw_write(rng, operation::key(key), (serial, value_bytes), seen);
         let drawn = vec![drawn];
-        let txn = operation::txn(&drawn).filter(|_| dice.chance(200_000));
+        let txn = operation::txn(&drawn).filter(|_| rng.chance(200_000));
         let op = txn.or_else(|| operation::op(&drawn[0])).expect("a write was drawn");
         (drawn, op)
     }
@@ -186,24 +187,23 @@ impl Clients {
         client: ClientId,
     ) {
         let nodes = world.nodes().len();
-        let patience = Duration::from_millis(world.dice().between(150, 900));
-        let patience =
-            if self.closing.is_none() && self.is_quiet { 10 * patience } else { patience };
+        let timeout = Duration::from_millis(world.rng().between(150, 900));
+        let timeout = if self.closing.is_none() && self.is_quiet { 10 * timeout } else { timeout };
         let lane = &mut self.lanes[client.0 as usize];
         let node = world.nodes()[lane.node % nodes];
-        lane.due = world.now() + patience;
+        lane.due = world.now() + timeout;
         let Some(attempts) = lane.attempts() else { return };
         let call = attempts.call.clone();
         attempts.numbers.push(world.call(client, node, call));
-        world.wake(client, patience);
+        world.wake(client, timeout);
     }
 
     /// The lane is done with its call and rests for a while: usually a moment, seldom so long that
     /// its session may expire.
     fn rest<L: ReplicatedLog, R: Rules>(&mut self, world: &mut World<'_, L, R>, client: ClientId) {
-        let most = if world.dice().chance(10_000) { TICK * 10 } else { self.habits.think };
+        let most = if world.rng().chance(10_000) { TICK * 10 } else { self.settings.think };
         let least = Duration::from_millis(u64::from(self.is_quiet));
-        let pause = least + Duration::from_nanos(world.dice().below(most.as_nanos() as u64 + 1));
+        let pause = least + Duration::from_nanos(world.rng().below(most.as_nanos() as u64 + 1));
         let lane = &mut self.lanes[client.0 as usize];
         lane.task = Task::Rest;
         lane.due = world.now() + pause;
@@ -291,8 +291,9 @@ impl Clients {
         let value = entry.map(|entry| entry.value);
         self.seen[key as usize].clone_from(&value);
         let output = Output::Value { value, revision };
-        let judged = found.and_then(|()| self.history.read(operation, world.now(), now_at, output));
-        judged.unwrap_or_else(|violation| world.violated(violation));
+        let checked =
+            found.and_then(|()| self.history.read(operation, world.now(), now_at, output));
+        checked.unwrap_or_else(|violation| world.violated(violation));
     }
 
     /// A duplicate of a settled command was answered: by the same answer, or not at all.
@@ -330,13 +331,13 @@ impl Clients {
         let lane = &mut self.lanes[client.0 as usize];
         lane.node = hint.unwrap_or(lane.node + 1);
         lane.is_directed = true;
-        let soon = Duration::from_millis(world.dice().between(1, 60));
+        let soon = Duration::from_millis(world.rng().between(1, 60));
         lane.due = world.now() + soon;
         world.wake(client, soon);
     }
 }
 
-impl Crew for Clients {
+impl ClientSet for Clients {
     fn quieten(&mut self) {
         self.is_quiet = true;
         self.operator.iter_mut().for_each(Operator::close);
@@ -397,7 +398,7 @@ impl<L: ReplicatedLog, R: Rules> Workload<L, Replica<Store<R>>> for Clients {
             return self.operator.iter_mut().for_each(|operator| operator.woken(world));
         }
         if client == ONLOOKER {
-            return self.stale.look(world, self.habits.keys);
+            return self.stale.look(world, self.settings.keys);
         }
         if client.0 >= WATCHERS {
             return self.watchers.woken(world, client);
@@ -443,12 +444,12 @@ impl<L: ReplicatedLog, R: Rules> Workload<L, Replica<Store<R>>> for Clients {
         }
         if let Reply::Stale { applied, answer, .. } = reply {
             if client != ONLOOKER {
-                let judged = self.watchers.told(world, client, call, answer);
-                return judged.unwrap_or_else(|violation| world.violated(violation));
+                let checked = self.watchers.on_answer(world, client, call, answer);
+                return checked.unwrap_or_else(|violation| world.violated(violation));
             }
             world.reached("stale read answered");
-            let judged = self.stale.told(call, applied, &answer, self.history.len());
-            return judged.unwrap_or_else(|violation| world.violated(violation));
+            let checked = self.stale.on_answer(call, applied, &answer, self.history.len());
+            return checked.unwrap_or_else(|violation| world.violated(violation));
         }
         let lane = &mut self.lanes[client.0 as usize];
         let is_current = lane.attempts().is_some_and(|attempts| attempts.numbers.contains(&call));
@@ -487,8 +488,8 @@ impl<L: ReplicatedLog, R: Rules> Workload<L, Replica<Store<R>>> for Clients {
     }
 
     fn finish(&mut self) -> Verdict {
-        match self.watchers.judge(&self.history) {
-            Ok(()) => self.history.judge(),
+        match self.watchers.check(&self.history) {
+            Ok(()) => self.history.check_history(),
             Err(violation) => Verdict::Violated(violation),
         }
     }

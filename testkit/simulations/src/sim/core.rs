@@ -16,11 +16,11 @@ use synod_consensus::{Membership, Role, Status};
 use synod_engine::{NodeId, Random};
 use synod_sim::{App, Sim, Workload};
 
-use super::served::Crew;
+use super::served::ClientSet;
 use crate::engines::Wired;
 
 /// Lets a core work alone, in half of the runs.
-pub(super) fn demand<L: Wired, A: App<L>, W: Workload<L, A> + Crew>(
+pub(super) fn demand<L: Wired, A: App<L>, W: Workload<L, A> + ClientSet>(
     cluster: &mut Sim<L, A, L::Invariants, W>,
     within: Duration,
 ) {
@@ -58,7 +58,7 @@ pub(super) fn demand<L: Wired, A: App<L>, W: Workload<L, A> + Crew>(
 }
 
 /// Nodes that are enough, and not all.
-fn draw<L: Wired, A: App<L>, W: Workload<L, A> + Crew>(
+fn draw<L: Wired, A: App<L>, W: Workload<L, A> + ClientSet>(
     cluster: &mut Sim<L, A, L::Invariants, W>,
     random: &mut Random,
 ) -> Option<Vec<NodeId>> {
@@ -78,7 +78,7 @@ fn draw<L: Wired, A: App<L>, W: Workload<L, A> + Crew>(
 
 /// Whether `core` contains a quorum and an eligible leader under the membership known to each of
 /// `believers`.
-fn is_enough<L: Wired, A: App<L>, W: Workload<L, A> + Crew>(
+fn is_enough<L: Wired, A: App<L>, W: Workload<L, A> + ClientSet>(
     cluster: &Sim<L, A, L::Invariants, W>,
     core: &[NodeId],
     believers: &[NodeId],

@@ -23,7 +23,7 @@ const MAX_COMMAND_BYTES: usize = 2 << 20;
 
 /// The settings of the simulated clients.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Habits {
+pub(crate) struct ClientSettings {
     /// Sessions.
     pub(crate) sessions: u32,
     /// Lanes of each session.
@@ -55,11 +55,11 @@ pub(crate) struct Habits {
 /// The setup derived from a seed.
 pub(super) struct Drawn {
     /// The log settings of every node.
-    pub(super) knobs: LogKnobs,
+    pub(super) options: LogKnobs,
     /// The founders, and those that may join them.
     pub(super) founders: Vec<NodeId>,
     pub(super) spares: u64,
-    pub(super) habits: Habits,
+    pub(super) settings: ClientSettings,
     /// Maximum delay in applying entries.
     pub(super) lag: Duration,
     /// Callers that give up, in millionths.
@@ -76,11 +76,11 @@ pub(super) fn draw(seed: u64, mix: &Mix) -> Drawn {
     let churn = shape.chance(800_000).then(|| Duration::from_millis(shape.between(20, 1_000)));
     let spares = if churn.is_some() || rivals { shape.between(1, 2) } else { 0 };
     let founders: Vec<_> = (1..=founders).map(NodeId).collect();
-    let mut knobs = draw_knobs(&mut shape, mix);
+    let mut options = draw_settings(&mut shape, mix);
     if rivals {
-        draw_timeouts(&mut shape, mix, &mut knobs, 300);
+        draw_timeouts(&mut shape, mix, &mut options, 300);
     }
-    let mut habits = Habits {
+    let mut settings = ClientSettings {
         sessions: shape.between(1, 4) as u32,
         lanes: shape.between(1, 3) as u32,
         keys: shape.between(1, 6),
@@ -95,28 +95,29 @@ pub(super) fn draw(seed: u64, mix: &Mix) -> Drawn {
         watchers: shape.below(4) as usize,
         value_bytes: 0,
     };
-    if knobs.forward_proposals == Some(true) {
-        habits.writes_anywhere_ppm = shape.below(1_000_000) as u32;
+    if options.forward_proposals == Some(true) {
+        settings.writes_anywhere_ppm = shape.below(1_000_000) as u32;
     }
-    if knobs.hibernate_after_heartbeats.is_some() {
-        habits.think = Duration::from_millis(shape.between(500, 4_000));
+    if options.hibernate_after_heartbeats.is_some() {
+        settings.think = Duration::from_millis(shape.between(500, 4_000));
     }
     if rivals {
         // Rivals generate enough events. With fewer other clients, the run covers more time.
-        (habits.sessions, habits.lanes, habits.watchers) = (1, habits.lanes.min(2), 0);
-        habits.think = Duration::from_millis(shape.between(100, 1_000));
+        (settings.sessions, settings.lanes, settings.watchers) = (1, settings.lanes.min(2), 0);
+        settings.think = Duration::from_millis(shape.between(100, 1_000));
     }
     if bulky {
-        knobs.snapshot_every = Some(1_000);
-        (habits.value_bytes, habits.watchers, habits.keys) = (1_000_000, 1, 2);
-        (habits.reads_ppm, habits.think, habits.churn) = (100_000, Duration::from_millis(10), None);
-        (habits.sessions, habits.lanes) = (3, 3);
+        options.snapshot_every = Some(1_000);
+        (settings.value_bytes, settings.watchers, settings.keys) = (1_000_000, 1, 2);
+        (settings.reads_ppm, settings.think, settings.churn) =
+            (100_000, Duration::from_millis(10), None);
+        (settings.sessions, settings.lanes) = (3, 3);
     }
     Drawn {
-        knobs,
+        options,
         founders,
         spares,
-        habits,
+        settings,
         lag: Duration::from_millis(if shape.chance(250_000) { shape.below(20) } else { 0 }),
         cancel_ppm: if shape.chance(250_000) { 50_000 } else { 0 },
     }
@@ -133,8 +134,8 @@ pub(super) fn stormy(mix: &Mix) -> Mix {
     Mix { partition, shapes_ppm: 800_000, ..mix.clone() }
 }
 
-fn draw_knobs(shape: &mut Random, mix: &Mix) -> LogKnobs {
-    let mut knobs = LogKnobs {
+fn draw_settings(shape: &mut Random, mix: &Mix) -> LogKnobs {
+    let mut options = LogKnobs {
         max_command_bytes: Some(MAX_COMMAND_BYTES),
         max_uncommitted_bytes: Some(MAX_COMMAND_BYTES),
         snapshot_every: Some(shape.between(5, 200)),
@@ -152,35 +153,35 @@ fn draw_knobs(shape: &mut Random, mix: &Mix) -> LogKnobs {
         ..LogKnobs::default()
     };
     if shape.chance(500_000) {
-        draw_timeouts(shape, mix, &mut knobs, 1_000);
+        draw_timeouts(shape, mix, &mut options, 1_000);
     }
     let drifts = mix.drift_ppm >= 10_000;
     let jumps = mix.step.runs_ppm > 0 && mix.beyond_ppm == 0;
     if shape.chance(if drifts { 800_000 } else { 400_000 }) && !jumps {
         let max_drift_percent = mix.drift_ppm.div_ceil(10_000).max(1) as u8;
-        knobs.lease_max_drift_percent = Some(max_drift_percent);
+        options.lease_max_drift_percent = Some(max_drift_percent);
         if drifts && shape.chance(500_000) {
             // A node campaigns as soon as its promise expires, so that an overlong lease overlaps
             // another leader.
             let min = shape.between(600, 1_000);
-            knobs.election_timeout_min_ms = Some(min);
-            knobs.election_timeout_max_ms = Some(min + 100);
-            knobs.heartbeat_ms = Some(min / shape.between(2, 8));
+            options.election_timeout_min_ms = Some(min);
+            options.election_timeout_max_ms = Some(min + 100);
+            options.heartbeat_ms = Some(min / shape.between(2, 8));
         }
     }
-    knobs
+    options
 }
 
 /// Timeouts in which a vote can still be written and answered, but not always at the first attempt.
-fn draw_timeouts(shape: &mut Random, mix: &Mix, knobs: &mut LogKnobs, most: u64) {
+fn draw_timeouts(shape: &mut Random, mix: &Mix, options: &mut LogKnobs, most: u64) {
     let is_slow = mix.sync.high > Duration::from_millis(50);
     // A vote waits for two syncs, each behind another: with less, two slow disks elect somebody only after a long backoff.
     let least = if is_slow { 800 } else { 150 };
     let min = shape.between(least, most.max(least));
-    knobs.election_timeout_min_ms = Some(min);
+    options.election_timeout_min_ms = Some(min);
     let spread = if is_slow || shape.chance(500_000) { min.max(200) } else { 200 };
-    knobs.election_timeout_max_ms = Some(min + shape.between(100, spread));
-    knobs.heartbeat_ms = Some(min / shape.between(2, 8));
+    options.election_timeout_max_ms = Some(min + shape.between(100, spread));
+    options.heartbeat_ms = Some(min / shape.between(2, 8));
 }
 
 #[cfg(test)]
@@ -197,20 +198,20 @@ mod tests {
         let (mut leases, mut bulky) = (0, 0);
         for seed in 0..2_000 {
             for mix in Mix::NAMED {
-                let Drawn { knobs, founders, habits, .. } = draw(seed, &mix);
+                let Drawn { options, founders, settings, .. } = draw(seed, &mix);
                 for engine in EngineName::value_variants() {
                     let part = Part::founder(NodeId(1), founders.iter().copied());
                     let checked = with_engine!(engine, Log => {
-                        Log::check(&Log::config(part, &knobs, synod_engine::Sound))
+                        Log::check(&Log::config(part, &options, synod_engine::Sound))
                     });
                     assert_eq!(checked, Ok(()), "seed {seed}, {engine}");
                 }
-                if let Some(percent) = knobs.lease_max_drift_percent {
+                if let Some(percent) = options.lease_max_drift_percent {
                     assert!(u32::from(percent) * 10_000 >= mix.drift_ppm);
                     assert_ne!(mix.name, Mix::STEPPING.name);
                     leases += 1;
                 }
-                bulky += u64::from(habits.value_bytes > 0);
+                bulky += u64::from(settings.value_bytes > 0);
             }
         }
         assert!(leases > 0 && bulky > 0);

@@ -82,7 +82,7 @@ impl History {
     /// A read returns, at this revision of the store.
     ///
     /// # Errors
-    /// If it is older than what somebody was told before.
+    /// If the revision is older than one that an earlier response reported.
     pub(crate) fn read(
         &mut self,
         call: usize,
@@ -90,7 +90,7 @@ impl History {
         revision: Revision,
         output: Output,
     ) -> Result<(), Violation> {
-        self.told(call, revision, false)?;
+        self.observe_revision(call, revision, false)?;
         self.complete(call, now, output);
         Ok(())
     }
@@ -112,7 +112,7 @@ impl History {
         }
         let output = output_of(written);
         if let Output::Written { revision: Some(revision) } = output {
-            self.told(calls.start, revision, true)?;
+            self.observe_revision(calls.start, revision, true)?;
         }
         self.complete(calls.start, now, output);
         Ok(())
@@ -128,7 +128,7 @@ impl History {
     ) -> Result<(), Violation> {
         let mut differs = done.succeeded;
         for (call, result) in calls.clone().zip(&done.results) {
-            self.told(call, done.revision, done.succeeded)?;
+            self.observe_revision(call, done.revision, done.succeeded)?;
             let Done::Get { entries, .. } = result else {
                 let output = Output::Written { revision: Some(done.revision) };
                 self.complete(call, now, output);
@@ -150,7 +150,12 @@ impl History {
     }
 
     /// A call was answered by the store at this revision, which may be its own.
-    fn told(&mut self, call: usize, revision: Revision, is_own: bool) -> Result<(), Violation> {
+    fn observe_revision(
+        &mut self,
+        call: usize,
+        revision: Revision,
+        is_own: bool,
+    ) -> Result<(), Violation> {
         let floor = self.floors[call];
         if revision < floor || is_own && revision == floor {
             let Operation { input, .. } = &self.calls[call];
@@ -194,7 +199,7 @@ impl History {
     ///
     /// # Errors
     /// The one that did not.
-    pub(super) fn judge_txns(&self, events: &[Event]) -> Result<(), Violation> {
+    pub(super) fn check_txns(&self, events: &[Event]) -> Result<(), Violation> {
         let mut places = vec![None; self.len()];
         for event in events {
             let serials = event.value.iter().flat_map(|value| operation::serials(value));
@@ -213,7 +218,7 @@ impl History {
     }
 
     /// Whether one order of the calls explains what every client saw.
-    pub(crate) fn judge(&mut self) -> Verdict {
+    pub(crate) fn check_history(&mut self) -> Verdict {
         self.void.sort_unstable_by(|one, other| other.cmp(one));
         for call in self.void.drain(..) {
             self.calls.swap_remove(call);
@@ -264,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_told_of_an_older_revision_than_one_told_before_it_asked() {
+    fn a_response_older_than_an_earlier_response_is_a_violation() {
         let mut history = History::default();
         let early = history.invoke(ClientId(1), SECOND, put("a", 0));
         let stored = |revision| Written::Stored { revision };
@@ -285,10 +290,10 @@ mod tests {
         let mut history = History::default();
         let calls = history.invoke_all(ClientId(1), SECOND, vec![put("a", 0), put("b", 1)]);
         let whole = [event(1, "a", "[0]"), event(1, "b", "[1]"), event(2, "a", "[0][7]")];
-        assert!(history.judge_txns(&whole).is_ok());
-        assert!(history.judge_txns(&[]).is_ok(), "it may never have happened");
-        assert!(history.judge_txns(&whole[..1]).is_err());
-        assert!(history.judge_txns(&[event(1, "a", "[0]"), event(2, "b", "[1]")]).is_err());
+        assert!(history.check_txns(&whole).is_ok());
+        assert!(history.check_txns(&[]).is_ok(), "it may never have happened");
+        assert!(history.check_txns(&whole[..1]).is_err());
+        assert!(history.check_txns(&[event(1, "a", "[0]"), event(2, "b", "[1]")]).is_err());
         let done = TxnDone { revision: 1, succeeded: false, results: Vec::new() };
         assert!(history.written(calls, SECOND, &Written::Txn(done.into())).is_err());
     }

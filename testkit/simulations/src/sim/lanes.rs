@@ -24,7 +24,7 @@ pub(super) struct Lane {
     /// Wake-ups before this time are stale.
     pub(super) due: Duration,
     pub(super) task: Task,
-    /// The last command that was answered, with the answer: a late duplicate must say the same.
+    /// The last command that was answered, with the answer: a late duplicate must get the same answer.
     pub(super) settled: Option<(Vec<u64>, Response)>,
 }
 

@@ -15,7 +15,7 @@ use synod_consensus::{
 };
 use synod_engine::NodeId;
 use synod_sim::replicated::{Answer, Call};
-use synod_sim::{ClientId, Dice, Outside, Wipe};
+use synod_sim::{ClientId, Outside, Rng, Wipe};
 
 use super::served::Served;
 
@@ -45,7 +45,7 @@ pub(super) struct Operator {
     /// A founder whose directory was emptied behind its back, and has not been repaired yet.
     emptied: Option<NodeId>,
     /// Nodes whose directories were emptied and that are to be members again.
-    strangers: BTreeSet<NodeId>,
+    unadmitted: BTreeSet<NodeId>,
     /// The last time that a call ended with an unknown outcome.
     in_doubt: Duration,
     /// The last time that a change was confirmed.
@@ -80,7 +80,7 @@ impl Operator {
             waits: None,
             wiped: None,
             emptied: None,
-            strangers: BTreeSet::new(),
+            unadmitted: BTreeSet::new(),
             in_doubt: Duration::ZERO,
             settled: Duration::ZERO,
             is_closing: false,
@@ -94,16 +94,16 @@ impl Operator {
 
     /// Whether this node still has the data that the members expect, and was not wiped.
     pub(super) fn counts(&self, node: NodeId) -> bool {
-        self.wiped != Some(node) && !self.strangers.contains(&node)
+        self.wiped != Some(node) && !self.unadmitted.contains(&node)
     }
 
     /// Describes the remaining repairs, if any.
     pub(super) fn missing(&self) -> Option<String> {
         if let Some(node) = self.wiped {
-            return Some(format!("the members count on {node}, which lost all that it had"));
+            return Some(format!("the membership still counts on the wiped node {node}"));
         }
-        let node = self.strangers.first()?;
-        Some(format!("{node}, which lost all that it had, is no member again"))
+        let node = self.unadmitted.first()?;
+        Some(format!("the wiped node {node} has not rejoined"))
     }
 
     pub(super) fn begin<L: ReplicatedLog, A: Served<L>>(world: &mut Outside<'_, L, A>) {
@@ -120,12 +120,12 @@ impl Operator {
                 self.ask(world);
             }
         }
-        let pause = Duration::from_nanos(world.dice().below(self.think.as_nanos() as u64 + 1));
+        let pause = Duration::from_nanos(world.rng().below(self.think.as_nanos() as u64 + 1));
         world.wake(OPERATOR, Duration::from_millis(1) + pause);
     }
 
     fn ask<L: ReplicatedLog, A: Served<L>>(&mut self, world: &mut Outside<'_, L, A>) {
-        if world.dice().chance(100_000) {
+        if world.rng().chance(100_000) {
             self.node += 1;
         }
         self.call(world, Call::Ask, Job::Ask);
@@ -137,10 +137,10 @@ impl Operator {
         call: Call<A::Query>,
         job: Job,
     ) {
-        let patience = Duration::from_millis(world.dice().between(300, 2_000));
+        let timeout = Duration::from_millis(world.rng().between(300, 2_000));
         let node = world.nodes()[self.node % world.nodes().len()];
         let number = world.call(OPERATOR, node, call);
-        self.waits = Some((number, job, world.now() + patience));
+        self.waits = Some((number, job, world.now() + timeout));
     }
 
     /// An answer, if it is to what it waits for.
@@ -160,8 +160,8 @@ impl Operator {
             }
             (Job::Ask, Answer::Told { role: Role::Leader, .. }) => self.node += 1,
             (Job::Ask, Answer::Told { leader, .. }) => self.turn_to(world, leader),
-            (Job::Change(wishes), Answer::Changed(outcome)) => {
-                self.changed(world, &wishes, outcome);
+            (Job::Change(changes), Answer::Changed(outcome)) => {
+                self.changed(world, &changes, outcome);
             }
             (Job::Transfer, Answer::Transferred(Outcome::Done(()))) => {
                 world.reached("leadership moved");
@@ -191,27 +191,27 @@ impl Operator {
         world: &mut Outside<'_, L, A>,
         members: &Arc<Membership>,
     ) {
-        if let Some(node) = self.emptied.take_if(|_| world.dice().chance(300_000)) {
+        if let Some(node) = self.emptied.take_if(|_| world.rng().chance(300_000)) {
             return world.wipe(node, Wipe::Repaired);
         }
         let step = match self.repair(world, members) {
-            Some(wishes) => Step::Change(wishes),
+            Some(changes) => Step::Change(changes),
             None if self.is_closing => Step::Nothing,
             None => self.draw(world, members),
         };
         match step {
-            Step::Change(wishes) => {
-                self.call(world, Call::Change(wishes.clone()), Job::Change(wishes));
+            Step::Change(changes) => {
+                self.call(world, Call::Change(changes.clone()), Job::Change(changes));
             }
             Step::Transfer(to) => self.call(world, Call::Transfer(to), Job::Transfer),
             Step::Wipe(node) => {
-                self.strangers.insert(node);
+                self.unadmitted.insert(node);
                 if members.quorum().contains(node) {
                     self.wiped = Some(node);
                     world.reached("voter wiped");
                 }
                 let founder = members.member(node).is_some_and(|member| member.contact.is_none());
-                let wipe = if founder && world.dice().chance(500_000) {
+                let wipe = if founder && world.rng().chance(500_000) {
                     world.reached("founder emptied");
                     self.emptied = Some(node);
                     Wipe::Emptied
@@ -230,7 +230,7 @@ impl Operator {
         world: &mut Outside<'_, L, A>,
         members: &Membership,
     ) -> Option<Vec<Change>> {
-        let node = self.wiped.or_else(|| self.strangers.first().copied())?;
+        let node = self.wiped.or_else(|| self.unadmitted.first().copied())?;
         let contact = contact(world, node);
         if self.emptied.is_some() {
             return members.contains(node).then(|| vec![Change::Remove(node)]);
@@ -239,7 +239,7 @@ impl Operator {
             Some(member) if member.contact.as_ref() == Some(&contact) => {
                 Some(vec![Change::Promote(node)])
             }
-            Some(_) if world.dice().chance(300_000) => {
+            Some(_) if world.rng().chance(300_000) => {
                 Some(vec![Change::Remove(node), Change::Add { node, contact }])
             }
             Some(_) => Some(vec![Change::Remove(node)]),
@@ -254,24 +254,24 @@ impl Operator {
         members: &Membership,
     ) -> Step {
         let nodes = world.nodes().to_vec();
-        let node = *pick(world.dice(), &nodes);
+        let node = *pick(world.rng(), &nodes);
         let voters: Vec<_> = members.quorum().incoming().iter().collect();
-        match world.dice().below(100) {
-            0..30 => Step::Change(vec![self.wish(world, members, node)]),
+        match world.rng().below(100) {
+            0..30 => Step::Change(vec![self.draw_change(world, members, node)]),
             30..45 => {
-                let wishes = nodes.iter().filter(|_| world.dice().chance(400_000)).copied();
-                let chosen: Vec<_> = wishes.collect();
-                let wishes: Vec<_> =
-                    chosen.into_iter().map(|node| self.wish(world, members, node)).collect();
-                if wishes.is_empty() { Step::Nothing } else { Step::Change(wishes) }
+                let changes = nodes.iter().filter(|_| world.rng().chance(400_000)).copied();
+                let chosen: Vec<_> = changes.collect();
+                let changes: Vec<_> =
+                    chosen.into_iter().map(|node| self.draw_change(world, members, node)).collect();
+                if changes.is_empty() { Step::Nothing } else { Step::Change(changes) }
             }
             45..55 => {
-                let to = *pick(world.dice(), &voters);
-                Step::Transfer(world.dice().chance(700_000).then_some(to))
+                let to = *pick(world.rng(), &voters);
+                Step::Transfer(world.rng().chance(700_000).then_some(to))
             }
             55..58 => {
                 let least = u64::from(leaders(members) < 3);
-                let priority = world.dice().between(least, 3) as u8;
+                let priority = world.rng().between(least, 3) as u8;
                 Step::Change(vec![Change::Prioritise { node, priority }])
             }
             58..63 if self.may_wipe(members, node) => Step::Wipe(node),
@@ -285,7 +285,7 @@ impl Operator {
     /// remove the wiped one.
     fn may_wipe(&self, members: &Membership, node: NodeId) -> bool {
         let is_clear = self.is_clear();
-        let is_whole = self.wiped.is_none() && self.strangers.is_empty();
+        let is_whole = self.wiped.is_none() && self.unadmitted.is_empty();
         let holds_log = |other| other != node && !members.is_arbiter(other);
         let is_enough = leaders(members) >= 3 && members.quorum().is_quorum(holds_log);
         is_clear && is_whole && !members.is_joint() && is_enough
@@ -302,14 +302,14 @@ impl Operator {
 
     /// Draws a valid change for this node, favouring growth. Allows at most one arbiter: with two,
     /// a wiped voter could not be removed before one of them.
-    fn wish<L: ReplicatedLog, A: Served<L>>(
+    fn draw_change<L: ReplicatedLog, A: Served<L>>(
         &self,
         world: &mut Outside<'_, L, A>,
         members: &Membership,
         node: NodeId,
     ) -> Change {
         let few = members.quorum().incoming().len() <= 2;
-        let turn = world.dice().below(10);
+        let turn = world.rng().below(10);
         let has_arbiter = members.iter().any(|member| member.seat == Seat::Arbiter);
         match members.member(node).map(|member| member.seat) {
             // Servers refuse to add it.
@@ -332,17 +332,17 @@ impl Operator {
     fn changed<L: ReplicatedLog, A: Served<L>>(
         &mut self,
         world: &mut Outside<'_, L, A>,
-        wishes: &[Change],
+        changes: &[Change],
         outcome: Outcome<()>,
     ) {
         match outcome {
             Outcome::Done(()) => {
                 world.reached("members changed");
                 self.settled = world.now();
-                self.took_effect(world, wishes);
+                self.took_effect(world, changes);
             }
             Outcome::Refused(Refusal::BadChange(BadChange::Unchanged)) => {
-                self.took_effect(world, wishes);
+                self.took_effect(world, changes);
             }
             Outcome::Refused(Refusal::NotLeader { leader }) => self.turn_to(world, leader),
             Outcome::Refused(Refusal::NotCaughtUp { .. }) => {
@@ -361,9 +361,9 @@ impl Operator {
     fn took_effect<L: ReplicatedLog, A: Served<L>>(
         &mut self,
         world: &mut Outside<'_, L, A>,
-        wishes: &[Change],
+        changes: &[Change],
     ) {
-        for wish in wishes {
+        for wish in changes {
             match wish {
                 Change::Remove(node) => {
                     self.wiped.take_if(|wiped| wiped == node);
@@ -371,9 +371,9 @@ impl Operator {
                 Change::Add { node, .. } => {
                     self.wiped.take_if(|wiped| wiped == node);
                 }
-                Change::Promote(node) if self.strangers.contains(node) => {
+                Change::Promote(node) if self.unadmitted.contains(node) => {
                     world.reached("wiped node votes again");
-                    self.strangers.remove(node);
+                    self.unadmitted.remove(node);
                     self.wiped.take_if(|wiped| wiped == node);
                 }
                 Change::Promote(_) => world.reached("learner promoted"),
@@ -399,6 +399,6 @@ pub(super) fn contact<L: ReplicatedLog, A: Served<L>>(
     Contact { incarnation, address: node.to_string(), client_address: String::new() }
 }
 
-pub(super) fn pick<'a, T>(dice: &mut Dice, among: &'a [T]) -> &'a T {
-    &among[dice.below(among.len() as u64) as usize]
+pub(super) fn pick<'a, T>(rng: &mut Rng, among: &'a [T]) -> &'a T {
+    &among[rng.below(among.len() as u64) as usize]
 }

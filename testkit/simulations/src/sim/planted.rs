@@ -1,7 +1,7 @@
 //! Injected bugs: a simulation with one safety rule disabled, to show that the checks would find
 //! it.
 
-use synod_engine::{Sound, Without};
+use synod_engine::Without;
 use synod_sim::{Plan, Run};
 
 use super::{Subject, cluster, finish};
@@ -73,9 +73,7 @@ impl Planted {
     /// Runs `plan` with this fault.
     pub(super) fn run(self, of: Subject, plan: Plan) -> Run {
         match of {
-            Subject::Store(engine) if self == Self::Nothing => {
-                with_engine!(engine, Log => finish(&mut cluster::<Log, _>(plan, Sound, Sound)))
-            }
+            // Sound runs use the same types, because a second instantiation doubles the build time.
             Subject::Store(engine) => {
                 let (log, store) = self.rules(engine);
                 with_engine!(engine, without Log => finish(&mut cluster::<Log, _>(plan, log, store)))
@@ -92,7 +90,7 @@ impl Planted {
             let mut cluster = cluster::<Log, _>(plan, log, store);
             cluster.narrate();
             let mut run = finish(&mut cluster);
-            run.trace = cluster.story(PAGE);
+            run.trace = cluster.narrative(PAGE);
             run
         })
     }

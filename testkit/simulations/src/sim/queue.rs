@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_queue::{Answer as Said, Command, Query, Queue, Response, Watch};
+use synod_queue::{Answer as QueryAnswer, Command, Query, Queue, Response, Watch};
 use synod_sim::Plan;
 use synod_sim::replicated::Call as Request;
 use synod_workload::queue::{Answer, Call, Tasks};
@@ -59,16 +59,18 @@ impl Simulated for Tasks {
         Answer::Written(response)
     }
 
-    fn read(&self, answer: Said) -> Option<Answer> {
-        (answer != Said::AskLeader).then_some(Answer::Read(answer))
+    fn read(&self, answer: QueryAnswer) -> Option<Answer> {
+        (answer != QueryAnswer::AskLeader).then_some(Answer::Read(answer))
     }
 
     fn point(&self, answer: &Answer) -> Option<&'static str> {
         match answer {
             Answer::Written(Response::Offered(_)) => Some("task taken"),
             Answer::Written(Response::Done) => Some("task done"),
-            Answer::Written(Response::Over) | Answer::Read(Said::Stop) => Some("attempt over"),
-            Answer::Read(Said::GoOn) => Some("worker goes on"),
+            Answer::Written(Response::Over) | Answer::Read(QueryAnswer::Stop) => {
+                Some("attempt over")
+            }
+            Answer::Read(QueryAnswer::GoOn) => Some("worker goes on"),
             Answer::Written(_) | Answer::Read(_) => None,
         }
     }

@@ -8,7 +8,7 @@ use synod_engine::NodeId;
 use synod_sim::{Sim, Workload};
 
 use super::core;
-use super::served::{Crew, Served};
+use super::served::{ClientSet, Served};
 use crate::engines::Wired;
 
 /// Time limit, in virtual time. Elections take under a second each, and the operator may need
@@ -17,7 +17,7 @@ use crate::engines::Wired;
 const WITHIN: Duration = Duration::from_secs(600);
 
 /// The clients close, and the cluster must be whole; before that, in half of the runs, its [core] must work.
-pub(super) fn recover<L: Wired, A: Served<L>, W: Workload<L, A> + Crew>(
+pub(super) fn recover<L: Wired, A: Served<L>, W: Workload<L, A> + ClientSet>(
     cluster: &mut Sim<L, A, L::Invariants, W>,
 ) {
     core::demand(cluster, WITHIN);

@@ -67,10 +67,10 @@ impl Rivals {
         let place = (client.0 - RIVALS) as usize;
         let node = world.nodes()[place];
         let Beside { leads, members } = &self.beside[place];
-        let call = wish(world, members).unwrap_or(Call::Ask);
+        let call = draw_change(world, members).unwrap_or(Call::Ask);
         world.call(client, node, call);
         let most = if *leads { HASTE } else { self.pause };
-        let pause = Duration::from_nanos(world.dice().below(most.as_nanos() as u64));
+        let pause = Duration::from_nanos(world.rng().below(most.as_nanos() as u64));
         world.wake(client, Duration::from_millis(1) + pause);
     }
 
@@ -97,7 +97,7 @@ impl Rivals {
 
 /// Draws the next request for a node with these members, if any. Aims for four voters, because two
 /// single changes can have disjoint majorities only from an even count.
-fn wish<L: ReplicatedLog, A: Served<L>>(
+fn draw_change<L: ReplicatedLog, A: Served<L>>(
     world: &mut Outside<'_, L, A>,
     members: &Membership,
 ) -> Option<Call<A::Query>> {
@@ -108,25 +108,25 @@ fn wish<L: ReplicatedLog, A: Served<L>>(
         4 => (4, 8),
         _ => (1, 50),
     };
-    let dice = world.dice();
-    let turn = dice.below(100);
+    let rng = world.rng();
+    let turn = rng.below(100);
     if turn == 99 {
         return Some(Call::Transfer(None));
     }
     if turn < shrinks {
-        let node = *pick(dice, if voters.is_empty() { &nodes } else { &voters });
-        let stays = dice.chance(700_000);
-        let wish = if stays { Change::Demote(node) } else { Change::Remove(node) };
-        return Some(Call::Change(vec![wish]));
+        let node = *pick(rng, if voters.is_empty() { &nodes } else { &voters });
+        let stays = rng.chance(700_000);
+        let draw_change = if stays { Change::Demote(node) } else { Change::Remove(node) };
+        return Some(Call::Change(vec![draw_change]));
     }
     let others: Vec<_> = nodes.into_iter().filter(|node| !voters.contains(node)).collect();
     if turn >= shrinks + grows || others.is_empty() {
         return None;
     }
-    let node = *pick(dice, &others);
-    let wish = match members.member(node) {
+    let node = *pick(rng, &others);
+    let draw_change = match members.member(node) {
         Some(_) => Change::Promote(node),
         None => Change::Add { node, contact: contact(world, node) },
     };
-    Some(Call::Change(vec![wish]))
+    Some(Call::Change(vec![draw_change]))
 }

@@ -26,7 +26,7 @@ impl<L: ReplicatedLog, S: StateMachine + Clone, D: Duties<S>> Served<L> for Repl
 }
 
 /// All clients of a run, whatever service they call.
-pub(super) trait Crew {
+pub(super) trait ClientSet {
     /// From here on nobody changes the members, but to finish what was begun, and one client alone goes on.
     fn quieten(&mut self);
 

@@ -55,6 +55,6 @@ where
 {
     let workload = W::under(&plan);
     let state = workload.state();
-    let callers = |habits| Callers::new(workload, habits);
+    let callers = |settings| Callers::new(workload, settings);
     finish(&mut serve::<L, _, Serving<W>, _>(plan, rules, state, callers))
 }

@@ -24,7 +24,7 @@ pub struct Shrunk {
     pub tried: usize,
 }
 
-/// The smallest run found that ends as `log` says that it [ended](Decisions::ended); `None` if not even that
+/// The smallest run found that has the [verdict](Decisions::ended) of `log`; `None` if not even that
 /// run does.
 #[must_use]
 pub fn shrink(log: &Decisions, budget: Budget) -> Option<Shrunk> {

@@ -42,12 +42,12 @@ impl Stale {
         keys: u64,
     ) {
         let nodes = world.nodes().len() as u64;
-        let place = world.dice().below(nodes) as usize;
-        let (node, key) = (world.nodes()[place], operation::key(world.dice().below(keys)));
+        let place = world.rng().below(nodes) as usize;
+        let (node, key) = (world.nodes()[place], operation::key(world.rng().below(keys)));
         let call = Call::Stale(Query::Get { key: key.clone() });
         let call = world.call(ONLOOKER, node, call);
         self.asked(call, node, key);
-        let pause = world.dice().between(10, 1_000);
+        let pause = world.rng().between(10, 1_000);
         world.wake(ONLOOKER, Duration::from_millis(pause));
     }
 
@@ -69,7 +69,7 @@ impl Stale {
 
     /// A node answered from the state that it has after `applied`. Writes are numbered, and `written` of
     /// them have begun.
-    pub(super) fn told(
+    pub(super) fn on_answer(
         &mut self,
         call: u64,
         applied: Index,
@@ -81,7 +81,7 @@ impl Stale {
         if let Some(entry) = entry {
             self.found(&key, entry)?;
             if operation::serials(&entry.value).any(|serial| serial >= written) {
-                let detail = format!("{node} says {:?}, which nobody wrote", entry.value);
+                let detail = format!("{node} returned {:?}, which no client wrote", entry.value);
                 return Err(Violation { invariant: "Nothing Out Of Nothing", detail });
             }
         }
@@ -104,7 +104,7 @@ impl Stale {
 mod tests {
     use super::*;
 
-    fn told(stale: &mut Stale, applied: u64, revision: Revision, value: &'static str) -> bool {
+    fn on_answer(stale: &mut Stale, applied: u64, revision: Revision, value: &'static str) -> bool {
         stale.asked(applied, NodeId(1), Bytes::from_static(b"k"));
         let entry = Entry {
             value: Bytes::from_static(value.as_bytes()),
@@ -112,18 +112,18 @@ mod tests {
             ..Entry::default()
         };
         let answer = Answer::Value { revision, entry: Some(entry) };
-        stale.told(applied, Index(applied), &answer, 10).is_ok()
+        stale.on_answer(applied, Index(applied), &answer, 10).is_ok()
     }
 
     #[test]
     fn old_states_are_fine_and_impossible_ones_are_not() {
         let mut stale = Stale::default();
-        assert!(told(&mut stale, 20, 9, "[1][2]"));
-        assert!(told(&mut stale, 10, 4, "[1]"), "old, but it was so");
-        assert!(told(&mut stale, 10, 4, "[1]"));
-        assert!(!told(&mut stale, 10, 5, "[1]"), "another revision at the same index");
-        assert!(!told(&mut stale, 15, 3, "[7]"), "a revision of before");
-        assert!(!told(&mut stale, 16, 4, "[2]"), "another value of the same revision");
-        assert!(!told(&mut stale, 30, 12, "[3][99]"), "nobody wrote 99");
+        assert!(on_answer(&mut stale, 20, 9, "[1][2]"));
+        assert!(on_answer(&mut stale, 10, 4, "[1]"), "old, but it was so");
+        assert!(on_answer(&mut stale, 10, 4, "[1]"));
+        assert!(!on_answer(&mut stale, 10, 5, "[1]"), "another revision at the same index");
+        assert!(!on_answer(&mut stale, 15, 3, "[7]"), "a revision of before");
+        assert!(!on_answer(&mut stale, 16, 4, "[2]"), "another value of the same revision");
+        assert!(!on_answer(&mut stale, 30, 12, "[3][99]"), "nobody wrote 99");
     }
 }

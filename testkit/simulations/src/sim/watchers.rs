@@ -41,7 +41,7 @@ struct Watcher {
     /// The first revision covered. Advances when the store reports a compaction.
     from: Revision,
     through: Revision,
-    told: Vec<Told>,
+    received: Vec<Told>,
     node: usize,
     /// The question that it waits for.
     call: Option<u64>,
@@ -54,7 +54,7 @@ impl Watchers {
             key: (place > 0).then(|| operation::key(place as u64 % keys)),
             from: 1,
             through: 0,
-            told: Vec::new(),
+            received: Vec::new(),
             node: place,
             call: None,
         };
@@ -70,7 +70,7 @@ impl Watchers {
     /// Describes a watcher that has not reached revision `newest`, if any.
     pub(super) fn missing(&self, newest: Revision) -> Option<String> {
         let place = self.all.iter().position(|watcher| watcher.through < newest)?;
-        Some(format!("watcher {place} was not told everything up to revision {newest}"))
+        Some(format!("watcher {place} has not received all events up to revision {newest}"))
     }
 
     pub(super) fn woken<L: ReplicatedLog, R: Rules>(
@@ -79,21 +79,21 @@ impl Watchers {
         client: ClientId,
     ) {
         let watcher = &mut self.all[(client.0 - WATCHERS) as usize];
-        if world.dice().chance(150_000) {
+        if world.rng().chance(150_000) {
             watcher.node += 1;
             world.reached("watch resumed at another node");
         }
         let node = world.nodes()[watcher.node % world.nodes().len()];
         let keys = watcher.key.clone().map_or_else(Span::all, Span::One);
-        let limit = world.dice().between(1, 20);
+        let limit = world.rng().between(1, 20);
         let query = Query::Changes { keys, after: watcher.through, limit };
         watcher.call = Some(world.call(client, node, Call::Stale(query)));
-        let pause = world.dice().between(20, 500);
+        let pause = world.rng().between(20, 500);
         world.wake(client, Duration::from_millis(pause));
     }
 
     /// Handles a node's response to a watcher.
-    pub(super) fn told<L: ReplicatedLog, R: Rules>(
+    pub(super) fn on_answer<L: ReplicatedLog, R: Rules>(
         &mut self,
         world: &mut World<'_, L, R>,
         client: ClientId,
@@ -110,7 +110,7 @@ impl Watchers {
                     world.reached("watch told of events");
                 }
                 let events = events.iter().map(seen).collect();
-                watcher.told.push(Told { through, events });
+                watcher.received.push(Told { through, events });
                 watcher.through = through;
                 Ok(())
             }
@@ -118,7 +118,7 @@ impl Watchers {
                 if self.may_forget && (watcher.through + 1..=revision).contains(&compacted) =>
             {
                 world.reached("watch told compacted");
-                watcher.told.clear();
+                watcher.received.clear();
                 (watcher.from, watcher.through) = (compacted + 1, compacted);
                 Ok(())
             }
@@ -127,16 +127,17 @@ impl Watchers {
     }
 
     /// Checks the events of all watchers.
-    pub(super) fn judge(&self, history: &History) -> Result<(), Violation> {
+    pub(super) fn check(&self, history: &History) -> Result<(), Violation> {
         let Some((first, others)) = self.all.split_first() else { return Ok(()) };
-        let events: Vec<Event> = first.told.iter().flat_map(|told| &told.events).cloned().collect();
+        let events: Vec<Event> =
+            first.received.iter().flat_map(|batch| &batch.events).cloned().collect();
         let known = first.from..=first.through;
         let mut writes = history.acknowledged();
         writes.retain(|write| known.contains(&write.revision));
         check_history(first.from - 1, &events, &writes).map_err(|broken| of_watch(&broken))?;
         first.judge(&events, first.through).map_err(|broken| of_watch(&broken))?;
         if first.from == 1 {
-            history.judge_txns(&events)?;
+            history.check_txns(&events)?;
         }
         others
             .iter()
@@ -148,13 +149,16 @@ impl Watchers {
 impl Watcher {
     /// Checks this watcher's events up to revision `through`.
     fn judge(&self, history: &[Event], through: Revision) -> Result<(), Broken> {
-        let until = |told: &Told| Told {
-            through: told.through.min(through),
-            events: told.events.iter().filter(|it| it.revision <= through).cloned().collect(),
+        let until = |received: &Told| Told {
+            through: received.through.min(through),
+            events: received.events.iter().filter(|it| it.revision <= through).cloned().collect(),
         };
         let wants = |event: &Event| self.key.as_ref().is_none_or(|key| *key == event.key);
-        let told = self.told.iter().map(until).collect();
-        check_watch(history, &Watched { from: self.from, wants: &wants, prev: true, told })
+        let received = self.received.iter().map(until).collect();
+        check_watch(
+            history,
+            &Watched { from: self.from, wants: &wants, prev: true, told: received },
+        )
     }
 }
 

@@ -2,7 +2,7 @@
 //! `synod swarm ENGINE --seeds 100000` is the same with more seeds.
 
 use synod_consensus::Index;
-use synod_engine::Sound;
+use synod_engine::Without;
 use synod_engines::{EngineName, Wired};
 use synod_sim::{Chance, Decisions, Marks, Mix, Plan, Report, Swarm, Verdict};
 use synod_simulations::sim::{Planted, Runs, cluster};
@@ -64,8 +64,8 @@ pub(crate) fn find_lost_sessions(engine: &str) {
     let runs = Runs { mix: Some(Mix::CRASHY), planted, ..runs };
     // Nodes that refuse what others apply diverge, which stale reads reveal.
     let expected = ["Linearizability", "Exactly Once", "One State Per Index"];
-    let told = |report: &Report| matches!(&report.verdict, Verdict::Violated(by) if expected.contains(&by.invariant));
-    assert!((0..1_000).any(|seed| told(&runs.run(seed))), "it went unnoticed");
+    let is_expected = |report: &Report| matches!(&report.verdict, Verdict::Violated(by) if expected.contains(&by.invariant));
+    assert!((0..1_000).any(|seed| is_expected(&runs.run(seed))), "it went unnoticed");
 }
 
 pub(crate) fn find_a_lying_disk(engine: &str) {
@@ -74,7 +74,7 @@ pub(crate) fn find_a_lying_disk(engine: &str) {
 }
 
 /// Nodes restart with the commit index known to their previous incarnation, as servers do.
-pub(crate) fn may_begin_where_the_last_life_had_come<L: Wired<Rules = Sound>>() {
+pub(crate) fn may_resume_from_the_previous_applied_index<L: Wired<Rules = Without>>() {
     for seed in 0..60 {
         let mix = [Mix::CRASHY, Mix::SLOW_DISKS, Mix::DEFAULT][seed as usize % 3].clone();
         let marks = Marks {
@@ -82,7 +82,8 @@ pub(crate) fn may_begin_where_the_last_life_had_come<L: Wired<Rules = Sound>>() 
             recall: |log: &mut L, mark| log.recall(Index(mark)),
         };
         let plan = Plan { seed, mix, ..Plan::default() };
-        let report = cluster::<L, _>(plan, Sound, Sound).with_marks(marks).run();
+        let rules = Without::default();
+        let report = cluster::<L, _>(plan, rules, rules).with_marks(marks).run();
         assert_eq!(report.verdict, Verdict::Sound, "seed {seed}");
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use synod_sim::{Decisions, Report, Spread, Summary};
 
-use crate::sim::{Budget, Canary, Found, Runs, Shrunk, shrink_while};
+use crate::sim::{Budget, Found, InjectedBug, Runs, Shrunk, shrink_while};
 
 /// A table.
 #[derive(Clone, Debug)]
@@ -22,14 +22,14 @@ pub struct Rows {
 
 /// The program that prints a report, so that printed commands can be run as shown.
 #[derive(Clone, Copy, Debug)]
-pub struct Teller {
+pub struct Program {
     /// The name under which `synod` is invoked.
     pub program: &'static str,
     /// The program's version.
     pub version: &'static str,
 }
 
-impl Teller {
+impl Program {
     fn typed(self, command: &str) -> String {
         command.replacen("synod", self.program, 1)
     }
@@ -106,23 +106,23 @@ impl Small {
         Ok(Some(Self { file: file.to_owned(), draws, of, events, tried }))
     }
 
-    fn command(&self, teller: Teller) -> String {
-        teller.typed(&format!("synod sim run --trace --replay {}", self.file.display()))
+    fn command(&self, program: Program) -> String {
+        program.typed(&format!("synod sim run --trace --replay {}", self.file.display()))
     }
 
     /// The shrunk failure as JSON.
     #[must_use]
-    pub fn as_json(&self, teller: Teller) -> Value {
+    pub fn as_json(&self, program: Program) -> Value {
         let Self { file, draws, of, events, tried } = self;
         json!({ "shrunk": { "file": file, "draws": draws, "of": of, "events": events, "runs": tried,
-                            "command": self.command(teller) } })
+                            "command": self.command(program) } })
     }
 
     /// The shrunk failure as text.
     #[must_use]
-    pub fn as_text(&self, teller: Teller) -> String {
+    pub fn as_text(&self, program: Program) -> String {
         let Self { draws, of, events, tried, .. } = self;
-        let command = self.command(teller);
+        let command = self.command(program);
         format!(
             "  made small: {draws} of {of} draws are left, {events} events, found in {tried} runs: {command}"
         )
@@ -184,16 +184,16 @@ impl Batch<'_> {
 
     /// The failures, how to see them again, and how fast it went.
     #[must_use]
-    pub fn as_text(&self, teller: Teller) -> String {
+    pub fn as_text(&self, program: Program) -> String {
         const ANY_TEXT: &str = "memory takes any text";
         let Self { runs, summary, small, seconds } = self;
         let (mut text, mut small) = (String::new(), small.iter());
         for report in &summary.failures {
-            let command = teller.typed(&runs.command(report.seed));
+            let command = program.typed(&runs.command(report.seed));
             writeln!(text, "{}: {report}", report.verdict.kind().name()).expect(ANY_TEXT);
-            writeln!(text, "  run it again, with {}: {command}", teller.version).expect(ANY_TEXT);
+            writeln!(text, "  run it again, with {}: {command}", program.version).expect(ANY_TEXT);
             if let Some(small) = small.next().and_then(Option::as_ref) {
-                writeln!(text, "{}", small.as_text(teller)).expect(ANY_TEXT);
+                writeln!(text, "{}", small.as_text(program)).expect(ANY_TEXT);
             }
         }
         let millions = summary.events as f64 / 1e6;
@@ -208,10 +208,10 @@ impl Batch<'_> {
 
     /// The results as JSON.
     #[must_use]
-    pub fn as_json(&self, teller: Teller) -> Value {
+    pub fn as_json(&self, program: Program) -> Value {
         let summary = self.summary;
         let mixes = summary.mixes.iter().map(|(mix, tally)| {
-            let told = json!({
+            let fields = json!({
                 "runs": tally.runs,
                 "failures": tally.failures,
                 "events": spread(tally.events),
@@ -219,16 +219,16 @@ impl Batch<'_> {
                 "virtual_seconds": spread(tally.virtual_seconds),
                 "wall_ms": spread(tally.wall_ms),
             });
-            (*mix, told)
+            (*mix, fields)
         });
         json!({
-            "version": teller.version,
+            "version": program.version,
             "runs": summary.runs,
             "events": summary.events,
             "seconds": self.seconds,
             "verdict": summary.worst().name(),
             "failures": summary.failures.iter().map(as_json).collect::<Vec<_>>(),
-            "shrunk": self.small.iter().flatten().map(|it| it.as_json(teller)).collect::<Vec<_>>(),
+            "shrunk": self.small.iter().flatten().map(|it| it.as_json(program)).collect::<Vec<_>>(),
             "points": summary.sometimes.iter().collect::<BTreeMap<_, _>>(),
             "missed": self.missed(),
             "faults": summary.counts.fields().into_iter().collect::<BTreeMap<_, _>>(),
@@ -237,11 +237,11 @@ impl Batch<'_> {
     }
 }
 
-/// A canary as a row: protocol, rule, what it says, seed, what was broken, draws, events, seconds.
+/// An injected bug as a row: protocol, rule, meaning, seed, violated invariant, draws, events, seconds.
 #[must_use]
-pub fn canary_as_row(canary: &Canary, found: Option<&Found>, seconds: f64) -> Vec<String> {
-    let says = canary.meaning().split(['(', ':', ';']).next().unwrap_or_default().trim();
-    let mut row = vec![canary.of.to_string(), canary.rule().to_owned(), says.to_owned()];
+pub fn bug_as_row(bug: &InjectedBug, found: Option<&Found>, seconds: f64) -> Vec<String> {
+    let meaning = bug.meaning().split(['(', ':', ';']).next().unwrap_or_default().trim();
+    let mut row = vec![bug.of.to_string(), bug.rule().to_owned(), meaning.to_owned()];
     let Some(Found { report, small }) = found else {
         row.extend(["not found", "", "", ""].map(str::to_owned));
         row.push(format!("{seconds:.0}"));
@@ -260,15 +260,15 @@ pub fn canary_as_row(canary: &Canary, found: Option<&Found>, seconds: f64) -> Ve
 
 /// A canary's result as JSON.
 #[must_use]
-pub fn canary_as_json(canary: &Canary, found: Option<&Found>, seconds: f64) -> Value {
+pub fn bug_as_json(bug: &InjectedBug, found: Option<&Found>, seconds: f64) -> Value {
     let shrunk = found.and_then(|found| found.small.as_ref()).map(|small| {
         let draws = small.run.decisions.as_ref().map(Decisions::weight);
         json!({ "draws": draws, "events": small.run.report.events, "runs": small.tried })
     });
     json!({
-        "protocol": canary.of.name(),
-        "rule": canary.rule(),
-        "meaning": canary.meaning(),
+        "protocol": bug.of.name(),
+        "rule": bug.rule(),
+        "meaning": bug.meaning(),
         "seed": found.map(|found| found.report.seed),
         "broken": found.map(|found| found.report.verdict.name()),
         "verdict": found.map(|found| found.report.verdict.to_string()),

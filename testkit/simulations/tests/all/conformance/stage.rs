@@ -55,7 +55,7 @@ impl StateMachine for Lines {
     }
 }
 
-pub(crate) type Told = Answer<usize, Vec<Bytes>>;
+pub(crate) type Reply = Answer<usize, Vec<Bytes>>;
 /// The number of a question.
 pub(crate) type Ticket = usize;
 
@@ -65,7 +65,7 @@ pub(crate) struct Asker {
     next: Ticket,
     waiting: Vec<(Ticket, NodeId, Call<()>)>,
     asked: BTreeMap<u64, Ticket>,
-    answers: BTreeMap<Ticket, Told>,
+    answers: BTreeMap<Ticket, Reply>,
     contacts: BTreeMap<NodeId, Contact>,
 }
 
@@ -91,7 +91,7 @@ impl<L: ReplicatedLog> Workload<L, Replica<Lines>> for Asker {
         _: &mut Outside<'_, L, Replica<Lines>>,
         _: ClientId,
         call: u64,
-        answer: Told,
+        answer: Reply,
     ) {
         let ticket = self.asked[&call];
         assert_eq!(self.answers.insert(ticket, answer), None, "a call is answered once");
@@ -106,8 +106,8 @@ pub(crate) struct Stage<L: Wired> {
 
 impl<L: Wired<Rules = Sound>> Stage<L> {
     /// Creates a cluster of founding members, and spares that may join them.
-    pub(crate) fn new(founders: u64, spares: u64, knobs: &LogKnobs) -> Self {
-        Self::within(Mix::CALM, founders, spares, knobs)
+    pub(crate) fn new(founders: u64, spares: u64, options: &LogKnobs) -> Self {
+        Self::within(Mix::CALM, founders, spares, options)
     }
 
     /// Creates three founding members and a spare, with this message delay.
@@ -116,12 +116,12 @@ impl<L: Wired<Rules = Sound>> Stage<L> {
         Self::within(Mix { delay, ..Mix::CALM }, 3, 1, &LogKnobs::default())
     }
 
-    fn within(mix: Mix, founders: u64, spares: u64, knobs: &LogKnobs) -> Self {
+    fn within(mix: Mix, founders: u64, spares: u64, options: &LogKnobs) -> Self {
         let count = founders + spares;
         let engines = (1..=count).map(|node| {
             let initial_voters = (node <= founders).then(|| (1..=founders).map(NodeId).collect());
             let part = Part { node: NodeId(node), initial_voters, incarnation: None };
-            (NodeId(node), L::config(part, knobs, Sound))
+            (NodeId(node), L::config(part, options, Sound))
         });
         let plan = Plan { mix, max_events: u64::MAX, ..Plan::default() };
         let app = Replicated::new(Lines::default());
@@ -212,13 +212,13 @@ impl<L: Wired<Rules = Sound>> Stage<L> {
     }
 
     /// The response to a request, if it has arrived.
-    pub(crate) fn answer(&self, ticket: Ticket) -> Option<&Told> {
+    pub(crate) fn answer(&self, ticket: Ticket) -> Option<&Reply> {
         self.sim.workload().answers.get(&ticket)
     }
 
     /// Waits for what comes back.
     #[track_caller]
-    pub(crate) fn answered(&mut self, ticket: Ticket) -> Told {
+    pub(crate) fn answered(&mut self, ticket: Ticket) -> Reply {
         self.until("an answer", |stage| stage.answer(ticket).is_some());
         self.answer(ticket).expect("it was waited for").clone()
     }
@@ -227,8 +227,8 @@ impl<L: Wired<Rules = Sound>> Stage<L> {
     #[track_caller]
     pub(crate) fn write(&mut self, node: NodeId, line: impl Into<String>) {
         let ticket = self.write_at(node, line);
-        let told = self.answered(ticket);
-        assert!(matches!(told, Answer::Written(Outcome::Done(_))), "{told:?}");
+        let reply = self.answered(ticket);
+        assert!(matches!(reply, Answer::Written(Outcome::Done(_))), "{reply:?}");
     }
 
     /// Returns the result of a linearizable read at a node, which must eventually succeed.
@@ -242,7 +242,7 @@ impl<L: Wired<Rules = Sound>> Stage<L> {
                     let lines = lines.iter().map(|line| String::from_utf8_lossy(line));
                     return lines.map(Cow::into_owned).collect();
                 }
-                told => assert!(self.sim.now() < end, "{told:?}"),
+                reply => assert!(self.sim.now() < end, "{reply:?}"),
             }
             self.run_for(10 * BEAT);
         }

@@ -1,7 +1,5 @@
 //! `synod sim elections`, as it is typed: all three tables, and the page that repeats them.
 
-#![allow(clippy::unwrap_used, reason = "a command that does not start fails the test")]
-
 use std::path::Path;
 use std::process::Command;
 
@@ -16,11 +14,11 @@ fn elections(arguments: &str) -> String {
 }
 
 #[test]
-fn messages_are_counted_as_expected_and_as_the_page_says() {
-    let told: Value = serde_json::from_str(&elections("--seeds 1 --json")).unwrap();
+fn message_counts_match_the_theory_and_the_page() {
+    let tables: Value = serde_json::from_str(&elections("--seeds 1 --json")).unwrap();
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guide/elections.md");
     let page = std::fs::read_to_string(page).unwrap();
-    for case in told["messages"].as_array().unwrap() {
+    for case in tables["messages"].as_array().unwrap() {
         let counts = case["counts"].as_array().unwrap();
         let is_exact = !case["formula"].as_str().unwrap().starts_with("about");
         assert!(!is_exact || counts.iter().all(|it| it["counted"] == it["expected"]), "{case}");
@@ -29,14 +27,14 @@ fn messages_are_counted_as_expected_and_as_the_page_says() {
         let row = format!("| {} | {counts} |", case["formula"].as_str().unwrap());
         assert!(page.contains(&row), "the page lacks {row}");
     }
-    assert_eq!(told["times"].as_array().unwrap().len(), 7);
-    assert_eq!(told["downtimes"].as_array().unwrap().len(), 20);
+    assert_eq!(tables["times"].as_array().unwrap().len(), 7);
+    assert_eq!(tables["downtimes"].as_array().unwrap().len(), 20);
 }
 
 #[test]
-fn all_tables_are_told_for_any_sizes() {
-    let told = elections("--nodes 4,9 --seeds 1");
+fn all_tables_are_printed_for_any_sizes() {
+    let tables = elections("--nodes 4,9 --seeds 1");
     for part in ["4 nodes", "9 nodes", "Chang-Roberts", "all know", "150-155", "the paper's"] {
-        assert!(told.contains(part), "{part}: {told}");
+        assert!(tables.contains(part), "{part}: {tables}");
     }
 }

@@ -1,19 +1,17 @@
 //! Replays the shrunk failures in `corpus/`. Each file is a log of random decisions, with the
 //! verdict that it produced.
 //!
-//! A log with a disabled rule is a *canary*: it must still produce its verdict, and break nothing
+//! A log with a disabled rule records an injected bug: it must still produce its verdict, and break nothing
 //! once the rule is restored. A log with all rules enabled records a fixed bug: it must break
 //! nothing.
 //!
 //! A log goes stale when the sequence of draws changes, because it then describes another run. A
-//! stale canary is searched for again among full runs, and the test fails only if the bug is not
+//! stale injected bug is searched for again among full runs, and the test fails only if the bug is not
 //! found at all. To find, shrink and rewrite it: `SYNOD_REWRITE=1 cargo test -p synod-simulations
-//! --test corpus`. The log of a fixed bug goes stale silently, so such a bug also gets its own
+//! corpus`. The log of a fixed bug goes stale silently, so such a bug also gets its own
 //! scenario test.
 //!
 //! To add one: `synod sim run PROTOCOL --seed S --without RULE --shrink --record FILE`.
-
-#![allow(clippy::unwrap_used, reason = "a log that cannot be read fails the test")]
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -39,7 +37,7 @@ fn replay(runs: &Runs, seed: u64, log: &Decisions) -> Run {
 }
 
 /// The first whole run under the same faults that ends like this log.
-fn found_anew(runs: &Runs, ended: &str) -> Option<Decisions> {
+fn search_again(runs: &Runs, ended: &str) -> Option<Decisions> {
     let runs = Runs { max_events: Runs::default().max_events, ..runs.clone() };
     let seed = (0..1_000).find(|seed| runs.run(*seed).verdict.name() == ended)?;
     let plan = Plan { chance: Chance::Recorded, ..runs.plan(seed) };
@@ -53,7 +51,7 @@ fn rewrite(file: &Path, log: &Decisions) {
 }
 
 #[test]
-fn what_was_found_once_is_found_and_what_was_mended_stays_mended() {
+fn every_recorded_run_keeps_its_verdict() {
     let rewrites = std::env::var("SYNOD_REWRITE").is_ok_and(|value| value == "1");
     for (file, log) in logs() {
         let name = file.file_name().unwrap().display();
@@ -70,10 +68,10 @@ fn what_was_found_once_is_found_and_what_was_mended_stays_mended() {
         if now == log.ended && !rewrites {
             continue;
         }
-        let anew = found_anew(&runs, &log.ended);
-        let anew = anew.unwrap_or_else(|| panic!("{name}: 1,000 runs, and no {}", log.ended));
+        let found = search_again(&runs, &log.ended);
+        let found = found.unwrap_or_else(|| panic!("{name}: 1,000 runs, and no {}", log.ended));
         if rewrites {
-            rewrite(&file, &anew);
+            rewrite(&file, &found);
         } else {
             eprintln!("{name} has rotted: {now} now, {} then; write it anew", log.ended);
         }
@@ -82,14 +80,14 @@ fn what_was_found_once_is_found_and_what_was_mended_stays_mended() {
 
 /// Guards against a corpus that appears to test more than it does.
 #[test]
-fn the_corpus_has_canaries_of_every_engine_and_they_are_small() {
+fn the_corpus_has_small_runs_for_the_injected_bugs_of_every_engine() {
     let logs = logs();
     for engine in ["raft", "paxos", "zab"] {
-        let canaries = logs.iter().filter(|(_, log)| {
+        let bugs = logs.iter().filter(|(_, log)| {
             let (runs, _) = Runs::from_words(&log.config).unwrap();
             runs.of.name() == engine && runs.planted != Planted::Nothing
         });
-        assert!(canaries.count() > 0, "{engine}");
+        assert!(bugs.count() > 0, "{engine}");
     }
     for (file, log) in logs {
         assert!(log.weight() < 500, "{}: {} draws", file.display(), log.weight());

@@ -1,7 +1,5 @@
 //! `synod swarm` and `synod sim run`, as they are typed: what is found, made small, and found again.
 
-#![allow(clippy::unwrap_used, reason = "a command that does not start fails the test")]
-
 use std::path::Path;
 use std::process::Command;
 
@@ -17,13 +15,13 @@ fn a_failure_is_made_small_and_fails_again_in_the_same_way() {
     let dir = tempfile::tempdir().unwrap();
     let swarm = "swarm raft --without one_vote_per_term --mix lossy --max-failures 1 --jobs 1 \
                  --shrink-seconds 2 --json";
-    let (code, told) = synod(dir.path(), swarm);
-    assert_eq!(code, Some(9), "{told}");
-    let told: serde_json::Value = serde_json::from_str(&told).unwrap();
-    let failure = &told["failures"][0];
-    assert_eq!((&told["verdict"], &failure["kind"]), (&"safety".into(), &"safety".into()));
-    let small = &told["shrunk"][0]["shrunk"];
-    assert!(small["draws"].as_u64().unwrap() < small["of"].as_u64().unwrap() / 2, "{told}");
+    let (code, printed) = synod(dir.path(), swarm);
+    assert_eq!(code, Some(9), "{printed}");
+    let printed: serde_json::Value = serde_json::from_str(&printed).unwrap();
+    let failure = &printed["failures"][0];
+    assert_eq!((&printed["verdict"], &failure["kind"]), (&"safety".into(), &"safety".into()));
+    let small = &printed["shrunk"][0]["shrunk"];
+    assert!(small["draws"].as_u64().unwrap() < small["of"].as_u64().unwrap() / 2, "{printed}");
     let file = small["file"].as_str().unwrap();
     let (code, replayed) = synod(dir.path(), &format!("sim run --trace --replay {file}"));
     assert_eq!(code, Some(9), "{replayed}");
@@ -47,8 +45,8 @@ fn the_guide_has_a_failure_to_make_small() {
     let mut examples = guide.split('`').filter_map(|words| words.strip_prefix("synod "));
     let example = examples.find(|words| words.contains("--shrink")).unwrap();
     let dir = tempfile::tempdir().unwrap();
-    let (code, told) = synod(dir.path(), &format!("{example} --shrink-seconds 1"));
-    assert!(code == Some(9) && told.contains("made small"), "{example}: {told}");
+    let (code, printed) = synod(dir.path(), &format!("{example} --shrink-seconds 1"));
+    assert!(code == Some(9) && printed.contains("made small"), "{example}: {printed}");
 }
 
 #[test]
@@ -56,22 +54,22 @@ fn a_protocol_by_itself_fails_again_under_a_mix_of_its_own() {
     let dir = tempfile::tempdir().unwrap();
     let swarm = "swarm basic-paxos --without adopt_accepted --mix duels --max-failures 1 --jobs 1 \
                  --shrink-seconds 1 --json";
-    let (code, told) = synod(dir.path(), swarm);
-    assert_eq!(code, Some(9), "{told}");
-    let told: serde_json::Value = serde_json::from_str(&told).unwrap();
-    let file = told["shrunk"][0]["shrunk"]["file"].as_str().unwrap();
+    let (code, printed) = synod(dir.path(), swarm);
+    assert_eq!(code, Some(9), "{printed}");
+    let printed: serde_json::Value = serde_json::from_str(&printed).unwrap();
+    let file = printed["shrunk"][0]["shrunk"]["file"].as_str().unwrap();
     let (code, replayed) = synod(dir.path(), &format!("sim run --replay {file}"));
     assert_eq!(code, Some(9), "{replayed}");
     assert!(!replayed.contains("ended otherwise"), "{replayed}");
 }
 
 #[test]
-fn a_swarm_tells_how_its_runs_spread_and_ends_well() {
+fn a_sound_swarm_reports_its_coverage() {
     let dir = tempfile::tempdir().unwrap();
-    let (code, told) = synod(dir.path(), "swarm zab --seeds 12 --events 3000 --twice-every 3");
-    assert_eq!(code, Some(0), "{told}");
+    let (code, printed) = synod(dir.path(), "swarm zab --seeds 12 --events 3000 --twice-every 3");
+    assert_eq!(code, Some(0), "{printed}");
     for part in ["stepping", "±", "crashes", "12 runs", "0 failures"] {
-        assert!(told.contains(part), "{part}: {told}");
+        assert!(printed.contains(part), "{part}: {printed}");
     }
     assert_eq!(dir.path().read_dir().unwrap().count(), 0, "what is sound leaves nothing");
 }
@@ -79,8 +77,11 @@ fn a_swarm_tells_how_its_runs_spread_and_ends_well() {
 #[test]
 fn a_table_of_the_gossip_paper_is_printed_beside_the_simulation() {
     let dir = tempfile::tempdir().unwrap();
-    let (code, told) = synod(dir.path(), "sim gossip --table 1");
-    assert!(code == Some(0) && told.matches("yes").count() == 5 && told.contains("16.8"), "{told}");
+    let (code, printed) = synod(dir.path(), "sim gossip --table 1");
+    assert!(
+        code == Some(0) && printed.matches("yes").count() == 5 && printed.contains("16.8"),
+        "{printed}"
+    );
     for wrong in ["sim gossip --table 4", "sim raft --table 1", "sim swim --detection --seed 1"] {
         assert_eq!(synod(dir.path(), wrong).0, Some(2), "{wrong}");
     }

@@ -1,8 +1,7 @@
-//! Canaries are injected bugs, each a disabled safety rule. This module measures how soon random
-//! runs find them.
+//! Measures how soon random runs find injected bugs. Each bug is a disabled safety rule.
 //!
 //! If no run fails without a rule, the rule is unnecessary or the simulator never produces the
-//! situation. All canaries are therefore searched for with the same runs that look for real bugs.
+//! situation. All injected bugs are therefore searched for with the same runs that look for real bugs.
 
 use std::time::Duration;
 
@@ -13,14 +12,14 @@ use super::{Budget, Planted, Runs, Shrunk, Subject, shrink_while};
 
 /// An injected bug.
 #[derive(Clone, Copy, Debug)]
-pub struct Canary {
+pub struct InjectedBug {
     /// The subject that contains the bug.
     pub of: Subject,
     /// The disabled rule.
     pub planted: Planted,
 }
 
-/// A canary that was found.
+/// An injected bug that was found.
 #[derive(Clone, Debug)]
 pub struct Found {
     /// The first run that broke something.
@@ -29,23 +28,23 @@ pub struct Found {
     pub small: Option<Shrunk>,
 }
 
-impl Canary {
-    /// All canaries of `of`. With `None`, those of all subjects, with the store's own rules on one
+impl InjectedBug {
+    /// All injected bugs of `of`. With `None`, those of all subjects, with the store's own rules on one
     /// log only.
     #[must_use]
     pub fn all(of: Option<Subject>) -> Vec<Self> {
-        let canaries = |of: Subject| Planted::all(of).map(move |planted| Self { of, planted });
+        let bugs_of = |of: Subject| Planted::all(of).map(move |planted| Self { of, planted });
         if let Some(of) = of {
-            return canaries(of).collect();
+            return bugs_of(of).collect();
         }
-        let all = Subject::value_variants().iter().copied().flat_map(canaries);
+        let all = Subject::value_variants().iter().copied().flat_map(bugs_of);
         let first = Subject::default().name();
         let is_new =
             |it: &Self| matches!(it.planted, Planted::Protocol(_)) || it.of.name() == first;
         all.filter(is_new).collect()
     }
 
-    /// The name of the rule that is out.
+    /// The name of the rule that is disabled.
     #[must_use]
     pub fn rule(&self) -> &'static str {
         self.planted.name(self.of)
@@ -63,17 +62,17 @@ impl Canary {
         self.find_while(swarm, shrinking, &|| true)
     }
 
-    /// Like `find`, but stops when `goes_on` returns `false`.
+    /// Like `find`, but stops when `should_continue` returns `false`.
     #[must_use]
     pub fn find_while(
         &self,
         swarm: &Swarm,
         shrinking: Duration,
-        goes_on: &(dyn Fn() -> bool + Sync),
+        should_continue: &(dyn Fn() -> bool + Sync),
     ) -> Option<Found> {
         let runs = Runs { planted: self.planted, ..Runs::of(self.of) };
         let swarm = Swarm { max_failures: 1, ..swarm.clone() };
-        let summary = swarm.run_while(goes_on, |seed| {
+        let summary = swarm.run_while(should_continue, |seed| {
             let report = runs.run(seed);
             match report.verdict.kind() {
                 // An undecided run does not count as finding the bug.
@@ -82,18 +81,23 @@ impl Canary {
             }
         });
         let report = summary.failures.into_iter().next()?;
-        let small =
-            (!shrinking.is_zero()).then(|| runs.made_small(report.seed, shrinking, goes_on));
+        let small = (!shrinking.is_zero())
+            .then(|| runs.made_small(report.seed, shrinking, should_continue));
         Some(Found { report, small: small.flatten() })
     }
 }
 
 impl Runs {
     /// The run of this seed, made small; `None` if it ends otherwise when it is made again.
-    fn made_small(&self, seed: u64, time: Duration, goes_on: &dyn Fn() -> bool) -> Option<Shrunk> {
+    fn made_small(
+        &self,
+        seed: u64,
+        time: Duration,
+        should_continue: &dyn Fn() -> bool,
+    ) -> Option<Shrunk> {
         let plan = Plan { chance: Chance::Recorded, ..self.plan(seed) };
         let run = self.make(plan);
         let log = run.decisions.expect("it was recorded");
-        shrink_while(&log, Budget { runs: usize::MAX, time }, goes_on)
+        shrink_while(&log, Budget { runs: usize::MAX, time }, should_continue)
     }
 }

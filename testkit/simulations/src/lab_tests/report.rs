@@ -7,7 +7,7 @@ use synod_sim::{Report, Spread, Summary};
 
 use super::Scenario;
 use crate::engines::EngineName;
-use crate::told::{Rows, as_json as run_as_json, spread};
+use crate::report::{Rows, as_json as run_as_json, spread};
 
 /// The results of runs on one log.
 pub struct Batch {
@@ -63,23 +63,23 @@ pub fn failures(batches: &[Batch]) -> impl Iterator<Item = (EngineName, &Report)
 pub fn as_json(batches: &[Batch]) -> Value {
     let engines = batches.iter().map(|Batch { engine, summary }| {
         let scenarios = summary.mixes.iter().map(|(name, tally)| {
-            let told = json!({
+            let fields = json!({
                 "runs": tally.runs,
                 "failures": tally.failures,
                 "virtual_seconds": spread(tally.virtual_seconds),
                 "messages": spread(tally.delivered),
                 "wall_ms": spread(tally.wall_ms),
             });
-            (*name, told)
+            (*name, fields)
         });
-        let told = json!({
+        let fields = json!({
             "verdict": summary.worst().name(),
             "scenarios": scenarios.collect::<BTreeMap<_, _>>(),
             "failures": summary.failures.iter().map(|report| {
                 json!({ "scenario": report.mix, "run": run_as_json(report) })
             }).collect::<Vec<_>>(),
         });
-        (engine.name(), told)
+        (engine.name(), fields)
     });
     json!(engines.collect::<BTreeMap<_, _>>())
 }

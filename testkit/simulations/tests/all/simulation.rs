@@ -17,16 +17,19 @@ fn a_vote_that_is_not_durable_is_found() {
     // Most who forget their vote forget their term too, are not heard for it, and nobody leads. Not all.
     let runs = without("vote_is_durable");
     let expected = ["One Vote Per Term", "Election Safety"];
-    let told = |report: &Report| matches!(&report.verdict, Verdict::Violated(by) if expected.contains(&by.invariant));
-    assert!((0..1_000).any(|seed| told(&runs.run(seed))), "two votes of a term went unnoticed");
+    let is_expected = |report: &Report| matches!(&report.verdict, Verdict::Violated(by) if expected.contains(&by.invariant));
+    assert!(
+        (0..1_000).any(|seed| is_expected(&runs.run(seed))),
+        "two votes of a term went unnoticed"
+    );
 }
 
 #[test]
 fn a_commit_of_an_old_term_by_counting_is_found() {
     let runs = without("own_term_commit");
     let expected = ["Leader Completeness", "State Machine Safety"];
-    let told = |report: &Report| matches!(&report.verdict, Verdict::Violated(by) if expected.contains(&by.invariant));
-    assert!((1_000..2_000).any(|seed| told(&runs.run(seed))), "it went unnoticed");
+    let is_expected = |report: &Report| matches!(&report.verdict, Verdict::Violated(by) if expected.contains(&by.invariant));
+    assert!((1_000..2_000).any(|seed| is_expected(&runs.run(seed))), "it went unnoticed");
 }
 
 /// An operator that believed a deposed leader, one that added an emptied founder, and an invariant that counted a
@@ -46,7 +49,7 @@ fn seeds_that_failed_by_faults_of_the_simulation_are_sound() {
 
 /// Each message, record and event of an engine has a topic; new ones need a place in `testkit/trace`.
 #[test]
-fn all_that_simulations_tell_is_understood() {
+fn every_trace_line_has_a_topic() {
     for engine in EngineName::value_variants() {
         let runs = Runs { max_events: 5_000, ..Runs::of(*engine) };
         for seed in 0..4 {

@@ -9,7 +9,7 @@ use synod_engines::Wired;
 use synod_engines::knobs::LogKnobs;
 use synod_sim::replicated::{Answer, Call};
 
-use crate::stage::Stage;
+use crate::conformance::stage::Stage;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -38,7 +38,7 @@ pub(crate) fn a_write_is_read_at_every_member<L: Wired<Rules = Sound>>() {
 /// The one-way delay. A round trip takes longer than the default heartbeat interval of 50 ms.
 const FAR: Duration = Duration::from_millis(40);
 
-pub(crate) fn who_is_far_away_serves_reads<L: Wired<Rules = Sound>>() {
+pub(crate) fn a_distant_member_serves_reads<L: Wired<Rules = Sound>>() {
     let mut stage = Stage::<L>::apart(FAR);
     let leader = stage.settle();
     let epoch = stage.status(leader).epoch;
@@ -56,7 +56,7 @@ pub(crate) fn who_is_far_away_serves_reads<L: Wired<Rules = Sound>>() {
 }
 
 /// Entries are always in flight to the distant node.
-pub(crate) fn who_is_far_away_becomes_a_voter_while_others_write<L: Wired<Rules = Sound>>() {
+pub(crate) fn a_distant_member_becomes_a_voter_under_load<L: Wired<Rules = Sound>>() {
     let mut stage = Stage::<L>::apart(FAR);
     let (leader, newcomer) = (stage.settle(), NodeId(4));
     let contact = stage.contact(newcomer);
@@ -64,16 +64,16 @@ pub(crate) fn who_is_far_away_becomes_a_voter_while_others_write<L: Wired<Rules 
     let end = stage.sim.now() + 10 * SECOND;
     let promote =
         |stage: &mut Stage<L>| stage.ask(leader, Call::Change(vec![Change::Promote(newcomer)]));
-    let mut wish = promote(&mut stage);
+    let mut ticket = promote(&mut stage);
     loop {
         stage.write_at(leader, "more");
         stage.run_for(Duration::from_millis(5));
-        match stage.answer(wish) {
+        match stage.answer(ticket) {
             None => {}
             Some(Answer::Changed(Outcome::Done(()))) => return,
-            Some(told) => {
-                assert!(stage.sim.now() < end, "{told:?}");
-                wish = promote(&mut stage);
+            Some(reply) => {
+                assert!(stage.sim.now() < end, "{reply:?}");
+                ticket = promote(&mut stage);
             }
         }
     }
@@ -153,7 +153,9 @@ pub(crate) fn a_slow_disk_costs_no_leadership<L: Wired<Rules = Sound>>() {
     assert_eq!(stage.read(leader), lines(3));
 }
 
-pub(crate) fn what_no_majority_has_on_disk_is_not_acknowledged<L: Wired<Rules = Sound>>() {
+pub(crate) fn a_write_is_acknowledged_only_once_a_majority_has_synced_it<
+    L: Wired<Rules = Sound>,
+>() {
     let mut stage = Stage::<L>::of_three();
     let leader = stage.settle();
     let rest = others(&stage, leader);
@@ -162,14 +164,14 @@ pub(crate) fn what_no_majority_has_on_disk_is_not_acknowledged<L: Wired<Rules = 
     stage.run_for(4 * SECOND);
     assert_eq!(stage.answer(ticket), None);
     stage.run_for(4 * SECOND);
-    let told = stage.answered(ticket);
-    assert!(matches!(told, Answer::Written(Outcome::Done(1))), "{told:?}");
+    let reply = stage.answered(ticket);
+    assert!(matches!(reply, Answer::Written(Outcome::Done(1))), "{reply:?}");
 }
 
-pub(crate) fn who_comes_late_gets_a_snapshot<L: Wired<Rules = Sound>>() {
+pub(crate) fn a_late_member_gets_a_snapshot<L: Wired<Rules = Sound>>() {
     let (snapshot_every, keep_log_bytes) = (Some(20), Some(0));
-    let knobs = LogKnobs { snapshot_every, keep_log_bytes, ..LogKnobs::default() };
-    let mut stage = Stage::<L>::new(3, 0, &knobs);
+    let options = LogKnobs { snapshot_every, keep_log_bytes, ..LogKnobs::default() };
+    let mut stage = Stage::<L>::new(3, 0, &options);
     let leader = stage.settle();
     let late = others(&stage, leader)[0];
     stage.sim.crash(late);
@@ -191,8 +193,8 @@ pub(crate) fn who_comes_late_gets_a_snapshot<L: Wired<Rules = Sound>>() {
 
 pub(crate) fn a_member_that_was_down_catches_up_from_the_log<L: Wired<Rules = Sound>>() {
     // Entries that are no longer in memory are read from disk.
-    let knobs = LogKnobs { max_cached_log_bytes: Some(0), ..LogKnobs::default() };
-    let mut stage = Stage::<L>::new(3, 0, &knobs);
+    let options = LogKnobs { max_cached_log_bytes: Some(0), ..LogKnobs::default() };
+    let mut stage = Stage::<L>::new(3, 0, &options);
     let leader = stage.settle();
     let late = others(&stage, leader)[0];
     stage.sim.crash(late);
@@ -206,14 +208,14 @@ pub(crate) fn a_member_that_was_down_catches_up_from_the_log<L: Wired<Rules = So
 }
 
 #[track_caller]
-fn change<L: Wired<Rules = Sound>>(stage: &mut Stage<L>, wish: &Change) {
+fn change<L: Wired<Rules = Sound>>(stage: &mut Stage<L>, promotion: &Change) {
     let end = stage.sim.now() + 20 * SECOND;
     loop {
         let leader = stage.leader();
-        let ticket = stage.ask(leader, Call::Change(vec![wish.clone()]));
+        let ticket = stage.ask(leader, Call::Change(vec![promotion.clone()]));
         match stage.answered(ticket) {
             Answer::Changed(Outcome::Done(())) => return,
-            told => assert!(stage.sim.now() < end, "{wish:?} came to {told:?}"),
+            reply => assert!(stage.sim.now() < end, "{promotion:?} came to {reply:?}"),
         }
         stage.run_for(SECOND / 4);
     }
@@ -250,24 +252,24 @@ pub(crate) fn members_come_and_go<L: Wired<Rules = Sound>>() {
 pub(crate) fn leadership_is_handed_over<L: Wired<Rules = Sound>>() {
     let mut stage = Stage::<L>::of_three();
     let old = stage.settle();
-    let heir = others(&stage, old)[0];
-    let ticket = stage.ask(old, Call::Transfer(Some(heir)));
+    let target = others(&stage, old)[0];
+    let ticket = stage.ask(old, Call::Transfer(Some(target)));
     assert_eq!(stage.answered(ticket), Answer::Transferred(Outcome::Done(())));
-    assert_eq!(stage.settle(), heir);
-    stage.write(heir, "line 0");
+    assert_eq!(stage.settle(), target);
+    stage.write(target, "line 0");
     assert_eq!(stage.read(old), lines(1));
 }
 
-pub(crate) fn what_cannot_be_is_refused<L: Wired<Rules = Sound>>() {
-    let knobs = LogKnobs { max_command_bytes: Some(100), ..LogKnobs::default() };
-    let mut stage = Stage::<L>::new(3, 0, &knobs);
+pub(crate) fn invalid_requests_are_refused<L: Wired<Rules = Sound>>() {
+    let options = LogKnobs { max_command_bytes: Some(100), ..LogKnobs::default() };
+    let mut stage = Stage::<L>::new(3, 0, &options);
     let leader = stage.settle();
     let long = stage.ask(leader, Call::Write(Bytes::from(vec![b'x'; 101])));
     let refusal = Refusal::TooLarge { max_bytes: 100 };
     assert_eq!(stage.answered(long), Answer::Written(Outcome::Refused(refusal)));
-    let stranger = stage.ask(leader, Call::Change(vec![Change::Promote(NodeId(9))]));
-    let told = stage.answered(stranger);
-    assert!(matches!(told, Answer::Changed(Outcome::Refused(Refusal::BadChange(_)))), "{told:?}");
+    let unknown_node = stage.ask(leader, Call::Change(vec![Change::Promote(NodeId(9))]));
+    let reply = stage.answered(unknown_node);
+    assert!(matches!(reply, Answer::Changed(Outcome::Refused(Refusal::BadChange(_)))), "{reply:?}");
     let nowhere = stage.ask(leader, Call::Transfer(Some(NodeId(9))));
     let refusal = Refusal::NoSuccessor;
     assert_eq!(stage.answered(nowhere), Answer::Transferred(Outcome::Refused(refusal)));
@@ -280,8 +282,8 @@ pub(crate) fn what_cannot_be_is_refused<L: Wired<Rules = Sound>>() {
 /// Uncommitted data is bounded. Proposals beyond the limit are refused, and accepted ones end.
 pub(crate) fn a_leader_alone_refuses_what_it_cannot_keep<L: Wired<Rules = Sound>>() {
     let (max_command_bytes, max_uncommitted_bytes) = (Some(1_000), Some(4_000));
-    let knobs = LogKnobs { max_command_bytes, max_uncommitted_bytes, ..LogKnobs::default() };
-    let mut stage = Stage::<L>::new(3, 0, &knobs);
+    let options = LogKnobs { max_command_bytes, max_uncommitted_bytes, ..LogKnobs::default() };
+    let mut stage = Stage::<L>::new(3, 0, &options);
     let leader = stage.settle();
     others(&stage, leader).into_iter().for_each(|node| stage.sim.stall_disk(node, 2 * SECOND));
     let tickets: Vec<_> =
@@ -294,9 +296,9 @@ pub(crate) fn a_leader_alone_refuses_what_it_cannot_keep<L: Wired<Rules = Sound>
     let count = tickets.iter().filter(|ticket| refused(**ticket)).count();
     assert!((12..20).contains(&count), "{count} of 20 were refused");
     stage.settle();
-    let told: Vec<_> = tickets.iter().map(|ticket| stage.answered(*ticket)).collect();
-    let done = told.iter().filter(|told| matches!(told, Answer::Written(Outcome::Done(_))));
-    assert_eq!(done.count(), 20 - count, "{told:?}");
+    let reply: Vec<_> = tickets.iter().map(|ticket| stage.answered(*ticket)).collect();
+    let done = reply.iter().filter(|reply| matches!(reply, Answer::Written(Outcome::Done(_))));
+    assert_eq!(done.count(), 20 - count, "{reply:?}");
 }
 
 pub(crate) fn a_log_is_shortened_when_the_disk_is_short<L: Wired<Rules = Sound>>() {

@@ -1,6 +1,6 @@
 //! Checks the tables of `docs/comparison.md` against the simulator and against theory.
 //!
-//! `SYNOD_REWRITE=1 cargo test -p synod --test comparison` writes them into the page.
+//! `SYNOD_REWRITE=1 cargo test -p synod --test tools comparison` writes them into the page.
 
 use std::path::Path;
 use std::process::Command;
@@ -20,7 +20,7 @@ fn row<'a>(tables: &'a [Table], title: &str, begins: &[&str]) -> &'a [String] {
 /// A write costs one round trip and one sync at a majority. Each other member receives the entry,
 /// acknowledges it, and is notified of the commit. A follower's client waits one more round trip.
 #[test]
-fn writes_and_reads_cost_what_theory_says() {
+fn the_costs_of_writes_and_reads_match_the_theory() {
     let tables = tables(1);
     for engine in ["raft", "paxos", "zab"] {
         for (members, name) in [(3, "3"), (5, "5")] {
@@ -52,14 +52,18 @@ fn writes_and_reads_cost_what_theory_says() {
         let read = row(&tables, "One at a time", &["3", "read at the leader, by lease", engine]);
         assert_eq!(read[..3], ["0", "-", "0"]);
     }
-    assert_eq!(printed(&tables), told_by_the_command(), "equal seeds give equal tables, anywhere");
+    assert_eq!(
+        printed(&tables),
+        printed_by_the_command(),
+        "equal seeds give equal tables, anywhere"
+    );
 }
 
 fn printed(tables: &[Table]) -> String {
     tables.iter().map(|table| format!("## {}\n\n{table}\n", table.title)).collect()
 }
 
-fn told_by_the_command() -> String {
+fn printed_by_the_command() -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
     let ran = command.args(["sim", "compare", "--seeds", "1"]).output().expect("it runs");
     assert!(ran.status.success(), "{ran:?}");
@@ -67,23 +71,23 @@ fn told_by_the_command() -> String {
 }
 
 #[test]
-fn the_page_tells_what_the_simulator_says() {
+fn the_page_matches_the_simulator() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/comparison.md");
     let page = std::fs::read_to_string(&path).expect("the page is there");
-    let mut told = page.clone();
+    let mut expected = page.clone();
     for table in tables(SEEDS) {
         let begin = format!("<!-- synod sim compare: {} -->\n", table.title);
-        let at = told.find(&begin).unwrap_or_else(|| panic!("no {begin:?} in the page"));
+        let at = expected.find(&begin).unwrap_or_else(|| panic!("no {begin:?} in the page"));
         let at = at + begin.len();
-        let end = at + told[at..].find("<!-- end -->").expect("each table has an end");
-        told.replace_range(at..end, &format!("\n{table}\n"));
+        let end = at + expected[at..].find("<!-- end -->").expect("each table has an end");
+        expected.replace_range(at..end, &format!("\n{table}\n"));
     }
     if std::env::var("SYNOD_REWRITE").is_ok_and(|value| value == "1") {
-        std::fs::write(&path, told).expect("the page can be written");
+        std::fs::write(&path, expected).expect("the page can be written");
     } else {
         assert!(
-            page == told,
-            "docs/comparison.md tells something else; SYNOD_REWRITE=1 writes this:\n{told}"
+            page == expected,
+            "docs/comparison.md tells something else; SYNOD_REWRITE=1 writes this:\n{expected}"
         );
     }
 }

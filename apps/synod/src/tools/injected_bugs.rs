@@ -12,10 +12,10 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{table, tell};
 use synod_cli::{interrupt, say};
 use synod_sim::Swarm;
-use synod_simulations::told::{canary_as_json, canary_as_row, write};
+use synod_simulations::report::{bug_as_json, bug_as_row, write};
 
-use super::sim::unwritten;
-use crate::sim::{Canary, Found, Subject};
+use super::sim::write_failure;
+use crate::sim::{Found, InjectedBug, Subject};
 
 #[derive(Args, Debug)]
 pub(crate) struct CanariesArgs {
@@ -46,55 +46,55 @@ pub(crate) struct CanariesArgs {
 }
 
 pub(crate) fn run(args: &CanariesArgs) -> Result<Exit> {
-    let canaries = canaries(args)?;
+    let bugs = bugs(args)?;
     let end = args.seed.checked_add(args.seeds).filter(|end| *end < u64::MAX - (1 << 20));
     let end = end.ok_or_else(|| Failure::usage("there are not so many seeds; nothing was run"))?;
     let swarm = Swarm::new(args.seed..end);
     let swarm = Swarm { jobs: args.jobs.unwrap_or(swarm.jobs), ..swarm };
-    let bar =
-        if args.json { ProgressBar::hidden() } else { ProgressBar::new(canaries.len() as u64) };
+    let bar = if args.json { ProgressBar::hidden() } else { ProgressBar::new(bugs.len() as u64) };
     let style = ProgressStyle::with_template("{bar:40} {pos}/{len} rules, {elapsed}, {msg}");
     bar.set_style(style.expect("a template that was tried"));
     // A panic is reported as the verdict of its run.
     std::panic::set_hook(Box::new(|_| {}));
-    let mut told =
+    let mut results =
         table(&["protocol", "rule", "what it says", "seed", "broken", "draws", "events", "s"]);
-    told.set_content_arrangement(ContentArrangement::Dynamic);
+    results.set_content_arrangement(ContentArrangement::Dynamic);
     interrupt::listen()?;
-    let goes_on = || !interrupt::is_asked();
+    let should_continue = || !interrupt::is_asked();
     let (mut tried, mut missed) = (0, 0);
-    for canary in &canaries {
-        bar.set_message(format!("{} {}", canary.of, canary.rule()));
+    for bug in &bugs {
+        bar.set_message(format!("{} {}", bug.of, bug.rule()));
         let begin = Instant::now();
-        let found = canary.find_while(&swarm, Duration::from_secs(args.shrink_seconds), &goes_on);
+        let found =
+            bug.find_while(&swarm, Duration::from_secs(args.shrink_seconds), &should_continue);
         let seconds = begin.elapsed().as_secs_f64();
         if found.is_none() && interrupt::is_asked() {
             break;
         }
         tried += 1;
         missed += usize::from(found.is_none());
-        keep(args, canary, found.as_ref())?;
+        keep(args, bug, found.as_ref())?;
         if args.json {
-            tell(&canary_as_json(canary, found.as_ref(), seconds));
+            tell(&bug_as_json(bug, found.as_ref(), seconds));
         } else {
-            told.add_row(canary_as_row(canary, found.as_ref(), seconds));
+            results.add_row(bug_as_row(bug, found.as_ref(), seconds));
         }
         bar.inc(1);
     }
     bar.finish_and_clear();
     if !args.json {
-        say!("{told}\n\n{} of {tried} planted faults were found", tried - missed);
+        say!("{results}\n\n{} of {tried} planted faults were found", tried - missed);
     }
     Ok(if missed == 0 { Exit::Done } else { Exit::Missed })
 }
 
 /// The injected bugs that the arguments select.
-fn canaries(args: &CanariesArgs) -> Result<Vec<Canary>> {
-    let all = Canary::all(args.protocol);
+fn bugs(args: &CanariesArgs) -> Result<Vec<InjectedBug>> {
+    let all = InjectedBug::all(args.protocol);
     let Some(rule) = &args.rule else { return Ok(all) };
-    let asked: Vec<_> = all.iter().filter(|canary| canary.rule() == rule).copied().collect();
+    let asked: Vec<_> = all.iter().filter(|bug| bug.rule() == rule).copied().collect();
     if asked.is_empty() {
-        let names: Vec<_> = all.iter().map(Canary::rule).collect();
+        let names: Vec<_> = all.iter().map(InjectedBug::rule).collect();
         let names = names.join(", ");
         let what = format!("there is no rule {rule:?}; the rules are {names}; nothing was run");
         return Err(Failure::usage(what));
@@ -102,11 +102,11 @@ fn canaries(args: &CanariesArgs) -> Result<Vec<Canary>> {
     Ok(asked)
 }
 
-fn keep(args: &CanariesArgs, canary: &Canary, found: Option<&Found>) -> Result<()> {
+fn keep(args: &CanariesArgs, bug: &InjectedBug, found: Option<&Found>) -> Result<()> {
     let small = found.and_then(|found| found.small.as_ref());
     let decisions = small.and_then(|small| small.run.decisions.as_ref());
     let (Some(dir), Some(decisions)) = (&args.keep, decisions) else { return Ok(()) };
-    let file = format!("{}-{}.decisions", canary.of, canary.rule());
+    let file = format!("{}-{}.decisions", bug.of, bug.rule());
     let file = dir.join(file);
-    write(&file, decisions).map_err(|error| unwritten(&file, &error))
+    write(&file, decisions).map_err(|error| write_failure(&file, &error))
 }
