@@ -1,0 +1,88 @@
+//! Child processes that do not outlive their owner.
+//!
+//! | type | use |
+//! |---|---|
+//! | `Child` | a process that one async task owns (feature `tokio`) |
+//! | `Monitor` | a shared handle to a process that is reaped in the background (feature `tokio`) |
+//! | [`BlockingGroup`] | a process and its descendants, in a program without an async runtime |
+//!
+//! Each child gets its own process group, so Ctrl-C reaches only the parent, which then stops its
+//! children in order. A child is killed when its handle is dropped. To end also when the parent is
+//! killed, the child calls [`die_with_parent`].
+
+mod blocking;
+#[cfg(feature = "tokio")]
+mod child;
+
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+
+pub use blocking::BlockingGroup;
+#[cfg(feature = "tokio")]
+pub use child::{Child, Monitor};
+pub use rustix::process::Signal;
+use rustix::process::{Pid, getppid, kill_process, kill_process_group};
+
+/// Sends a signal to a process.
+///
+/// # Errors
+/// If the process does not exist or belongs to another user.
+pub fn signal(pid: u32, signal: Signal) -> io::Result<()> {
+    Ok(kill_process(to_pid(pid)?, signal)?)
+}
+
+/// Sends a signal to all processes in the group that `leader` started.
+///
+/// # Errors
+/// If the group is empty, or all its processes belong to other users.
+pub fn signal_group(leader: u32, signal: Signal) -> io::Result<()> {
+    Ok(kill_process_group(to_pid(leader)?, signal)?)
+}
+
+/// Refuses zero and values that would be negative: `kill` treats those as sets of processes.
+fn to_pid(pid: u32) -> io::Result<Pid> {
+    i32::try_from(pid).ok().and_then(Pid::from_raw).ok_or_else(|| rustix::io::Errno::SRCH.into())
+}
+
+/// Makes Linux kill this process when its parent exits. Other systems only check the parent now.
+///
+/// The parent passes its own pid as `parent`, which reveals an exit before this call. Linux sends
+/// the signal when the *thread* that started this process ends.
+///
+/// # Errors
+/// If the parent has already exited.
+pub fn die_with_parent(parent: u32) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    match (getppid(), to_pid(parent)) {
+        (Some(actual), Ok(expected)) if actual == expected => Ok(()),
+        _ => Err(io::Error::other("the parent process has exited")),
+    }
+}
+
+/// Describes how a process ended: `exit code 3` or `killed by signal 9`.
+#[must_use]
+pub fn describe_exit(status: ExitStatus) -> String {
+    match (status.code(), status.signal()) {
+        (Some(code), _) => format!("exit code {code}"),
+        (None, Some(signal)) => format!("killed by signal {signal}"),
+        (None, None) => status.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exits_are_described_by_code_or_signal() {
+        assert_eq!(describe_exit(ExitStatus::from_raw(3 << 8)), "exit code 3");
+        assert_eq!(describe_exit(ExitStatus::from_raw(9)), "killed by signal 9");
+    }
+
+    #[test]
+    fn numbers_that_name_sets_of_processes_are_not_pids() {
+        assert!(to_pid(0).is_err() && to_pid(u32::MAX).is_err());
+    }
+}

@@ -1,0 +1,80 @@
+//! A process group for programs without an async runtime.
+
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, ExitStatus};
+
+use super::{Signal, signal_group};
+
+/// A child process and its descendants. Dropping this value kills them and reaps the child.
+#[derive(Debug)]
+pub struct BlockingGroup {
+    leader: Child,
+    is_reaped: bool,
+}
+
+impl BlockingGroup {
+    /// Starts `command` as the leader of a new process group.
+    ///
+    /// # Errors
+    /// If the process cannot be started.
+    pub fn spawn(command: &mut Command) -> io::Result<Self> {
+        Ok(Self { leader: command.process_group(0).spawn()?, is_reaped: false })
+    }
+
+    /// The leader's process id.
+    #[must_use]
+    pub fn pid(&self) -> u32 {
+        self.leader.id()
+    }
+
+    /// Sends a signal to the group. Does nothing once the leader is reaped, because its pid may
+    /// have been reused.
+    pub fn signal(&self, signal: Signal) {
+        if !self.is_reaped {
+            // All processes may have exited already.
+            signal_group(self.pid(), signal).ok();
+        }
+    }
+
+    /// Kills the group and reaps the leader. A leader that had already exited keeps its own status.
+    ///
+    /// # Errors
+    /// If waiting fails.
+    pub fn kill(&mut self) -> io::Result<ExitStatus> {
+        self.signal(Signal::KILL);
+        self.is_reaped = true;
+        self.leader.wait()
+    }
+}
+
+impl Drop for BlockingGroup {
+    fn drop(&mut self) {
+        self.kill().ok();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use super::*;
+
+    #[test]
+    fn dropping_kills_the_descendants() {
+        let (mut output, writer) = io::pipe().unwrap();
+        let script = "(sleep 20; echo survived) & echo; wait";
+        let group = BlockingGroup::spawn(Command::new("sh").args(["-c", script]).stdout(writer));
+        output.read_exact(&mut [0]).unwrap();
+        drop(group.unwrap());
+        assert_eq!(io::read_to_string(output).unwrap(), "");
+    }
+
+    #[test]
+    fn a_leader_that_has_exited_keeps_its_status() {
+        let (output, writer) = io::pipe().unwrap();
+        let group = BlockingGroup::spawn(Command::new("sh").args(["-c", "exit 3"]).stdout(writer));
+        io::read_to_string(output).unwrap();
+        assert_eq!(group.unwrap().kill().unwrap().code(), Some(3));
+    }
+}
