@@ -52,6 +52,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("xtask", &[]),
 ];
 
+/// Shared I/O code, and the only crates of the workspace that it may depend on. Every impure crate
+/// may use it, except those dependencies.
+const PLUMBING: &[(&str, &[&str])] = &[("platform/io", &[]), ("platform/net", &["drivers/tls"])];
+
 /// A server reaches other services through their clients, and checks permissions.
 const SERVER: &[&str] = &[
     "core/*",
@@ -120,7 +124,9 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
         if manifest.is_some_and(|text| !text.contains("[lints]\nworkspace = true")) {
             report("has its own lints; write `[lints]` with `workspace = true`".into());
         }
-        let rows: Vec<_> = ALLOWED.iter().filter(|(from, _)| matches(from, home)).collect();
+        let is_plumbing = PLUMBING.iter().any(|(folder, _)| *folder == home);
+        let table = if is_plumbing { PLUMBING } else { ALLOWED };
+        let rows: Vec<_> = table.iter().filter(|(from, _)| matches(from, home)).collect();
         if rows.is_empty() {
             report("has no known layer or role; add it to ARROWS in xtask/src/layers.rs".into());
             continue;
@@ -129,9 +135,15 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
         let allows = |patterns: &[&str], to: &str| {
             patterns.iter().any(|pattern| matches(&pattern.replace("OWN", service), to))
         };
+        let is_usable_plumbing = |to: &str| {
+            !is_plumbing
+                && !is_pure(repository, home)
+                && PLUMBING.iter().any(|(folder, below)| *folder == to && !below.contains(&home))
+        };
         for dependency in &package.dependencies {
             match &dependency.home {
                 Some(to) if rows.iter().any(|(_, patterns)| allows(patterns, to)) => {}
+                Some(to) if is_usable_plumbing(to) => {}
                 Some(to) if dependency.dev && allows(LIBRARIES, to) => {}
                 Some(to) => report(format!(
                     "{} on {to}, which the layer rule does not allow; reverse the dependency, move \
@@ -185,6 +197,24 @@ mod tests {
     fn arrows_of_the_table_pass() {
         assert_eq!(findings("protocols/raft", vec![on("core/quorum"), outside("serde")]), [""; 0]);
         assert_eq!(findings("protocols/raft", vec![in_tests(on("drivers/sim"))]), [""; 0]);
+    }
+
+    #[test]
+    fn every_impure_crate_may_use_the_plumbing() {
+        for from in ["drivers/runtime", "services/fs/client", "testkit/network"] {
+            assert_eq!(findings(from, vec![on("platform/io"), on("platform/net")]), [""; 0]);
+        }
+        assert_eq!(findings("drivers/tls", vec![on("platform/io")]), [""; 0]);
+        assert_eq!(findings("platform/net", vec![on("drivers/tls")]), [""; 0]);
+        for (from, to) in [
+            ("protocols/raft", "platform/io"),
+            ("services/kv/core", "platform/net"),
+            ("drivers/tls", "platform/net"),
+            ("platform/net", "drivers/runtime"),
+            ("platform/io", "platform/net"),
+        ] {
+            assert_eq!(findings(from, vec![on(to)]).len(), 1, "{from} -> {to}");
+        }
     }
 
     #[test]
