@@ -1,0 +1,24 @@
+//! Network code that all services share.
+//!
+//! | task | use |
+//! |---|---|
+//! | accept TCP connections | [`serve`]; [`accept`] or [`accept_limited`] in a loop of your own |
+//! | exchange messages over a byte stream | [`Framed`], async or blocking |
+//! | try the nodes of a cluster in turn | [`Failover`] |
+//! | find out whether a failed request changed anything | [`Error::outcome`] |
+//! | send HTTP requests, upgrade connections | `http::Client` (feature `http`) |
+//! | serve HTTP | `http::serve`, or `http::BackgroundServer` without an async runtime |
+//!
+//! The crate defines no wire format. TLS and credentials come from [`synod_tls`].
+
+mod accept;
+mod error;
+mod failover;
+mod framed;
+#[cfg(feature = "http")]
+pub mod http;
+
+pub use accept::{accept, accept_limited, serve};
+pub use error::{Error, Outcome};
+pub use failover::{Failover, Retry};
+pub use framed::Framed;

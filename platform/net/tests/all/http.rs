@@ -1,0 +1,122 @@
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use synod_net::http::{BackgroundServer, Client, Page, Request, Response, StatusCode, Timeouts};
+use synod_net::{Error, Outcome};
+use synod_tls::Connector;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpSocket};
+
+const LONG: Duration = Duration::from_secs(60);
+const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello";
+/// In place of a response: closes the connection.
+const CLOSE: &str = "close";
+
+/// For each request that a server received, the number of its connection.
+type Received = Arc<Mutex<Vec<usize>>>;
+
+/// Starts a server that answers requests without a body with `responses`, in order.
+async fn scripted(responses: &[&str]) -> (String, Received) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (address, received) = (listener.local_addr().unwrap().to_string(), Received::default());
+    let responses: Vec<String> = responses.iter().map(ToString::to_string).collect();
+    let log = received.clone();
+    tokio::spawn(async move {
+        let mut responses = responses.iter();
+        for number in 0.. {
+            let mut lines = BufReader::new(synod_net::accept(&listener).await.0).lines();
+            while let Ok(Some(line)) = lines.next_line().await {
+                if line.is_empty() {
+                    log.lock().unwrap().push(number);
+                    let Some(response) = responses.next().filter(|text| *text != CLOSE) else {
+                        break;
+                    };
+                    lines.get_mut().write_all(response.as_bytes()).await.unwrap();
+                }
+            }
+        }
+    });
+    (address, received)
+}
+
+fn client(timeout: Duration) -> Client {
+    Client::new(Connector::default(), Timeouts::new(LONG, timeout).keep_idle(LONG))
+}
+
+async fn respond_with(response: &str) -> Result<Response, Error> {
+    client(LONG).send(&scripted(&[response]).await.0, &Request::get("/")).await
+}
+
+#[tokio::test]
+async fn a_request_that_a_reused_connection_loses_is_not_sent_again() {
+    let (address, received) = scripted(&[OK, CLOSE, OK]).await;
+    let (client, request) = (client(LONG), Request::get("/"));
+    let body = client.send(&address, &request).await.unwrap().bytes(5).await.unwrap();
+    assert_eq!(body, "hello");
+    // The connection returns to the pool in a task of its own.
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    assert_eq!(client.send(&address, &request).await.unwrap_err().outcome, Outcome::Unknown);
+    assert_eq!(*received.lock().unwrap(), [0, 0]);
+}
+
+#[tokio::test]
+async fn failures_before_the_request_is_sent_differ_from_those_after() {
+    let not_listening = TcpSocket::new_v4().unwrap();
+    not_listening.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let (address, request) = (not_listening.local_addr().unwrap().to_string(), Request::get("/"));
+    assert_eq!(client(LONG).send(&address, &request).await.unwrap_err().outcome, Outcome::NotSent);
+    let malformed = client(LONG).send(&address, &Request::get("/a b")).await.unwrap_err();
+    assert_eq!(malformed.outcome, Outcome::Refused);
+    let (silent, _) = scripted(&[""]).await;
+    let error = client(Duration::from_millis(300)).send(&silent, &request).await.unwrap_err();
+    assert_eq!((error.outcome, &*error.reason), (Outcome::Unknown, "no answer in time"));
+    let error = respond_with("SSH-2.0\r\n\r\n").await.unwrap_err();
+    assert!(error.reason.contains("address for HTTP?"), "{error}");
+}
+
+#[tokio::test]
+async fn a_status_becomes_an_outcome_with_the_reason_of_the_server() {
+    let refusal = r#"{"error":"no \"x\"\n; nothing was changed"}"#;
+    for (status, body, outcome, reason) in [
+        (403, refusal, Outcome::Refused, "no \"x\" "),
+        (503, "busy", Outcome::Unavailable, "503 Service Unavailable"),
+        (504, "", Outcome::Unknown, "504 Gateway Timeout"),
+    ] {
+        let text = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        let error = respond_with(&text).await.unwrap().success().await.unwrap_err();
+        assert_eq!((error.outcome, &*error.reason), (outcome, reason));
+    }
+    let redirect = respond_with("HTTP/1.1 307 X\r\nlocation: //leader:1/a\r\n\r\n").await.unwrap();
+    assert_eq!(redirect.into_error().await.redirect.as_deref(), Some("leader:1"));
+}
+
+#[tokio::test]
+async fn a_body_beyond_the_limit_is_an_error() {
+    let error = respond_with(OK).await.unwrap().bytes(4).await.unwrap_err();
+    assert_eq!(error.reason, "the response is longer than 4 bytes");
+}
+
+#[tokio::test]
+async fn an_upgrade_keeps_the_bytes_that_arrive_with_the_response() {
+    let response = "HTTP/1.1 101 X\r\nconnection: upgrade\r\nupgrade: test\r\n\r\n\x02hi";
+    let (address, _) = scripted(&[response]).await;
+    let response = client(LONG).send(&address, &Request::get("/").upgrade("test")).await.unwrap();
+    let mut connection = response.upgrade().await.unwrap();
+    assert_eq!(connection.receive(crate::framed::parse).await.unwrap(), b"hi");
+}
+
+#[tokio::test]
+async fn a_background_server_answers_until_it_is_dropped() {
+    let server = BackgroundServer::start("127.0.0.1:0".parse().unwrap(), |request| Page {
+        status: StatusCode::OK,
+        content_type: "text/plain",
+        body: format!("{} {:?}", request.uri, request.headers["host"]),
+    });
+    let (server, request) = (server.unwrap(), Request::get("/a?b"));
+    let (address, client) = (server.address().to_string(), client(LONG));
+    let response = client.send(&address, &request).await.unwrap();
+    assert_eq!(response.headers()["content-type"], "text/plain");
+    assert_eq!(response.bytes(100).await.unwrap(), format!("/a?b {address:?}"));
+    drop(server);
+    assert!(client.send(&address, &request).await.is_err());
+}

@@ -1,0 +1,8 @@
+//! Tests of `synod-net`, against servers on loopback that each test starts.
+
+#![cfg(test)]
+
+mod accept;
+mod failover;
+mod framed;
+mod http;
