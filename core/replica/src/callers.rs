@@ -13,8 +13,8 @@ use synod_consensus::{
 };
 use synod_engine::{NodeId, Token, Violation};
 
-use crate::Leadership;
 use crate::pending::Pending;
+use crate::{Confirmation, Leadership, Round};
 
 /// The token of a driver's own requests, whose outcome is ignored. Many requests may share it.
 pub const NOBODY: Token = Token(u64::MAX);
@@ -110,16 +110,21 @@ enum Waiting<Q, C> {
     Transfer(C),
     /// A proposal of the leader duties, which observe applied commands and need no answer.
     Duties,
+    /// A read that confirms leadership for the outputs of the duties.
+    Confirm(Round),
 }
 
 /// The callers that wait for the log.
 pub struct Callers<S: StateMachine, C> {
     pending: Pending<Waiting<S::Query, C>>,
+    /// The epoch in which this node leads.
+    epoch: Option<Epoch>,
+    confirmations: Vec<Confirmation>,
 }
 
 impl<S: StateMachine, C> Default for Callers<S, C> {
     fn default() -> Self {
-        Self { pending: Pending::default() }
+        Self { pending: Pending::default(), epoch: None, confirmations: Vec::new() }
     }
 }
 
@@ -152,6 +157,17 @@ impl<S: StateMachine, C> Callers<S, C> {
         (self.pending.insert(Waiting::Duties), Request::Propose(command))
     }
 
+    /// Registers a read that confirms this node's leadership. Its result appears in
+    /// [`confirmations`](Self::confirmations).
+    pub fn confirm(&mut self, round: Round) -> (Token, Request) {
+        (self.pending.insert(Waiting::Confirm(round)), Request::Read)
+    }
+
+    /// Removes the results of the confirmations that have ended. Call this after each event.
+    pub fn confirmations(&mut self) -> impl Iterator<Item = Confirmation> {
+        self.confirmations.drain(..)
+    }
+
     /// Translates an event of the log into the action that it requires.
     ///
     /// # Errors
@@ -165,6 +181,10 @@ impl<S: StateMachine, C> Callers<S, C> {
             Event::ReadReady { index, tokens } => {
                 let reads = tokens.into_iter().filter_map(|token| match self.ended(token) {
                     Ok(Some(Waiting::Read(query, caller))) => Some(Ok((query, caller))),
+                    Ok(Some(Waiting::Confirm(round))) => {
+                        self.confirmations.push(Confirmation { round, epoch: self.epoch });
+                        None
+                    }
                     Ok(None) => None,
                     Ok(Some(_)) => Some(Err(mistaken("only a read ends ready", token))),
                     Err(violation) => Some(Err(violation)),
@@ -173,11 +193,15 @@ impl<S: StateMachine, C> Callers<S, C> {
             }
             Event::Install(snapshot) => Heard::Work(Work::Install(snapshot)),
             Event::Refused { token, refusal } => match self.ended(token)? {
+                Some(Waiting::Confirm(round)) => {
+                    self.confirmations.push(Confirmation { round, epoch: None });
+                    Heard::Nothing
+                }
                 Some(waiting) => waiting.refused(refusal),
                 None => Heard::Nothing,
             },
             Event::Unknown { token } => match self.ended(token)? {
-                Some(Waiting::Read(..) | Waiting::Transfer(_)) => {
+                Some(Waiting::Read(..) | Waiting::Confirm(_) | Waiting::Transfer(_)) => {
                     let promise = "a read ends ready or refused, a transfer done or refused";
                     return Err(mistaken(promise, token));
                 }
@@ -193,7 +217,9 @@ impl<S: StateMachine, C> Callers<S, C> {
             },
             Event::Members(members) => Heard::Members(members),
             Event::Leadership { role, leader, epoch } => {
-                Heard::Leadership(Leadership { role, leader, epoch })
+                let leadership = Leadership { role, leader, epoch };
+                self.epoch = leadership.reign();
+                Heard::Leadership(leadership)
             }
         })
     }
@@ -257,7 +283,7 @@ impl<Q, C> Waiting<Q, C> {
             Self::Change(caller) | Self::Transfer(caller) => {
                 Heard::Answer(caller, Answer::Operated(Outcome::Refused(refusal)))
             }
-            Self::Duties => Heard::Nothing,
+            Self::Duties | Self::Confirm(_) => Heard::Nothing,
         }
     }
 
@@ -266,7 +292,7 @@ impl<Q, C> Waiting<Q, C> {
         match self {
             Self::Write(caller) => Heard::Answer(caller, Answer::Written(Outcome::Unknown)),
             Self::Change(caller) => Heard::Answer(caller, Answer::Operated(Outcome::Unknown)),
-            Self::Read(..) | Self::Transfer(_) | Self::Duties => {
+            Self::Read(..) | Self::Transfer(_) | Self::Duties | Self::Confirm(_) => {
                 self.refused(Refusal::NotLeader { leader: None })
             }
         }

@@ -26,9 +26,16 @@ use crate::Orders;
 ///
 /// A timeout for workers must be longer than the time for a leader to step down and the next one to
 /// be found.
+///
+/// Duties that exchange messages with a server also implement
+/// [`InteractiveDuties`](crate::InteractiveDuties).
 pub trait Duties<S: StateMachine>: Sized {
     /// Whether the service has duties.
     const EXIST: bool = true;
+
+    /// Whether the duties' proposals may use the disk reserve. If false, they are dropped while the
+    /// node refuses the writes of clients for lack of space.
+    const USES_DISK_RESERVE: bool = true;
 
     /// The names of the duties' timers.
     type Timer: Copy + Ord;

@@ -26,7 +26,8 @@
 //! 3. A snapshot is never older than the applied state ([`Replica::install`]).
 //! 4. Every request ends once, with an event that matches its kind ([`Callers::hear`]).
 //!
-//! Next: [`Duties`], for a service whose leader has work of its own.
+//! Next: [`Duties`], for a service whose leader has work of its own; [`InteractiveDuties`], if that
+//! work exchanges messages with a server; [`Outbox`], with which a driver runs such duties.
 
 #![no_std]
 
@@ -34,16 +35,21 @@ extern crate alloc;
 
 mod callers;
 mod duties;
+mod interactive;
 mod leadership;
 mod orders;
+mod outbox;
 mod pending;
 mod reign;
 mod replica;
 
 pub use callers::{Answer, Asked, Callers, Heard, NOBODY, Work};
 pub use duties::Duties;
+pub use interactive::{InteractiveDuties, NotLeader};
 pub use leadership::Leadership;
 pub use orders::Orders;
+pub use outbox::{Confirmation, Effect, Outbox, Round};
+pub use reign::Run;
 pub use replica::Replica;
 #[doc(no_inline)]
 pub use synod_engine::Violation;

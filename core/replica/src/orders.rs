@@ -12,6 +12,8 @@ use synod_engine::Instant;
 #[derive(Debug)]
 pub struct Orders<T> {
     epoch: Epoch,
+    now: Instant,
+    is_restarting: bool,
     proposals: Vec<Bytes>,
     /// Timers set or cancelled since the last call of `settle`.
     changed: Vec<(T, Option<Duration>)>,
@@ -21,16 +23,29 @@ pub struct Orders<T> {
 
 impl<T: Copy + Ord> Orders<T> {
     /// Creates empty orders for the duties of `epoch`.
-    pub(crate) fn new(epoch: Epoch) -> Self {
+    pub(crate) fn new(epoch: Epoch, now: Instant) -> Self {
         let (proposals, changed) = (Vec::new(), Vec::new());
         let (deadlines, queue) = (BTreeMap::new(), BTreeSet::new());
-        Self { epoch, proposals, changed, deadlines, queue }
+        Self { epoch, now, is_restarting: false, proposals, changed, deadlines, queue }
     }
 
     /// The epoch in which this node leads: each command of its duties carries it.
     #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.epoch
+    }
+
+    /// The time of the current batch of work, on the node's monotonic clock. Only differences
+    /// between two such times on one node have a meaning.
+    #[must_use]
+    pub fn now(&self) -> Instant {
+        self.now
+    }
+
+    /// Ends this run of the duties after the current batch, and starts a new one in the same epoch.
+    /// Proposals of the old run may still be applied afterwards.
+    pub fn restart(&mut self) {
+        self.is_restarting = true;
     }
 
     /// Proposes a command. It may get lost.
@@ -46,6 +61,14 @@ impl<T: Copy + Ord> Orders<T> {
     /// Cancels `timer`, if it is set.
     pub fn cancel_timer(&mut self, timer: T) {
         self.changed.push((timer, None));
+    }
+
+    pub(crate) fn set_time(&mut self, now: Instant) {
+        self.now = now;
+    }
+
+    pub(crate) fn is_restarting(&self) -> bool {
+        self.is_restarting
     }
 
     /// Applies pending timer changes, counting their delays from `now`.

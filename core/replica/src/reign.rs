@@ -11,8 +11,31 @@ use crate::{Duties, Orders};
 /// Interval at which the begin command is proposed again until it is applied.
 const BEGIN_AGAIN: Duration = Duration::from_secs(1);
 
-/// The state of the leader duties on this node.
-pub(crate) enum Reign<S: StateMachine, D: Duties<S>> {
+/// Identifies one run of the duties on a node, from [`Duties::start`] to their end. An epoch has
+/// several runs if the duties are [restarted](Orders::restart) or a snapshot is installed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Run {
+    epoch: Epoch,
+    number: u64,
+}
+
+impl Run {
+    /// The epoch in which the node leads.
+    #[must_use]
+    pub fn epoch(self) -> Epoch {
+        self.epoch
+    }
+}
+
+/// The leader duties on this node.
+pub(crate) struct Reign<S: StateMachine, D: Duties<S>> {
+    phase: Phase<S, D>,
+    /// The number of runs that have started.
+    runs: u64,
+    now: Instant,
+}
+
+enum Phase<S: StateMachine, D: Duties<S>> {
     /// This node does not lead, or a later leader's begin command was applied.
     Over,
     /// This node leads, but its begin command is not applied yet.
@@ -22,12 +45,33 @@ pub(crate) enum Reign<S: StateMachine, D: Duties<S>> {
 }
 
 impl<S: StateMachine, D: Duties<S>> Reign<S, D> {
+    pub(crate) fn new() -> Self {
+        Self { phase: Phase::Over, runs: 0, now: Instant::START }
+    }
+
     fn epoch(&self) -> Option<Epoch> {
-        match self {
-            Self::Over => None,
-            Self::Begins { epoch, .. } => Some(*epoch),
-            Self::On { orders, .. } => Some(orders.epoch()),
+        match &self.phase {
+            Phase::Over => None,
+            Phase::Begins { epoch, .. } => Some(*epoch),
+            Phase::On { orders, .. } => Some(orders.epoch()),
         }
+    }
+
+    /// The current run, if the duties are running.
+    pub(crate) fn run(&self) -> Option<Run> {
+        let Phase::On { orders, .. } = &self.phase else { return None };
+        Some(Run { epoch: orders.epoch(), number: self.runs })
+    }
+
+    /// The duties and their orders, if they are running.
+    pub(crate) fn running(&mut self) -> Option<(&mut D, &mut Orders<D::Timer>)> {
+        let Phase::On { duties, orders } = &mut self.phase else { return None };
+        orders.set_time(self.now);
+        Some((duties, orders))
+    }
+
+    pub(crate) fn set_time(&mut self, now: Instant) {
+        self.now = now;
     }
 
     /// Sets the epoch in which this node leads; `None` if it does not lead.
@@ -35,70 +79,74 @@ impl<S: StateMachine, D: Duties<S>> Reign<S, D> {
         if !D::EXIST || epoch == self.epoch() {
             return;
         }
-        *self = epoch.map_or(Self::Over, |epoch| Self::Begins { epoch, again: None });
+        self.phase = epoch.map_or(Phase::Over, |epoch| Phase::Begins { epoch, again: None });
         self.follow(state);
     }
 
     /// Starts or stops the duties after a state change, according to the epoch that the state
     /// accepts.
     pub(crate) fn follow(&mut self, state: &S) {
-        match self {
-            Self::Begins { epoch, .. } if D::has_begun(state, *epoch) => {
-                let mut orders = Orders::new(*epoch);
+        match &self.phase {
+            Phase::Begins { epoch, .. } if D::has_begun(state, *epoch) => {
+                let mut orders = Orders::new(*epoch, self.now);
                 let duties = D::start(state, &mut orders);
-                *self = Self::On { duties, orders };
+                self.phase = Phase::On { duties, orders };
+                self.runs += 1;
             }
-            Self::On { orders, .. } if !D::has_begun(state, orders.epoch()) => *self = Self::Over,
-            Self::Over | Self::Begins { .. } | Self::On { .. } => {}
+            Phase::On { orders, .. } if !D::has_begun(state, orders.epoch()) => {
+                self.phase = Phase::Over;
+            }
+            Phase::Over | Phase::Begins { .. } | Phase::On { .. } => {}
         }
     }
 
-    /// Restarts the duties after the state was replaced.
+    /// Ends the current run and starts a new one from `state`.
     pub(crate) fn restart(&mut self, state: &S) {
         if let Some(epoch) = self.epoch() {
-            *self = Self::Begins { epoch, again: None };
+            self.phase = Phase::Begins { epoch, again: None };
             self.follow(state);
         }
     }
 
     pub(crate) fn applied(&mut self, response: &S::Response) {
-        if let Self::On { duties, orders } = self {
+        if let Some((duties, orders)) = self.running() {
             duties.applied(response, orders);
         }
     }
 
     pub(crate) fn asked(&mut self, state: &S, query: &S::Query) -> Option<S::Answer> {
-        match self {
-            Self::On { duties, orders } => duties.asked(state, query, orders),
-            Self::Over | Self::Begins { .. } => None,
-        }
+        let (duties, orders) = self.running()?;
+        duties.asked(state, query, orders)
     }
 
-    /// Fires due timers and passes on proposals. Returns the time of the next call.
+    /// Fires due timers, calls `flush` and passes on proposals. Returns the time of the next call.
     pub(crate) fn attend(
         &mut self,
         now: Instant,
         state: &S,
+        flush: impl FnOnce(&mut D, &S, &mut Orders<D::Timer>),
         propose: impl FnMut(Bytes),
     ) -> Option<Instant> {
-        match self {
-            Self::Over => None,
-            Self::Begins { epoch, again } => {
-                if again.is_none_or(|again| again <= now) {
-                    D::begin(*epoch).into_iter().for_each(propose);
-                    *again = Some(now + BEGIN_AGAIN);
-                }
-                *again
+        self.now = now;
+        if let Phase::Begins { epoch, again } = &mut self.phase {
+            if again.is_none_or(|again| again <= now) {
+                D::begin(*epoch).into_iter().for_each(propose);
+                *again = Some(now + BEGIN_AGAIN);
             }
-            Self::On { duties, orders } => {
-                orders.settle(now);
-                while let Some(timer) = orders.take_due(now) {
-                    duties.fired(state, timer, orders);
-                }
-                orders.settle(now);
-                orders.proposals().for_each(propose);
-                orders.next()
-            }
+            return *again;
         }
+        let (duties, orders) = self.running()?;
+        orders.settle(now);
+        while let Some(timer) = orders.take_due(now) {
+            duties.fired(state, timer, orders);
+        }
+        flush(duties, state, orders);
+        orders.settle(now);
+        orders.proposals().for_each(propose);
+        if !orders.is_restarting() {
+            return orders.next();
+        }
+        self.restart(state);
+        Some(now)
     }
 }

@@ -8,7 +8,7 @@ use synod_consensus::{Batch, Epoch, Index, Outcome, Payload, Snapshot, StateMach
 use synod_engine::{Instant, Violation};
 
 use crate::reign::Reign;
-use crate::{Answer, Duties};
+use crate::{Answer, Duties, InteractiveDuties, NotLeader, Orders, Run};
 
 /// One node's copy of a replicated state machine, with the duties that it has while it leads.
 pub struct Replica<S: StateMachine, D: Duties<S> = ()> {
@@ -20,7 +20,7 @@ pub struct Replica<S: StateMachine, D: Duties<S> = ()> {
 impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
     /// Creates a replica from a state that includes all entries up to `applied`.
     pub fn new(state: S, applied: Index) -> Self {
-        Self { state, applied, reign: Reign::Over }
+        Self { state, applied, reign: Reign::new() }
     }
 
     /// The current state.
@@ -119,7 +119,47 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
     /// Runs the due work of the duties, if any. Call this after each piece of work, and again at
     /// the returned time.
     pub fn attend(&mut self, now: Instant, propose: impl FnMut(Bytes)) -> Option<Instant> {
-        if D::EXIST { self.reign.attend(now, &self.state, propose) } else { None }
+        if D::EXIST { self.attend_with(now, |_, _, _| (), propose) } else { None }
+    }
+
+    /// Like `attend`, and calls `flush` after the timers if the duties are running.
+    pub(crate) fn attend_with(
+        &mut self,
+        now: Instant,
+        flush: impl FnOnce(&mut D, &S, &mut Orders<D::Timer>),
+        propose: impl FnMut(Bytes),
+    ) -> Option<Instant> {
+        self.reign.attend(now, &self.state, flush, propose)
+    }
+
+    /// Sets the time that the duties [see](Orders::now). Call this before a batch of work.
+    pub fn set_time(&mut self, now: Instant) {
+        self.reign.set_time(now);
+    }
+
+    /// The current run of the duties, if they are running.
+    pub fn run(&self) -> Option<Run> {
+        self.reign.run()
+    }
+
+    /// Ends `run` and starts the duties again. Does nothing if that run has already ended.
+    pub fn restart_duties(&mut self, run: Run) {
+        if self.run() == Some(run) {
+            self.reign.restart(&self.state);
+        }
+    }
+}
+
+impl<S: StateMachine, D: InteractiveDuties<S>> Replica<S, D> {
+    /// Delivers an input that was sent for `run`.
+    ///
+    /// # Errors
+    /// That run has ended. The input was dropped.
+    pub fn receive(&mut self, run: Run, input: D::Input) -> Result<(), NotLeader> {
+        let is_current = self.run() == Some(run);
+        let (duties, orders) = self.reign.running().filter(|_| is_current).ok_or(NotLeader)?;
+        duties.receive(&self.state, input, orders);
+        Ok(())
     }
 }
 
@@ -132,7 +172,6 @@ mod tests {
     use synod_engine::Blob;
 
     use super::*;
-    use crate::Orders;
 
     /// The newest epoch whose duties began, and the number of applied commands.
     #[derive(Clone, Copy, Default)]

@@ -302,11 +302,15 @@ impl Core {
                     self.input(place).log.found(now, members.into());
                 }
                 Some(Control::Freeze { place, copier }) => self.input(place).freeze(now, copier),
-                Some(Control::Duties { place, commands, after }) => {
+                Some(Control::Duties { place, mut requests, after }) => {
+                    if self.disk == Disk::Low && !requests.uses_disk_reserve {
+                        requests.commands.clear();
+                    }
                     self.input(place);
                     let group = &mut self.groups[place.0];
-                    group.attended(now, (commands, after), &mut self.asked);
+                    group.attended(now, requests, after, &mut self.asked);
                 }
+                Some(Control::Attend { place }) => self.input(place).user.attend(),
                 Some(Control::Opened { peer, session, life }) => {
                     self.link_opened(now, peer, Session { number: session, life });
                 }

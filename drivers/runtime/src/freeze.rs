@@ -26,7 +26,7 @@ pub struct Frozen {
     /// The last entry that it holds.
     pub index: Index,
     /// Upper bound on the epoch of the leader duties that the state accepts; 0 if the service has
-    /// no duties.
+    /// no duties with a begin command.
     pub epoch: Epoch,
     state: Box<dyn Any + Send>,
     chunks: for<'a> fn(&'a dyn Any) -> Box<dyn Iterator<Item = Bytes> + 'a>,

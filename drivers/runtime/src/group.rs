@@ -5,10 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use synod_consensus::{Request, Status};
 use synod_engine::{Instant, LinkState, NodeId, Position, Token};
 
+use crate::duties_port::DutyRequests;
 use crate::freeze::{self, Copier};
 use crate::log::GroupLog;
 use crate::marks::Mark;
@@ -122,17 +122,18 @@ impl Group {
         std::mem::replace(&mut self.awaited, persisted) < persisted
     }
 
-    /// Proposes the commands from the group's duties and schedules their next run. `asked` is empty
+    /// Passes on the requests of the group's duties and schedules their next run. `asked` is empty
     /// before and after.
     pub(crate) fn attended(
         &mut self,
         now: Instant,
-        (commands, after): (Vec<Bytes>, Option<Duration>),
+        requests: DutyRequests,
+        after: Option<Duration>,
         asked: &mut Vec<(Token, Request)>,
     ) {
         self.attend_at = after.map(|after| now + after);
-        if !commands.is_empty() {
-            self.user.propose(commands, asked);
+        if !requests.is_empty() {
+            self.user.propose(requests, asked);
             self.log.ask(now, asked);
         }
     }

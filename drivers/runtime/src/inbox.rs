@@ -7,12 +7,12 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use synod_consensus::{Membership, Output};
 use synod_engine::{GroupId, Incarnation, NodeId, Position, TaskId};
 use tokio::sync::Notify;
 
 use crate::blobs::Claim;
+use crate::duties_port::DutyRequests;
 use crate::freeze::Copier;
 use crate::groups::Place;
 use crate::log::AnyMessage;
@@ -84,11 +84,15 @@ pub(crate) enum Control {
         place: Place,
         copier: Copier,
     },
-    /// Commands proposed by a group's duties, and the delay until the duties run again.
+    /// The requests of a group's duties, and the delay until the duties run again.
     Duties {
         place: Place,
-        commands: Vec<Bytes>,
+        requests: DutyRequests,
         after: Option<Duration>,
+    },
+    /// A group's duties have inputs, or their session was dropped.
+    Attend {
+        place: Place,
     },
 }
 

@@ -2,7 +2,8 @@
 //!
 //! [`start`] creates a [`Node`] from a directory, a replicated log and a state machine.
 //! [`start_groups`] hosts many such groups, and [`start_mixed`] groups of different types. A
-//! [`Handle`] sends requests to one group, and each request ends in one [`Outcome`].
+//! [`Handle`] sends requests to one group, and each request ends in one [`Outcome`]. A
+//! [`DutiesHandle`] exchanges inputs and outputs with the duties of a group that this node leads.
 //!
 //! ```text
 //!   handles ──▶ doors ─┐                        ┌──▶ journal ──▶ sync thread ──▶ the log
@@ -39,6 +40,8 @@ mod core;
 mod directory;
 mod disk;
 mod door;
+mod duties;
+mod duties_port;
 mod endpoints;
 mod followers;
 pub mod force;
@@ -86,6 +89,7 @@ pub use blobs::file::read_snapshot;
 pub use config::{Limits, NodeConfig};
 pub use directory::write_durably;
 pub use disk::{FreeSpace, LogDisk};
+pub use duties::{DutiesHandle, DutiesSender, DutiesSession, InputRefused};
 pub use endpoints::{Endpoints, Reserved, Resolver};
 pub use freeze::{Freezer, Frozen};
 pub use groups::{AnySeed, Seed};
@@ -97,5 +101,5 @@ pub use node::{AnyNode, Node, StartError, StopReason, start, start_at, start_gro
 pub use reply::{Oneshot, Reply};
 pub use reserve::DiskReserve;
 pub use synod_consensus::Outcome;
-pub use synod_replica::{Answer, Leadership};
+pub use synod_replica::{Answer, Leadership, NotLeader};
 pub use transport::version::PeerVersion;

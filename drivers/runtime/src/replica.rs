@@ -18,6 +18,8 @@ use synod_replica::Work::{Commit, Install, Lead, Read};
 use tracing::{error, info, warn};
 
 use crate::blobs::{Store, file};
+use crate::duties::Waker;
+use crate::duties_port::{DutyRequests, Port};
 use crate::freeze::{self, Frozen};
 use crate::groups::Place;
 use crate::hosted::{HostedDuties, HostedState};
@@ -36,6 +38,9 @@ const RUN: usize = 512;
 #[cfg(target_os = "linux")]
 const SNAPSHOT_NICENESS: i32 = 5;
 
+/// The port of interactive duties, and the waker that their senders use.
+type ConnectedPort<S, D> = (Box<dyn Port<S, D>>, Arc<Waker>);
+
 /// The state machine and what it needs.
 pub(crate) struct Replica<S: StateMachine, R, D: Duties<S>> {
     pub(crate) place: Place,
@@ -51,6 +56,8 @@ pub(crate) struct Replica<S: StateMachine, R, D: Duties<S>> {
     /// Set when the node stops, to abort a running snapshot.
     pub(crate) stopped: Arc<AtomicBool>,
     pub(crate) attendance: Attendance,
+    /// The connection to the server, if the duties are interactive.
+    pub(crate) port: Option<ConnectedPort<S, D>>,
 }
 
 /// The schedule of the leader's duties.
@@ -64,11 +71,18 @@ impl Attendance {
     pub(crate) fn new() -> Self {
         Self { begun: Instant::now(), next: None }
     }
+
+    fn now(&self) -> synod_engine::Instant {
+        synod_engine::Instant::START + self.begun.elapsed()
+    }
 }
 
 impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
     /// Runs `works` in order and replies. After a failure, the remaining work was not done.
     pub(crate) fn serve(&mut self, works: &mut VecDeque<Work<S, R>>) -> Result<(), String> {
+        if D::EXIST {
+            self.machine.set_time(self.attendance.now());
+        }
         let mut done = Ok(());
         while done.is_ok()
             && let Some(work) = works.pop_front()
@@ -86,13 +100,16 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
 
     /// Lets the leader's duties do what is due, and hands on what they propose.
     fn attend(&mut self) {
-        let now = synod_engine::Instant::START + self.attendance.begun.elapsed();
-        let mut commands = Vec::new();
-        let next = self.machine.attend(now, |command| commands.push(command));
-        if !commands.is_empty() || next != self.attendance.next {
+        let now = self.attendance.now();
+        let mut requests = DutyRequests::new(D::USES_DISK_RESERVE);
+        let next = match &mut self.port {
+            Some((port, waker)) => port.attend(&mut self.machine, now, waker, &mut requests),
+            None => self.machine.attend(now, |command| requests.commands.push(command)),
+        };
+        if !requests.is_empty() || next != self.attendance.next {
             self.attendance.next = next;
             let (place, after) = (self.place, next.map(|next| next.since(now)));
-            let duties = Control::Duties { place, commands, after };
+            let duties = Control::Duties { place, requests, after };
             self.inbox.put(|arrivals| arrivals.control.push_back(duties));
         }
     }
@@ -102,8 +119,10 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
         self.inbox.applied(self.place, self.machine.applied().0);
     }
 
-    /// Waits for the snapshot writer, so that the directory can be unlocked.
+    /// Disconnects the duties, and waits for the snapshot writer so that the directory can be
+    /// unlocked.
     pub(crate) fn finish(&mut self) {
+        self.port = None;
         if let Some(Err(_)) = self.writer.take().map(JoinHandle::join) {
             warn!("the thread that wrote a snapshot panicked");
         }
@@ -142,11 +161,17 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
             Work::Log(Lead(epoch), _) => self.machine.lead(epoch),
             Work::Snapshot(id) => self.snapshot(id),
             Work::Freeze(copier) => {
-                let epoch = if D::EXIST { self.epoch } else { Epoch(0) };
+                let is_fenced = D::begin(self.epoch).is_some();
+                let epoch = if is_fenced { self.epoch } else { Epoch(0) };
                 let frozen = Frozen::of(self.machine.state(), self.machine.applied(), epoch);
                 freeze::answer(copier, Ok(Some(frozen)));
             }
             Work::Attend => self.attendance.next = None,
+            Work::Confirmed(confirmation) => {
+                if let Some((port, _)) = &mut self.port {
+                    port.confirmed(self.attendance.now(), confirmation);
+                }
+            }
         }
         Ok(())
     }

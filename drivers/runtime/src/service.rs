@@ -6,11 +6,14 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use synod_consensus::{Epoch, Index};
+use synod_consensus::{Epoch, Index, StateMachine};
+use synod_replica::Duties;
 
 use crate::apply::Lane;
 use crate::blobs::Store;
 use crate::door::{Bell, Door, Face};
+use crate::duties::Waker;
+use crate::duties_port::Port;
 use crate::groups::Place;
 use crate::hosted::{HostedDuties, HostedState};
 use crate::replica::{Attendance, Replica};
@@ -41,7 +44,7 @@ pub(crate) struct Opened {
 }
 
 /// A state machine before the first command, of whatever kind.
-pub(crate) trait Service: Send {
+pub(crate) trait Service: Any + Send {
     /// Sets up the state machine for the group at `place`, and publishes its log's `status`, if
     /// any.
     fn open(
@@ -53,11 +56,16 @@ pub(crate) trait Service: Send {
 }
 
 /// An empty state machine of type `S`, with reply type `R` and leader duties `D`.
-pub(crate) struct Empty<S, R, D>(S, PhantomData<fn(R, D)>);
+pub(crate) struct Empty<S: StateMachine, R, D: Duties<S>> {
+    state: S,
+    /// The connection to the server, if the duties are interactive.
+    pub(crate) port: Option<Box<dyn Port<S, D>>>,
+    reply: PhantomData<fn(R)>,
+}
 
-impl<S, R, D> Empty<S, R, D> {
+impl<S: StateMachine, R, D: Duties<S>> Empty<S, R, D> {
     pub(crate) fn new(state: S) -> Self {
-        Self(state, PhantomData)
+        Self { state, port: None, reply: PhantomData }
     }
 }
 
@@ -72,7 +80,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D>
         let Common { inbox, metrics, .. } = &surroundings.common;
         let replica = Replica::<S, R, D> {
             place,
-            machine: synod_replica::Replica::new(self.0, Index::ZERO),
+            machine: synod_replica::Replica::new(self.state, Index::ZERO),
             epoch: Epoch(0),
             inbox: inbox.clone(),
             store: surroundings.store.clone(),
@@ -81,6 +89,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D>
             writer: None,
             stopped: surroundings.stopped.clone(),
             attendance: Attendance::new(),
+            port: self.port.map(|port| (port, Arc::new(Waker::new(place, inbox.clone())))),
         };
         let lane = Arc::new(Works::new(replica));
         let door = Arc::new(Door::<S, R>::new(place, surroundings.bell.clone(), status));

@@ -9,7 +9,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use synod_consensus::{Event, Refusal, Request, StateMachine};
 use synod_engine::{TaskId, Token, Violation};
 use synod_replica::{Asked, Callers, Duties, Heard};
@@ -18,6 +17,7 @@ use crate::apply::{BRIEF, Filling, Pool};
 use crate::blobs::Claim;
 use crate::budget::Budget;
 use crate::door::Door;
+use crate::duties_port::DutyRequests;
 use crate::freeze::{self, Copier, Freezes};
 use crate::groups::Place;
 use crate::hosted::{HostedDuties, HostedState};
@@ -71,8 +71,8 @@ pub(crate) trait GroupUser: Send {
     }
     /// The leader's duties have something to do.
     fn attend(&mut self);
-    /// Proposes the duties' commands by appending them to `asked`.
-    fn propose(&mut self, commands: Vec<Bytes>, asked: &mut Vec<(Token, Request)>);
+    /// Appends the requests of the duties to `asked`.
+    fn propose(&mut self, requests: DutyRequests, asked: &mut Vec<(Token, Request)>);
 
     /// Whether there are replies or work to deliver.
     fn has_output(&self) -> bool;
@@ -99,7 +99,7 @@ impl GroupUser for () {
     }
     fn snapshot(&mut self, _: TaskId) {}
     fn attend(&mut self) {}
-    fn propose(&mut self, _: Vec<Bytes>, _: &mut Vec<(Token, Request)>) {}
+    fn propose(&mut self, _: DutyRequests, _: &mut Vec<(Token, Request)>) {}
     fn has_output(&self) -> bool {
         false
     }
@@ -259,6 +259,9 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
             }
             Heard::Leadership(_) | Heard::Members(_) | Heard::Nothing => {}
         }
+        if D::EXIST {
+            self.works.extend(self.callers.confirmations().map(Work::Confirmed));
+        }
         Ok(())
     }
 
@@ -274,9 +277,11 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
         self.works.push(Work::Attend);
     }
 
-    fn propose(&mut self, commands: Vec<Bytes>, asked: &mut Vec<(Token, Request)>) {
-        self.common.unanswered.take(commands.len());
+    fn propose(&mut self, requests: DutyRequests, asked: &mut Vec<(Token, Request)>) {
+        let DutyRequests { commands, confirm, .. } = requests;
+        self.common.unanswered.take(commands.len() + usize::from(confirm.is_some()));
         asked.extend(commands.into_iter().map(|command| self.callers.propose(command)));
+        asked.extend(confirm.map(|round| self.callers.confirm(round)));
     }
 
     fn has_output(&self) -> bool {

@@ -9,8 +9,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use synod_consensus::{Index, Outcome, Payload, Refusal, StateMachine};
 use synod_engine::TaskId;
-use synod_replica::Duties;
 use synod_replica::Work::{Commit, Install, Lead, Read};
+use synod_replica::{Confirmation, Duties};
 
 use crate::apply::{Lane, PIECE};
 use crate::blobs::Claim;
@@ -34,6 +34,8 @@ pub(crate) enum Work<S: StateMachine, R> {
     Freeze(Copier),
     /// Let the leader's duties do what is due.
     Attend,
+    /// Release the outputs of the duties that waited for this confirmation.
+    Confirmed(Confirmation),
 }
 
 impl<S: StateMachine, R> Work<S, R> {
@@ -46,7 +48,8 @@ impl<S: StateMachine, R> Work<S, R> {
             | Self::Consult(..)
             | Self::Snapshot(_)
             | Self::Freeze(_)
-            | Self::Attend => 1,
+            | Self::Attend
+            | Self::Confirmed(_) => 1,
         }
     }
 
@@ -64,7 +67,8 @@ impl<S: StateMachine, R> Work<S, R> {
             | Self::Consult(..)
             | Self::Snapshot(_)
             | Self::Freeze(_)
-            | Self::Attend => false,
+            | Self::Attend
+            | Self::Confirmed(_) => false,
         }
     }
 
@@ -80,7 +84,7 @@ impl<S: StateMachine, R> Work<S, R> {
                 let refusal = Refusal::NotLeader { leader: None };
                 answers.push((reply, Answer::Written(Outcome::Refused(refusal))));
             }
-            Self::Snapshot(_) | Self::Freeze(_) | Self::Attend => {}
+            Self::Snapshot(_) | Self::Freeze(_) | Self::Attend | Self::Confirmed(_) => {}
         }
     }
 }

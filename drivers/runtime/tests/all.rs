@@ -12,6 +12,7 @@ mod followers;
 mod full_disk;
 mod handshake;
 mod held;
+mod interactive;
 mod links;
 mod many_groups;
 mod members;

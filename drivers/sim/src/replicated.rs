@@ -2,11 +2,14 @@
 //!
 //! A [`Replica`] runs both halves of `synod_replica` on one node, with a delay between them, so the
 //! simulator tests the production code. The run ends if the log breaks a guarantee to its user.
+//!
+//! [`Fronted`] adds a simulated server for duties that have inputs and outputs.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use synod_consensus::{
     Event, Index, LogRecord, Membership, Outcome, Output, Refusal, Request, Role, Seat,
     StateMachine, Task,
@@ -17,9 +20,11 @@ use synod_replica::{Answer as Ended, Asked, Callers, Duties, Heard, Leadership, 
 use crate::{App, Caller, Desk, Pieces};
 
 mod calls;
+mod front;
 
 use calls::Asker;
 pub use calls::{Answer, Call};
+pub use front::{Front, Fronted, FrontedAnswer, FrontedCall, Port};
 
 /// The configuration of a [`Replica`].
 #[derive(Clone, Debug)]
@@ -79,8 +84,13 @@ impl<E> Log for E where
 {
 }
 
-/// Shorthand for a replica's `Desk`.
-type At<'a, 'b, S, D, E> = &'a mut Desk<'b, E, Replica<S, D>>;
+/// An app that contains a replica of `S` and passes on its answers.
+trait Host<E: Log, S: StateMachine>: App<E, Answer: From<Answer<S::Response, S::Answer>>> {}
+
+impl<E: Log, S: StateMachine, A> Host<E, S> for A where
+    A: App<E, Answer: From<Answer<S::Response, S::Answer>>>
+{
+}
 
 impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
     /// The current state.
@@ -110,6 +120,43 @@ where
     type Answer = Answer<S::Response, S::Answer>;
 
     fn start(config: &Self::Config, _: &mut Desk<'_, E, Self>) -> Self {
+        Self::new(config)
+    }
+
+    fn event(&mut self, desk: &mut Desk<'_, E, Self>, event: Event) {
+        self.on_event(desk, event);
+        self.attend(desk);
+    }
+
+    fn task(&mut self, desk: &mut Desk<'_, E, Self>, id: TaskId, task: Task) {
+        self.on_task(desk, id, task);
+    }
+
+    fn abort(&mut self, _: &mut Desk<'_, E, Self>, id: TaskId) {
+        self.on_abort(id);
+    }
+
+    fn written(&mut self, desk: &mut Desk<'_, E, Self>, blob: Blob) {
+        self.on_written(desk, blob);
+    }
+
+    fn call(&mut self, desk: &mut Desk<'_, E, Self>, caller: Caller, call: Self::Call) {
+        self.on_call(desk, caller, call);
+    }
+
+    fn alarm(&mut self, desk: &mut Desk<'_, E, Self>, tag: u64) {
+        self.on_alarm(desk, tag);
+        self.attend(desk);
+    }
+
+    fn leads(&self) -> bool {
+        self.role() == Role::Leader
+    }
+}
+
+/// The handlers that [`Replica`] and [`Fronted`] share. Their callers run the duties afterwards.
+impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
+    fn new(config: &Replicated<S>) -> Self {
         Self {
             machine: synod_replica::Replica::new(config.empty.clone(), Index::ZERO),
             callers: Callers::default(),
@@ -124,7 +171,7 @@ where
         }
     }
 
-    fn event(&mut self, desk: &mut Desk<'_, E, Self>, event: Event) {
+    fn on_event<E: Log>(&mut self, desk: &mut Desk<'_, E, impl Host<E, S>>, event: Event) {
         match self.callers.hear(event) {
             Ok(Heard::Work(Work::Install(snapshot))) => match desk.blob(snapshot.blob).cloned() {
                 Some(pieces) => self.in_turn(desk, Work::Install(snapshot), Some(pieces)),
@@ -152,7 +199,7 @@ where
         }
     }
 
-    fn task(&mut self, desk: &mut Desk<'_, E, Self>, id: TaskId, task: Task) {
+    fn on_task<E: Log>(&mut self, desk: &mut Desk<'_, E, impl Host<E, S>>, id: TaskId, task: Task) {
         match task {
             Task::Snapshot if self.applied() == Index::ZERO || desk.disk_is_full() => {
                 desk.submit(Input::TaskDone { id, output: Output::SnapshotFailed });
@@ -176,23 +223,28 @@ where
         }
     }
 
-    fn abort(&mut self, _: &mut Desk<'_, E, Self>, id: TaskId) {
+    fn on_abort(&mut self, id: TaskId) {
         self.writing.take_if(|(writing, ..)| *writing == id);
     }
 
-    fn written(&mut self, desk: &mut Desk<'_, E, Self>, blob: Blob) {
+    fn on_written<E: Log>(&mut self, desk: &mut Desk<'_, E, impl Host<E, S>>, blob: Blob) {
         if let Some((id, index, blob)) = self.writing.take_if(|(.., writing)| *writing == blob) {
             desk.reached("snapshot taken");
             desk.submit(Input::TaskDone { id, output: Output::Snapshot { index, blob } });
         }
     }
 
-    fn call(&mut self, desk: &mut Desk<'_, E, Self>, caller: Caller, call: Self::Call) {
+    fn on_call<E: Log>(
+        &mut self,
+        desk: &mut Desk<'_, E, impl Host<E, S>>,
+        caller: Caller,
+        call: Call<S::Query>,
+    ) {
         let (asked, transfers) = match call {
             Call::Write(_) if desk.disk_is_full() => {
                 desk.reached("write refused by a full disk");
                 let refusal = Refusal::DiskFull { node: desk.node(), reserve_bytes: 0 };
-                return desk.answer(caller, Answer::Written(Outcome::Refused(refusal)));
+                return desk.answer(caller, Answer::Written(Outcome::Refused(refusal)).into());
             }
             Call::Write(command) => (Asked::Write(command), false),
             Call::Read(query) => (Asked::Read(query), false),
@@ -201,12 +253,12 @@ where
             Call::Stale(query) => {
                 let (life, applied) = (desk.life(), self.applied());
                 let answer = self.state().read(&query);
-                return desk.answer(caller, Answer::Stale { life, applied, answer });
+                return desk.answer(caller, Answer::Stale { life, applied, answer }.into());
             }
             Call::Ask => {
                 let Leadership { role, leader, epoch } = self.leadership;
                 let members = self.members.clone();
-                return desk.answer(caller, Answer::Told { role, leader, epoch, members });
+                return desk.answer(caller, Answer::Told { role, leader, epoch, members }.into());
             }
         };
         let (token, request) =
@@ -219,7 +271,7 @@ where
         }
     }
 
-    fn alarm(&mut self, desk: &mut Desk<'_, E, Self>, tag: u64) {
+    fn on_alarm<E: Log>(&mut self, desk: &mut Desk<'_, E, impl Host<E, S>>, tag: u64) {
         match tag {
             BEHIND => {
                 if let Some((work, pieces)) = self.behind.pop_front() {
@@ -229,10 +281,7 @@ where
                     self.catch_up_later(desk);
                 }
             }
-            DUTIES => {
-                self.attended = None;
-                self.attend(desk);
-            }
+            DUTIES => self.attended = None,
             call => {
                 if let Some(token) = self.impatient.remove(&call) {
                     desk.submit(Input::Cancel(token));
@@ -241,13 +290,7 @@ where
         }
     }
 
-    fn leads(&self) -> bool {
-        self.role() == Role::Leader
-    }
-}
-
-impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
-    fn catch_up_later<E: Log>(&mut self, desk: At<'_, '_, S, D, E>) {
+    fn catch_up_later<E: Log>(&mut self, desk: &mut Desk<'_, E, impl Host<E, S>>) {
         let after = desk.dice().duration(Duration::ZERO, self.lag);
         desk.alarm(after, BEHIND);
     }
@@ -255,7 +298,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
     /// Performs work now, or queues it behind earlier work if there is an apply delay.
     fn in_turn<E: Log>(
         &mut self,
-        desk: At<'_, '_, S, D, E>,
+        desk: &mut Desk<'_, E, impl Host<E, S>>,
         work: Work<S, Asker>,
         pieces: Option<Pieces>,
     ) {
@@ -270,10 +313,11 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
 
     fn perform<E: Log>(
         &mut self,
-        desk: At<'_, '_, S, D, E>,
+        desk: &mut Desk<'_, E, impl Host<E, S>>,
         work: Work<S, Asker>,
         pieces: Option<Pieces>,
     ) {
+        self.machine.set_time(Instant::START + desk.now());
         let done = match work {
             Work::Commit { batch, own } => {
                 let mut answers = Vec::with_capacity(own.len());
@@ -313,36 +357,53 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
                 Ok(())
             }
         };
-        match done {
-            Ok(()) => self.attend(desk),
-            Err(violation) => broken(desk, violation),
-        }
+        done.unwrap_or_else(|violation| broken(desk, violation));
     }
 
     /// Runs the due work of the leader duties.
-    fn attend<E: Log>(&mut self, desk: At<'_, '_, S, D, E>) {
+    fn attend<E: Log>(&mut self, desk: &mut Desk<'_, E, impl Host<E, S>>) {
         let now = Instant::START + desk.now();
-        let callers = &mut self.callers;
-        let next = self.machine.attend(now, |command| {
-            let (token, request) = callers.propose(command);
+        let mut commands = Vec::new();
+        let next = self.machine.attend(now, |command| commands.push(command));
+        commands.into_iter().for_each(|command| self.propose(desk, command));
+        self.attend_at(desk, next);
+    }
+
+    /// Passes a proposal of the duties to the log.
+    fn propose<E: Log>(&mut self, desk: &mut Desk<'_, E, impl Host<E, S>>, command: Bytes) {
+        if D::USES_DISK_RESERVE || !desk.disk_is_full() {
+            let (token, request) = self.callers.propose(command);
             desk.request(token, request);
-        });
+        }
+    }
+
+    /// Sets an alarm for the duties at `next`, unless an earlier one is set.
+    fn attend_at<E: Log>(
+        &mut self,
+        desk: &mut Desk<'_, E, impl Host<E, S>>,
+        next: Option<Instant>,
+    ) {
         if let Some(next) = next
             && self.attended.is_none_or(|at| next < at)
         {
             self.attended = Some(next);
-            desk.alarm(next.since(now), DUTIES);
+            desk.alarm(next.since(Instant::START + desk.now()), DUTIES);
         }
     }
 
-    fn answer<E: Log>(&mut self, desk: At<'_, '_, S, D, E>, asker: Asker, answer: Ended<S>) {
+    fn answer<E: Log>(
+        &mut self,
+        desk: &mut Desk<'_, E, impl Host<E, S>>,
+        asker: Asker,
+        answer: Ended<S>,
+    ) {
         self.impatient.remove(&asker.caller.call);
-        desk.answer(asker.caller, asker.hears(answer));
+        desk.answer(asker.caller, asker.hears(answer).into());
     }
 
     /// Counts coverage points for a read that arrived at `asked`. A leader of several voters that
     /// answers in the same instant must have used a lease.
-    fn reach_reader<E: Log>(&self, desk: At<'_, '_, S, D, E>, asked: Duration) {
+    fn reach_reader<E: Log>(&self, desk: &mut Desk<'_, E, impl Host<E, S>>, asked: Duration) {
         let seat = self.members.member(desk.node()).map(|member| member.seat);
         match (self.role(), seat) {
             (Role::Leader, _) if asked < desk.now() => {}
@@ -358,12 +419,8 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
 }
 
 /// Ends the run because the log broke a guarantee to its user.
-fn broken<S, D, E>(desk: At<'_, '_, S, D, E>, Violation { invariant, detail }: Violation)
-where
-    S: StateMachine + Clone,
-    D: Duties<S>,
-    E: Log,
-{
+fn broken<E: Log>(desk: &mut Desk<'_, E, impl App<E>>, violation: Violation) {
+    let Violation { invariant, detail } = violation;
     let detail = format!("{}: {detail}", desk.node());
     desk.violated(invariant, detail);
 }

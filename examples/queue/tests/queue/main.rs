@@ -5,6 +5,7 @@
 
 mod clients;
 mod crowd;
+mod interactive;
 mod nameless;
 
 use std::time::Duration;

@@ -1,0 +1,238 @@
+//! Holds the outputs of [`InteractiveDuties`] until leadership is confirmed.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+use synod_consensus::{Epoch, StateMachine};
+use synod_engine::Instant;
+
+use crate::{InteractiveDuties, Replica, Run};
+
+/// Delay before a refused confirmation is requested again.
+const CONFIRM_RETRY: Duration = Duration::from_millis(20);
+
+/// An action that a driver must take for interactive duties. Effects are performed in order.
+#[derive(PartialEq, Eq, Debug)]
+pub enum Effect<O> {
+    /// Notify the server that this run has started and takes inputs.
+    Started(Run),
+    /// Pass this output to the server.
+    Output(O),
+    /// Notify the server that the run has ended.
+    Ended,
+    /// Pass this command to [`Callers::propose`](crate::Callers::propose).
+    Propose(Bytes),
+    /// Pass this round to [`Callers::confirm`](crate::Callers::confirm).
+    Confirm(Round),
+}
+
+/// Identifies a request to confirm leadership.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Round(u64);
+
+/// The result of a request to confirm leadership, for [`Outbox::confirmed`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Confirmation {
+    pub(crate) round: Round,
+    /// The epoch in which this node led when the read became ready. `None` if it did not lead, or
+    /// the read was refused.
+    pub(crate) epoch: Option<Epoch>,
+}
+
+/// The outputs of the current run that are not released yet. At most one confirmation is in flight
+/// per run, and it covers all outputs that were produced before it.
+pub struct Outbox<O> {
+    /// The run of which the server was notified.
+    run: Option<Run>,
+    outputs: Vec<O>,
+    /// The number of outputs at the front that are confirmed.
+    confirmed: usize,
+    /// The number of outputs at the front that the round in flight covers, or zero.
+    in_flight: usize,
+    last_round: Round,
+    /// The time before which no round starts, after a refusal.
+    retry_at: Option<Instant>,
+}
+
+impl<O> Default for Outbox<O> {
+    fn default() -> Self {
+        Self {
+            run: None,
+            outputs: Vec::new(),
+            confirmed: 0,
+            in_flight: 0,
+            last_round: Round::default(),
+            retry_at: None,
+        }
+    }
+}
+
+impl<O> Outbox<O> {
+    /// Records the result of a round. The next call of [`attend`](Self::attend) releases the outputs.
+    pub fn confirmed(&mut self, now: Instant, confirmation: Confirmation) {
+        let Some(run) = self.run else { return };
+        if confirmation.round != self.last_round || self.in_flight == 0 {
+            return;
+        }
+        let covered = core::mem::take(&mut self.in_flight);
+        if confirmation.epoch == Some(run.epoch()) {
+            self.confirmed = covered;
+        } else {
+            self.retry_at = Some(now + CONFIRM_RETRY);
+        }
+    }
+
+    /// Replaces [`Replica::attend`] for interactive duties. Call it after each piece of work, input
+    /// and confirmation, and again at the returned time.
+    pub fn attend<S: StateMachine, D: InteractiveDuties<S, Output = O>>(
+        &mut self,
+        replica: &mut Replica<S, D>,
+        now: Instant,
+        mut perform: impl FnMut(Effect<O>),
+    ) -> Option<Instant> {
+        self.follow(replica.run(), &mut perform);
+        let flush = |duties: &mut D, state: &S, orders: &mut _| {
+            duties.flush(state, orders, &mut self.outputs);
+            if self.outputs.len() - self.confirmed > D::MAX_OUTPUTS {
+                orders.restart();
+            }
+        };
+        let next = replica.attend_with(now, flush, |command| perform(Effect::Propose(command)));
+        if !D::CONFIRMS_OUTPUTS {
+            self.confirmed = self.outputs.len();
+        }
+        self.follow(replica.run(), &mut perform);
+
+        self.retry_at.take_if(|at| *at <= now);
+        if self.in_flight == 0 && self.retry_at.is_none() && !self.outputs.is_empty() {
+            self.last_round.0 += 1;
+            self.in_flight = self.outputs.len();
+            perform(Effect::Confirm(self.last_round));
+        }
+        next.into_iter().chain(self.retry_at).min()
+    }
+
+    /// Releases the confirmed outputs. Then drops the others if `run` is not their run.
+    fn follow(&mut self, run: Option<Run>, perform: &mut impl FnMut(Effect<O>)) {
+        let confirmed = core::mem::take(&mut self.confirmed);
+        self.outputs.drain(..confirmed).for_each(|output| perform(Effect::Output(output)));
+        if run == self.run {
+            return;
+        }
+        if self.run.is_some() {
+            perform(Effect::Ended);
+        }
+        *self = Self { run, last_round: self.last_round, ..Self::default() };
+        if let Some(run) = run {
+            perform(Effect::Started(run));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use synod_consensus::Index;
+
+    use super::*;
+    use crate::{Duties, NotLeader, Orders};
+
+    /// Duties that output each input.
+    struct Echo(Vec<u8>);
+
+    impl Duties<()> for Echo {
+        type Timer = ();
+
+        fn begin(_: Epoch) -> Option<Bytes> {
+            None
+        }
+
+        fn has_begun((): &(), _: Epoch) -> bool {
+            true
+        }
+
+        fn start((): &(), _: &mut Orders<()>) -> Self {
+            Self(Vec::new())
+        }
+
+        fn applied(&mut self, (): &(), _: &mut Orders<()>) {}
+        fn fired(&mut self, (): &(), (): (), _: &mut Orders<()>) {}
+    }
+
+    impl InteractiveDuties<()> for Echo {
+        type Input = u8;
+        type Output = u8;
+        const MAX_OUTPUTS: usize = 3;
+
+        fn receive(&mut self, (): &(), input: u8, _: &mut Orders<()>) {
+            self.0.push(input);
+        }
+
+        fn flush(&mut self, (): &(), _: &mut Orders<()>, outputs: &mut Vec<u8>) {
+            outputs.append(&mut self.0);
+        }
+    }
+
+    struct Leader {
+        replica: Replica<(), Echo>,
+        outbox: Outbox<u8>,
+        now: Instant,
+    }
+
+    impl Leader {
+        /// A leader in epoch 1 whose duties have started.
+        fn new() -> Self {
+            let replica = Replica::new((), Index::ZERO);
+            let mut leader = Self { replica, outbox: Outbox::default(), now: Instant::START };
+            leader.replica.lead(Some(Epoch(1)));
+            assert_eq!(leader.send(&[]), [Effect::Started(leader.run())]);
+            leader
+        }
+
+        fn run(&self) -> Run {
+            self.replica.run().unwrap()
+        }
+
+        fn send(&mut self, inputs: &[u8]) -> Vec<Effect<u8>> {
+            inputs.iter().for_each(|input| self.replica.receive(self.run(), *input).unwrap());
+            let mut effects = Vec::new();
+            self.outbox.attend(&mut self.replica, self.now, |effect| effects.push(effect));
+            effects
+        }
+
+        fn confirm(&mut self, round: u64, epoch: Option<u64>) -> Vec<Effect<u8>> {
+            let confirmation = Confirmation { round: Round(round), epoch: epoch.map(Epoch) };
+            self.outbox.confirmed(self.now, confirmation);
+            self.send(&[])
+        }
+    }
+
+    #[test]
+    fn an_output_waits_for_a_round_that_starts_after_it() {
+        let mut leader = Leader::new();
+        assert_eq!(leader.send(&[7]), [Effect::Confirm(Round(1))]);
+        assert_eq!(leader.send(&[8]), []);
+        assert_eq!(leader.confirm(1, Some(1)), [Effect::Output(7), Effect::Confirm(Round(2))]);
+        assert_eq!(leader.confirm(2, None), [], "a refused round is repeated after a delay");
+        leader.now = leader.now + CONFIRM_RETRY;
+        assert_eq!(leader.send(&[]), [Effect::Confirm(Round(3))]);
+        assert_eq!(leader.confirm(3, Some(2)), [], "the node leads in another epoch");
+    }
+
+    #[test]
+    fn inputs_outputs_and_rounds_of_an_ended_run_are_dropped() {
+        let mut leader = Leader::new();
+        let first = leader.run();
+        leader.send(&[1, 2, 3]);
+        let effects = leader.send(&[4]);
+        assert_eq!(effects, vec![Effect::Ended, Effect::Started(leader.run())], "over the limit");
+        assert_eq!(leader.replica.receive(first, 5), Err(NotLeader));
+        assert_eq!(leader.send(&[6]), [Effect::Confirm(Round(2))]);
+        assert_eq!(leader.confirm(1, Some(1)), []);
+        assert_eq!(leader.confirm(2, Some(1)), [Effect::Output(6)]);
+        leader.replica.lead(None);
+        assert_eq!(leader.send(&[]), [Effect::Ended]);
+    }
+}

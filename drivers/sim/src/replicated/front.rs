@@ -1,0 +1,275 @@
+//! A replica whose leader runs [`InteractiveDuties`], and the simulated server that uses them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_consensus::{Event, Membership, StateMachine, Task};
+use synod_engine::{Blob, Instant, NodeId, TaskId};
+use synod_replica::{Effect, InteractiveDuties, Leadership, NotLeader, Outbox, Run};
+
+use super::{Answer, Call, Log, Replica, Replicated};
+use crate::{App, Caller, Desk, Dice};
+
+/// The server in front of interactive duties with inputs `I` and outputs `O`. It translates the
+/// calls of clients into inputs, and outputs into answers. Each node has one, which a crash destroys.
+pub trait Front<I, O>: Default {
+    /// A client's request.
+    type Call;
+    /// A message to a client.
+    type Answer;
+
+    /// Handles a client's request.
+    fn call(&mut self, port: &mut Port<'_, I, Self::Answer>, caller: Caller, call: Self::Call);
+
+    /// Handles an output of the duties.
+    fn output(&mut self, port: &mut Port<'_, I, Self::Answer>, output: O);
+
+    /// Called when a run of the duties has started on this node.
+    fn started(&mut self, port: &mut Port<'_, I, Self::Answer>) {
+        let _ = port;
+    }
+
+    /// Called when that run has ended. Its inputs that have caused no output never will.
+    fn ended(&mut self, port: &mut Port<'_, I, Self::Answer>) {
+        let _ = port;
+    }
+
+    /// Called when the group's membership has changed.
+    fn members_changed(&mut self, port: &mut Port<'_, I, Self::Answer>) {
+        let _ = port;
+    }
+}
+
+/// A [`Front`]'s access to its node for the duration of one callback. `A` is its answer type.
+pub struct Port<'a, I, A> {
+    node: NodeId,
+    now: Duration,
+    leadership: Leadership,
+    members: &'a Arc<Membership>,
+    rng: &'a mut Dice,
+    run: Option<Run>,
+    inputs: &'a mut Vec<(Run, I)>,
+    answers: Vec<(Caller, A)>,
+}
+
+impl<I, A> Port<'_, I, A> {
+    /// This node.
+    #[must_use]
+    pub fn node(&self) -> NodeId {
+        self.node
+    }
+
+    /// Virtual time since the simulation began.
+    #[must_use]
+    pub fn now(&self) -> Duration {
+        self.now
+    }
+
+    /// The leadership, as far as this node knows.
+    #[must_use]
+    pub fn leadership(&self) -> Leadership {
+        self.leadership
+    }
+
+    /// The members, as far as this node knows.
+    #[must_use]
+    pub fn members(&self) -> &Arc<Membership> {
+        self.members
+    }
+
+    /// The random stream that all apps share.
+    pub fn rng(&mut self) -> &mut Dice {
+        self.rng
+    }
+
+    /// Queues an input for the duties. The queue is emptied after each callback, so it has no limit.
+    ///
+    /// # Errors
+    /// The duties do not run on this node.
+    pub fn send(&mut self, input: I) -> Result<(), NotLeader> {
+        self.inputs.push((self.run.ok_or(NotLeader)?, input));
+        Ok(())
+    }
+
+    /// Sends a message to a client. A call may be answered any number of times. Messages may be
+    /// delayed, reordered or lost.
+    pub fn answer(&mut self, caller: Caller, answer: A) {
+        self.answers.push((caller, answer));
+    }
+}
+
+/// A client's request to a [`Fronted`] replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FrontedCall<Q, C> {
+    /// A request to the replica.
+    Replica(Call<Q>),
+    /// A request to the front.
+    Front(C),
+}
+
+/// A message from a [`Fronted`] replica to a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FrontedAnswer<R, A, F> {
+    /// An answer from the replica.
+    Replica(Answer<R, A>),
+    /// A message from the front.
+    Front(F),
+}
+
+impl<R, A, F> From<Answer<R, A>> for FrontedAnswer<R, A, F> {
+    fn from(answer: Answer<R, A>) -> Self {
+        Self::Replica(answer)
+    }
+}
+
+/// A [`Replica`] with the interactive duties `D` and their server `F`.
+pub struct Fronted<S: StateMachine, D: InteractiveDuties<S>, F> {
+    replica: Replica<S, D>,
+    outbox: Outbox<D::Output>,
+    front: F,
+    /// The run of which the front was notified.
+    run: Option<Run>,
+    inputs: Vec<(Run, D::Input)>,
+}
+
+impl<S: StateMachine, D: InteractiveDuties<S>, F> Fronted<S, D, F> {
+    /// The replica.
+    pub fn replica(&self) -> &Replica<S, D> {
+        &self.replica
+    }
+
+    /// The front.
+    pub fn front(&self) -> &F {
+        &self.front
+    }
+}
+
+impl<S, D, F, E> App<E> for Fronted<S, D, F>
+where
+    S: StateMachine + Clone,
+    D: InteractiveDuties<S>,
+    F: Front<D::Input, D::Output>,
+    E: Log,
+{
+    type Config = Replicated<S>;
+    type Call = FrontedCall<S::Query, F::Call>;
+    type Answer = FrontedAnswer<S::Response, S::Answer, F::Answer>;
+
+    fn start(config: &Self::Config, _: &mut Desk<'_, E, Self>) -> Self {
+        let (replica, outbox) = (Replica::new(config), Outbox::default());
+        Self { replica, outbox, front: F::default(), run: None, inputs: Vec::new() }
+    }
+
+    fn event(&mut self, desk: &mut Desk<'_, E, Self>, event: Event) {
+        let changes_members = matches!(event, Event::Members(_));
+        self.replica.on_event(desk, event);
+        for confirmation in self.replica.callers.confirmations() {
+            self.outbox.confirmed(Instant::START + desk.now(), confirmation);
+        }
+        if changes_members {
+            self.with_front(desk, F::members_changed);
+        }
+        self.attend(desk);
+    }
+
+    fn task(&mut self, desk: &mut Desk<'_, E, Self>, id: TaskId, task: Task) {
+        self.replica.on_task(desk, id, task);
+    }
+
+    fn abort(&mut self, _: &mut Desk<'_, E, Self>, id: TaskId) {
+        self.replica.on_abort(id);
+    }
+
+    fn written(&mut self, desk: &mut Desk<'_, E, Self>, blob: Blob) {
+        self.replica.on_written(desk, blob);
+    }
+
+    fn call(&mut self, desk: &mut Desk<'_, E, Self>, caller: Caller, call: Self::Call) {
+        match call {
+            FrontedCall::Replica(call) => self.replica.on_call(desk, caller, call),
+            FrontedCall::Front(call) => {
+                self.with_front(desk, |front, port| front.call(port, caller, call));
+                self.attend(desk);
+            }
+        }
+    }
+
+    fn alarm(&mut self, desk: &mut Desk<'_, E, Self>, tag: u64) {
+        self.replica.on_alarm(desk, tag);
+        self.attend(desk);
+    }
+
+    fn leads(&self) -> bool {
+        self.replica.leadership.reign().is_some()
+    }
+}
+
+impl<S, D, F> Fronted<S, D, F>
+where
+    S: StateMachine + Clone,
+    D: InteractiveDuties<S>,
+    F: Front<D::Input, D::Output>,
+{
+    /// Runs a callback of the front and sends its answers.
+    fn with_front<E: Log>(
+        &mut self,
+        desk: &mut Desk<'_, E, Self>,
+        callback: impl FnOnce(&mut F, &mut Port<'_, D::Input, F::Answer>),
+    ) {
+        let mut port = Port {
+            node: desk.node(),
+            now: desk.now(),
+            leadership: self.replica.leadership,
+            members: &self.replica.members,
+            rng: desk.dice(),
+            run: self.run,
+            inputs: &mut self.inputs,
+            answers: Vec::new(),
+        };
+        callback(&mut self.front, &mut port);
+        for (caller, answer) in port.answers {
+            desk.answer(caller, FrontedAnswer::Front(answer));
+        }
+    }
+
+    /// Runs the duties and the front in turn, until the front sends no more inputs.
+    fn attend<E: Log>(&mut self, desk: &mut Desk<'_, E, Self>) {
+        let now = Instant::START + desk.now();
+        loop {
+            let machine = &mut self.replica.machine;
+            machine.set_time(now);
+            for (run, input) in self.inputs.drain(..) {
+                // A refusal means that the run has ended, which is reported below.
+                machine.receive(run, input).ok();
+            }
+            let mut effects = Vec::new();
+            let next = self.outbox.attend(machine, now, |effect| effects.push(effect));
+            self.replica.attend_at(desk, next);
+            effects.into_iter().for_each(|effect| self.perform(desk, effect));
+            if self.inputs.is_empty() {
+                return;
+            }
+        }
+    }
+
+    fn perform<E: Log>(&mut self, desk: &mut Desk<'_, E, Self>, effect: Effect<D::Output>) {
+        match effect {
+            Effect::Started(run) => {
+                self.run = Some(run);
+                self.with_front(desk, F::started);
+            }
+            Effect::Output(output) => {
+                self.with_front(desk, |front, port| front.output(port, output));
+            }
+            Effect::Ended => {
+                self.run = None;
+                self.with_front(desk, F::ended);
+            }
+            Effect::Propose(command) => self.replica.propose(desk, command),
+            Effect::Confirm(round) => {
+                let (token, request) = self.replica.callers.confirm(round);
+                desk.request(token, request);
+            }
+        }
+    }
+}
