@@ -8,20 +8,19 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use hyper::StatusCode;
 use indicatif::{ProgressBar, ProgressStyle};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::note;
 use synod_cli::place::Target;
+use synod_net::http::StatusCode;
 use synod_node::backup::external::{Sink, Transfer};
 use synod_node::backup::format::{Decoder, Encoder, Manifest, Missing};
-use synod_tls::DENIED;
 
 use crate::args::{BackupArgs, patience};
 use crate::destination::Destination;
 use crate::external::ServiceCopy;
-use crate::http::request;
+use crate::http::{failure_reason, get};
 use crate::saved::{self, Saved};
 use crate::survey::{Node, Survey};
 
@@ -168,9 +167,7 @@ async fn insist(
                     Some(service) => format!("its backup lacks the service {service}"),
                     None => return Ok((draft, survey)),
                 },
-                Err(Broken::Node(why)) if why.starts_with(&format!("{DENIED}:")) => {
-                    return Err(Failure::new(Exit::NotDone, why));
-                }
+                Err(Broken::Denied(why)) => return Err(Failure::new(Exit::NotDone, why)),
                 Err(Broken::Node(why)) => why,
                 Err(Broken::Refused(why)) => return Err(not_taken(&why)),
                 Err(Broken::Out(error)) => return Err(unwritten(&args.file, &error)),
@@ -216,6 +213,8 @@ enum Broken {
     Node(String),
     /// The cluster must not be backed up now. Every node would refuse.
     Refused(String),
+    /// The user may not take backups.
+    Denied(String),
     Out(io::Error),
 }
 
@@ -227,18 +226,21 @@ async fn fetch(
     out: &mut Destination,
 ) -> std::result::Result<Draft, Broken> {
     let flawed = |flaw| Broken::Node(format!("what it sent: {flaw}"));
-    let (status, mut answer) =
-        request(target, &node.address, "/backup").await.map_err(Broken::Node)?;
+    let node_failed = |error: synod_net::Error| Broken::Node(error.reason);
+    let mut response = get(target, &node.address, "/backup").await.map_err(node_failed)?;
+    let status = response.status();
     if !status.is_success() {
-        let why = answer.refusal("/backup", status).await;
-        return Err(if status == StatusCode::CONFLICT {
-            Broken::Refused(why)
-        } else {
-            Broken::Node(why)
+        let why = failure_reason(response, "/backup").await;
+        return Err(match status {
+            StatusCode::CONFLICT => Broken::Refused(why),
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
+                Broken::Denied(format!("{why}; nothing was changed"))
+            }
+            _ => Broken::Node(why),
         });
     }
     let mut draft = None;
-    while let Some(bytes) = answer.next().await.map_err(Broken::Node)? {
+    while let Some(bytes) = response.chunk().await.map_err(node_failed)? {
         decoder.feed(&bytes);
         loop {
             let chunk = decoder.chunk().map_err(flawed)?;

@@ -5,15 +5,15 @@ use std::io::{self, Read, Seek, Write};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
+use synod_io::file::{PRIVATE_MODE, Replacement};
 use synod_node::backup::format::MAGIC;
-use tempfile::NamedTempFile;
 
 use crate::saved;
 
 /// The open destination of a backup.
 pub(crate) enum Destination {
     /// A file that only its owner may read. It gets its name at the end, and is removed on failure.
-    File(NamedTempFile),
+    File(Replacement),
     /// Standard output, without line buffering.
     Pipe(File),
 }
@@ -26,8 +26,7 @@ impl Destination {
         if path.exists() && !is_backup_or_empty(path)? {
             return Err(io::Error::other("it is there, and is no backup"));
         }
-        let mut file = tempfile::Builder::new();
-        file.prefix(".synod-backup-").tempfile_in(folder(path)).map(Self::File)
+        Replacement::create_unique(path, PRIVATE_MODE).map(Self::File)
     }
 
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -40,7 +39,7 @@ impl Destination {
     /// Discards what was written. Returns `false` for a pipe, where that is impossible.
     pub(crate) fn clear(&mut self) -> io::Result<bool> {
         let Self::File(file) = self else { return Ok(false) };
-        file.as_file().set_len(0).and_then(|()| file.rewind()).map(|()| true)
+        file.file().set_len(0).and_then(|()| file.file().rewind()).map(|()| true)
     }
 
     /// Makes the file durable, and returns its name.
@@ -49,16 +48,15 @@ impl Destination {
     /// what is missing. It gets the suffix `.incomplete`, and replaces only an incomplete backup there.
     pub(crate) fn keep(self, path: &Path, is_complete: bool) -> io::Result<PathBuf> {
         let mut name = path.to_owned();
-        let Self::File(file) = self else { return Ok(name) };
-        file.as_file().sync_all()?;
+        let Self::File(mut file) = self else { return Ok(name) };
         if !is_complete && path.metadata().is_ok_and(|old| old.len() > 0) {
             name.as_mut_os_string().push(".incomplete");
             while name.exists() && !(name.is_file() && saved::is_incomplete(&name)) {
                 name.as_mut_os_string().push(".incomplete");
             }
         }
-        file.persist(&name)?;
-        File::open(folder(path))?.sync_all().map(|()| name)
+        file.set_target(&name);
+        file.commit().map(|_| name)
     }
 }
 
@@ -69,8 +67,4 @@ fn is_backup_or_empty(path: &Path) -> io::Result<bool> {
     let mut begin = Vec::new();
     File::open(path)?.take(MAGIC.len() as u64).read_to_end(&mut begin)?;
     Ok(begin.is_empty() || begin == MAGIC)
-}
-
-fn folder(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

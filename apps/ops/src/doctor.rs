@@ -9,19 +9,20 @@ mod services;
 #[cfg(test)]
 mod tests;
 
-use std::time::{Instant, SystemTime};
+use std::time::Instant;
 
 use futures_util::future::{join, join_all};
 use serde_json::json;
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::tell;
 use synod_cli::place::Target;
+use synod_io::clock;
 use synod_lifecycle::NodeHealth;
 use synod_node::{Machine, Unreachable};
 
 use crate::args::NodesArgs;
 use crate::finding::{Finding, show};
-use crate::http::get;
+use crate::http::{get_json, get_page};
 use crate::survey::{Node, Survey};
 
 type Check = fn(&Examined) -> Vec<Finding>;
@@ -94,10 +95,8 @@ async fn examine(target: &Target) -> Result<Examined> {
     let is_member =
         |node: &&Node| examined.survey.members.iter().any(|member| member.node == node.status.node);
     let reports = nodes.iter().filter(is_member).map(async |node| {
-        let health = async { get(target, &node.address, "/health/services").await?.json().await };
-        let ports = async {
-            get(target, &node.address, "/health/connections").await?.json::<Vec<_>>().await
-        };
+        let health = get_json(target, &node.address, "/health/services");
+        let ports = get_json::<Vec<_>>(target, &node.address, "/health/connections");
         (node.status.node, join(health, ports).await)
     });
     for (node, (health, ports)) in join_all(reports).await {
@@ -109,10 +108,11 @@ async fn examine(target: &Target) -> Result<Examined> {
 }
 
 async fn host(target: &Target, node: &Node) -> std::result::Result<Host, String> {
-    let (asked, begin) = (SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(), Instant::now());
-    let machine: Machine = get(target, &node.address, "/machine").await?.json().await?;
-    let most = (machine.time_ms as i64).saturating_sub(asked.as_millis() as i64);
+    let (sent_ms, begin) = (clock::now_ms(), Instant::now());
+    let machine: Machine = get_json(target, &node.address, "/machine").await?;
+    let most = (machine.time_ms as i64).saturating_sub(sent_ms as i64);
     let ahead_ms = (most.saturating_sub(begin.elapsed().as_millis() as i64), most);
-    let metrics = get(target, &node.address, "/metrics").await?.text().await?;
+    let metrics = get_page(target, &node.address, "/metrics").await?;
+    let metrics = String::from_utf8_lossy(&metrics).into_owned();
     Ok(Host { node: node.status.node, machine, ahead_ms, metrics })
 }

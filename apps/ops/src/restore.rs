@@ -4,7 +4,7 @@
 //! subfolder and moved up, `cluster.toml` last, so the remains of a crash are never mistaken for a
 //! cluster.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::Path;
 
@@ -17,6 +17,7 @@ use synod_cluster::Wish;
 use synod_cluster::config::{Cluster, Node};
 use synod_cluster::layout::{CLUSTER_FILE, node_file, prepare};
 use synod_engines::EngineName;
+use synod_io::file::sync_dir;
 use synod_node::backup::format::Manifest;
 use synod_serve::Service;
 use synod_serve::backup::{Loaded, facts, found};
@@ -137,7 +138,7 @@ fn move_up(from: &Path, to: &Path, cluster: &Cluster) -> io::Result<()> {
         |end: &str| cluster.nodes.iter().map(|it| format!("node{}{end}", it.id)).collect();
     for names in [of_nodes(""), of_nodes(".toml"), vec![CLUSTER_FILE.to_owned()]] {
         names.iter().try_for_each(|name| fs::rename(from.join(name), to.join(name)))?;
-        File::open(to)?.sync_all()?;
+        sync_dir(to)?;
     }
     Ok(())
 }

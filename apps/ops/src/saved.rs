@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{as_text, tell};
 use synod_cli::{note, say};
+use synod_io::clock;
 use synod_node::backup::format::{Decoder, Held, LeftOut, Manifest, Missing};
 use synod_serve::backup::Loaded;
 
@@ -151,9 +152,8 @@ impl Reader {
         manifest: &Manifest,
         mut each: impl FnMut(Loaded),
     ) -> std::result::Result<(), String> {
-        let now_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
         // The clock of this machine may be wrong.
-        let now_us = now_us.max(manifest.taken_ms * 1_000);
+        let now_us = clock::now_us().max(manifest.taken_ms * 1_000);
         for (place, held) in manifest.services.iter().enumerate() {
             each(Loaded::read_awaiting(
                 held,

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use synod_cli::exit::{Failure, Result};
 use synod_cli::place::Target;
 
-use crate::http::get;
+use crate::http::get_json;
 
 /// The status of a node.
 #[derive(Clone, Default, Deserialize)]
@@ -104,7 +104,7 @@ impl Survey {
                 false => Failure::unreachable(format!("no node answers: {}", whys.join("; "))),
             });
         };
-        let members = async { get(target, &newest.address, "/members").await?.json().await };
+        let members = get_json(target, &newest.address, "/members");
         survey.members = members.await.unwrap_or_default();
         let others = survey.members.iter().filter(|member| survey.node(member.node).is_none());
         let others = others.filter_map(|member| member.http.clone());
@@ -115,7 +115,7 @@ impl Survey {
     }
 
     async fn ask(&mut self, target: &Target, addresses: Vec<String>) {
-        let ask = async |address: &String| get(target, address, "/status").await?.json().await;
+        let ask = async |address: &String| get_json(target, address, "/status").await;
         let answers: Vec<std::result::Result<Status, _>> =
             join_all(addresses.iter().map(ask)).await;
         for (address, answer) in addresses.into_iter().zip(answers) {

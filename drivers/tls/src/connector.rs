@@ -8,9 +8,10 @@ use std::io::{self, ErrorKind};
 use std::iter::successors;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use synod_io::sync::lock;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -104,7 +105,7 @@ impl Connector {
         SCOPED.try_with(Self::clone).unwrap_or_else(|_| {
             let faulty =
                 |error: io::Error| Self { fault: Some(error.to_string()), ..Self::default() };
-            let mut installed = INSTALLED.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut installed = lock(&INSTALLED);
             installed
                 .get_or_insert_with(|| Self::from_environment(None).unwrap_or_else(faulty))
                 .clone()
@@ -113,7 +114,7 @@ impl Connector {
 
     /// Makes this the default connector of the process.
     pub fn install(self) {
-        *INSTALLED.lock().unwrap_or_else(PoisonError::into_inner) = Some(self);
+        *lock(&INSTALLED) = Some(self);
     }
 
     /// Uses this connector for all clients that `work` creates, for their whole lifetime. Meant for
@@ -149,7 +150,7 @@ impl Connector {
     /// The certificate that the server at `address` showed last.
     #[must_use]
     pub fn met(&self, address: &str) -> Option<Certificate> {
-        self.met.lock().unwrap_or_else(PoisonError::into_inner).get(address).cloned()
+        lock(&self.met).get(address).cloned()
     }
 
     /// Connects to `host:port`, whose certificate must be for that host. Small writes are sent at once.
@@ -167,7 +168,7 @@ impl Connector {
             Err(_) if tls.mode() == Mode::Accept => dial(address).await?.into(),
             session => Stream::secure(session?),
         };
-        let mut met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut met = lock(&self.met);
         if let Some(certificate) = stream.certificate().filter(|_| met.len() < MAX_MET) {
             met.insert(address.into(), certificate.clone());
         }

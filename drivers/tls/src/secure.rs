@@ -12,9 +12,11 @@ mod session;
 mod tests;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
+
+use synod_io::sync::lock;
 
 use crate::{Certificate, Files, Mode};
 use config::{Configs, Texts};
@@ -125,7 +127,7 @@ impl Tls {
     }
 
     fn current(&self) -> MutexGuard<'_, Current> {
-        self.0.current.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.current)
     }
 
     fn configs(&self) -> Arc<Configs> {

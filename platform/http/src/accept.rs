@@ -11,9 +11,6 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::places::{Place, Places};
 
-/// Pause in accepting when the process has run out of sockets or memory.
-const PAUSE: Duration = Duration::from_millis(100);
-
 /// Number of keepalive intervals within the silence timeout.
 const PROBES: u64 = 3;
 
@@ -30,13 +27,8 @@ pub trait Protocol: Clone + Send + 'static {
 /// Accepts connections while this future is polled. Open connections continue without it.
 pub async fn accept(listener: TcpListener, places: &Arc<Places>, protocol: impl Protocol) {
     loop {
-        match listener.accept().await {
-            Ok((stream, _)) => admit(stream, places, protocol.clone()),
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept a client's connection");
-                tokio::time::sleep(PAUSE).await;
-            }
-        }
+        let (stream, _) = synod_net::accept(&listener).await;
+        admit(stream, places, protocol.clone());
     }
 }
 

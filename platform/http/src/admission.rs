@@ -1,7 +1,7 @@
 //! Authorization of HTTP requests. By default a route needs a right to its whole service: `read`
 //! for a plain `GET` or `HEAD`, otherwise `write`.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -10,6 +10,7 @@ use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use synod_auth::{CLUSTER, Kind, Names};
+use synod_io::sync::lock;
 
 use crate::{Caller, Denial, Origin, Security, Service, Unidentified, Visit, refuse};
 
@@ -39,7 +40,7 @@ impl Line {
         security: &Arc<Security>,
         header: Option<HeaderValue>,
     ) -> Result<Caller, Unidentified> {
-        let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = || lock(&self.last);
         if let Some((_, caller)) = last().as_mut().filter(|(shown, _)| *shown == header) {
             caller.refresh();
             if caller.counts() {

@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use axum::http::StatusCode;
@@ -21,6 +21,7 @@ use axum::{Extension, Router};
 use bytes::Bytes;
 use hyper::body::Frame;
 use serde_json::{Map, Value};
+use synod_io::clock;
 use synod_runtime::{Freezer, Frozen};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
@@ -108,7 +109,7 @@ impl Sources {
         Manifest {
             cluster: format!("{:016x}", server.common.cluster.0),
             node: server.common.node.0,
-            taken_ms: SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
+            taken_ms: clock::now_ms(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             engine: self.engine.to_owned(),
             voters: members.quorum().iter().count() as u64,

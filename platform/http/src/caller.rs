@@ -4,9 +4,9 @@
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use synod_auth::{AUTH, Digest, NODE, Need, Permission, Proof, Rights, Standing};
+use synod_io::clock;
 use synod_tls::DENIED;
 use tokio::sync::watch;
 
@@ -137,8 +137,7 @@ impl Caller {
     pub fn refresh(&mut self) -> bool {
         let Who::User(user) = &mut self.who else { return false };
         let Some(standing) = &user.standing else { return false };
-        let now_s = || UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        if standing.expires_s.is_some_and(|expires_s| expires_s <= now_s()) {
+        if standing.expires_s.is_some_and(|expires_s| expires_s <= clock::now_s()) {
             user.standing = None;
             return true;
         }

@@ -30,7 +30,7 @@ use synod_runtime::{Handle, Oneshot, Outcome};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::forward::{FORWARDED, Failed, forward};
+use crate::forward::{FORWARDED, forward};
 use crate::pages::json;
 use crate::visit::{Visit, refuse};
 
@@ -286,10 +286,11 @@ impl Asked {
         };
         match forward(&address, &self.visit.uri, self.body.clone()).await {
             Ok(answer) => Err(answer),
-            Err(Failed::Unheard(why)) => Ok(format!("node {leader} leads, but {why}")),
-            Err(Failed::Unknown(why)) => {
-                Err(refuse(StatusCode::GATEWAY_TIMEOUT, format!("{why}; {UNKNOWN}")))
-            }
+            Err(error) if error.outcome == synod_net::Outcome::Unknown => Err(refuse(
+                StatusCode::GATEWAY_TIMEOUT,
+                format!("the connection to the leader was lost: {error}; {UNKNOWN}"),
+            )),
+            Err(error) => Ok(format!("cannot forward to the leader, node {leader}: {error}")),
         }
     }
 }

@@ -3,55 +3,30 @@
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header::{CONTENT_TYPE, HOST, HeaderName};
-use axum::http::{HeaderValue, Request, StatusCode, Uri};
+use axum::http::header::HeaderName;
+use axum::http::uri::PathAndQuery;
+use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use bytes::Bytes;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use synod_net::Error;
+use synod_net::http::{Client, Request, Timeouts};
 use synod_tls::Connector;
-use tokio::time::timeout;
 
 /// Marks a forwarded request, which must not be forwarded again.
 pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("synod-forwarded");
 
-/// Timeout for connecting to the other node.
-const PATIENCE: Duration = Duration::from_secs(1);
-
-/// The reason why a forwarded request got no answer.
-#[derive(Debug)]
-pub(crate) enum Failed {
-    /// The request never arrived or was refused; nothing was changed.
-    Unheard(String),
-    /// The connection broke before the answer came.
-    Unknown(String),
-}
+/// The response needs no timeout here, because the original request has one. Connections are not
+/// reused, so that a request to a dead leader is known to be unsent and can be retried.
+const TIMEOUTS: Timeouts = Timeouts::new(Duration::from_secs(1), Duration::MAX);
 
 /// Repeats the request at `address` (`host:port`) under this node's identity. The caller's rights
 /// must already be checked.
-pub(crate) async fn forward(address: &str, uri: &Uri, body: Bytes) -> Result<Response, Failed> {
-    let unheard = |why: String| Failed::Unheard(format!("{address} cannot be reached: {why}"));
-    let stream = timeout(PATIENCE, Connector::current().connect(address)).await;
-    let stream = stream.map_err(|_| unheard("it does not answer".into()))?;
-    let stream = stream.map_err(|error| unheard(error.to_string()))?;
-    let (mut sender, connection) =
-        http1::handshake(TokioIo::new(stream)).await.map_err(|error| unheard(error.to_string()))?;
-    let host = HeaderValue::from_str(address).map_err(|error| unheard(error.to_string()))?;
-    let mut request = Request::new(Body::from(body));
-    *request.method_mut() = axum::http::Method::POST;
-    *request.uri_mut() = uri.clone();
-    request.headers_mut().extend([
-        (HOST, host),
-        (CONTENT_TYPE, HeaderValue::from_static("application/json")),
-        (FORWARDED, HeaderValue::from_static("1")),
-    ]);
-    // The task ends with the response, or when the request is dropped.
-    tokio::spawn(connection);
-    match sender.send_request(request).await {
-        Ok(answer) if answer.status() == StatusCode::MISDIRECTED_REQUEST => {
-            Err(Failed::Unheard(format!("{address} does not lead any more")))
-        }
-        Ok(answer) => Ok(answer.map(Body::new)),
-        Err(error) => Err(Failed::Unknown(format!("{address} was lost: {error}"))),
+pub(crate) async fn forward(address: &str, uri: &Uri, body: Bytes) -> Result<Response, Error> {
+    let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
+    let request = Request::post_json(path, body).header(FORWARDED, "1");
+    let response = Client::new(Connector::current(), TIMEOUTS).send(address, &request).await?;
+    match response.status() {
+        StatusCode::MISDIRECTED_REQUEST => Err(Error::not_leader(address, None)),
+        _ => Ok(response.into_inner().map(Body::new)),
     }
 }

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
+use synod_io::sync::lock;
 use synod_lifecycle::{FeatureLevel, ServiceHealth, Severity};
 
 /// The feature level and the health of each service, as of the latest scrape.
@@ -19,13 +20,13 @@ type Series<'a> = (Vec<(&'a str, &'a str)>, u64);
 
 impl HealthMetrics {
     pub(crate) fn update(&self, level: FeatureLevel, services: BTreeMap<String, ServiceHealth>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = (level, services);
+        *lock(&self.0) = (level, services);
     }
 }
 
 impl Collector for HealthMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let (level, services) = &*self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (level, services) = &*lock(&self.0);
         let mut gauge = |name: &str, help: &str, series: Vec<Series<'_>>| {
             let mut encoder = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for (labels, value) in series {

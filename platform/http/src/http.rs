@@ -9,20 +9,20 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::http::StatusCode;
 use axum::middleware::{from_fn, from_fn_with_state};
-use hyper::server::conn::http1;
 use hyper::service::{Service as _, service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use synod_engine::{ClusterId, NodeId};
+use synod_io::sync::lock;
 use synod_runtime::NodeStatus;
 use synod_tls::{Refused, Tls, farewell};
 use tokio::net::{TcpListener, TcpStream};
@@ -40,9 +40,6 @@ use crate::readiness::{Hosted, PATIENCE};
 use crate::security::{Origin, Security};
 use crate::visit::{Visit, in_time, within};
 use crate::{machine, pages};
-
-/// Size of a connection's buffers in bytes. Also limits the head of a request.
-const MAX_BUFFER_BYTES: usize = 64 << 10;
 
 /// Time that a new connection has to send a request before it can be evicted, in milliseconds.
 const MIN_REST_MS: u64 = 20;
@@ -193,7 +190,7 @@ impl HttpServer {
     /// # Errors
     /// If the thread that reloads the files cannot be started.
     pub fn secure(&self, tls: Tls) -> io::Result<()> {
-        let mut registry = self.common.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = lock(&self.common.registry);
         self.common.security.begin(tls, &mut registry)
     }
 
@@ -330,8 +327,7 @@ impl Http {
                 }
             })
         };
-        let mut http = http1::Builder::new();
-        http.timer(TokioTimer::new()).header_read_timeout(idle).max_buf_size(MAX_BUFFER_BYTES);
+        let http = synod_net::http::connection_builder(Some(idle));
         let mut connection =
             pin!(http.serve_connection(TokioIo::new(stream), answer).with_upgrades());
         tokio::select! {

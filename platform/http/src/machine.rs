@@ -1,11 +1,10 @@
 //! `GET /machine`: facts about the machine that the node runs on.
 
-use std::time::SystemTime;
-
 use axum::Router;
 use axum::routing::get;
 use rustix::process::{Resource, getrlimit};
 use serde::{Deserialize, Serialize};
+use synod_io::clock;
 
 use crate::pages::json;
 
@@ -28,6 +27,6 @@ fn look() -> Machine {
     Machine {
         open_files: std::fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as u64),
         max_open_files: getrlimit(Resource::Nofile).current,
-        time_ms: SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
+        time_ms: clock::now_ms(),
     }
 }

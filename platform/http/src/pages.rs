@@ -11,7 +11,6 @@
 //! | `/health/connections` | the ports of other members that this node cannot reach, as JSON |
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
@@ -21,6 +20,7 @@ use axum::{Extension, Router};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use synod_consensus::Status;
+use synod_io::sync::lock;
 use synod_runtime::{Disk, NodeStatus};
 
 use crate::Caller;
@@ -76,7 +76,7 @@ async fn metrics(State(server): State<HttpServer>, headers: HeaderMap) -> Respon
         true => Format::OpenMetrics,
         false => Format::Plain,
     };
-    let registry = server.common.registry.lock().unwrap_or_else(PoisonError::into_inner);
+    let registry = lock(&server.common.registry);
     match format.encode(&registry) {
         Ok(page) => ([(header::CONTENT_TYPE, format.content_type())], page).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),

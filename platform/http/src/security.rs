@@ -13,7 +13,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 
 use prometheus_client::metrics::counter::Counter;
@@ -21,6 +21,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 use synod_auth::{Digest, NODE, Proof, ROOT, Rights};
+use synod_io::clock;
 use synod_tls::{Credential, DENIED, Mode, Refused, Stream, Tls, farewell};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -240,7 +241,7 @@ impl Security {
 }
 
 fn expires_s(tls: &Tls) -> i64 {
-    tls.first_to_expire().expires.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64
+    clock::since_epoch(tls.first_to_expire().expires).as_secs() as i64
 }
 
 /// Reloads changed TLS files and warns of expiring certificates while the node serves.

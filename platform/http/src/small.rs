@@ -1,12 +1,13 @@
 //! A service whose clients speak JSON over HTTP, and nothing else.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use axum::routing::MethodRouter;
 use serde_json::{Map, Value};
 use synod_consensus::StateMachine;
 use synod_engine::NodeId;
+use synod_io::sync::lock;
 use synod_runtime::{Handle, NodeStatus, Oneshot, Outcome};
 
 use crate::readiness::Question;
@@ -89,7 +90,7 @@ where
         tokio::spawn(async move {
             if let Outcome::Done(_) = handle.query(query).await {
                 if let Some(Value::Object(state)) = handle.look(show).await {
-                    *shown.lock().unwrap_or_else(PoisonError::into_inner) = state;
+                    *lock(&shown) = state;
                 }
                 question.answered();
             }
@@ -97,7 +98,7 @@ where
     }
 
     fn state(&self) -> Map<String, Value> {
-        self.shown.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.shown).clone()
     }
 
     fn routes(&self) -> Router {

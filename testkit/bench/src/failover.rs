@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
 use synod_clerk::{Clerk, NodeReport, Options, status_of};
 use synod_consensus::Role;
+use synod_io::process::{Signal, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -113,10 +113,8 @@ async fn kill(
     leader: &NodeReport,
     mut acknowledged: watch::Receiver<Option<Instant>>,
 ) -> Result<Duration> {
-    let pid = i32::try_from(leader.pid).ok().and_then(Pid::from_raw);
     let killed = Instant::now();
-    pid.ok_or(rustix::io::Errno::SRCH)
-        .and_then(|pid| kill_process(pid, Signal::KILL))
+    signal(leader.pid, Signal::KILL)
         .map_err(|error| Error::Usage(format!("the leader cannot be killed: {error}")))?;
     let is_later = |asked: &Option<Instant>| asked.is_some_and(|asked| asked > killed);
     match timeout(PATIENCE, acknowledged.wait_for(is_later)).await {

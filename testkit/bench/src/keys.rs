@@ -1,10 +1,8 @@
 //! Chooses the key of each request.
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use bytes::Bytes;
-use synod_engine::Random;
 use synod_sim::Dice;
 
 /// The key of rank n is drawn in proportion to n^-0.99, as in the YCSB benchmarks.
@@ -75,10 +73,7 @@ impl Keys {
 /// removed.
 #[must_use]
 pub fn prefix() -> String {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    let now_us = now.map_or(0, |now| now.as_micros() as u64);
-    let draw = now_us.rotate_left(20) ^ u64::from(std::process::id());
-    format!("bench-{:08x}/", Random::new(draw).bits() as u32)
+    format!("bench-{:08x}/", synod_io::random::u64() as u32)
 }
 
 /// A number from 0 to 1.

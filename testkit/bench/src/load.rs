@@ -7,6 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use synod_io::sync::lock;
 use synod_sim::Dice;
 use synod_workload::http::{Posted, health};
 use synod_workload::{Live, Outcome, Server};
@@ -336,7 +337,7 @@ impl<W: Live> Lane<W> {
     }
 
     fn note(&self, kind: &'static str, outcome: Outcome<W::Answer>, latency: Duration) {
-        let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tally = lock(&self.tally);
         match outcome {
             Outcome::Done(_) => {
                 tally.of(kind).saturating_record(latency.as_nanos() as u64);

@@ -6,14 +6,15 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Stdio;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use serde::Deserialize;
 use serde_json::Value;
 use synod_election::Reign;
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::{Child, Command};
+use synod_io::clock::now_us;
+use synod_io::process::Child;
+use tokio::process::Command;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
@@ -117,10 +118,10 @@ impl Group {
         };
         let mut command = Command::new(&self.program);
         command.args(&self.arguments).args(["--id", &node.to_string(), "--dir"]);
-        command.arg(self.dir.join(format!("node{node}"))).kill_on_drop(true);
-        let mut child =
-            command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().map_err(cannot)?;
-        let mut lines = BufReader::new(child.stdout.take().expect("it is piped")).lines();
+        command.arg(self.dir.join(format!("node{node}")));
+        command.stdin(Stdio::null()).stdout(Stdio::piped());
+        let mut child = Child::spawn(&mut command).map_err(cannot)?;
+        let mut lines = child.take_stdout_lines().expect("standard output is piped");
         let tell = self.tell.clone();
         tokio::spawn(async move {
             while let Ok(Some(line)) = lines.next_line().await {
@@ -203,10 +204,4 @@ impl Drop for Group {
         // Leftover files are harmless.
         std::fs::remove_dir_all(&self.dir).ok();
     }
-}
-
-/// Microseconds since 1970, the unit of the nodes' reports.
-fn now_us() -> u64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    since.map_or(0, |since| since.as_micros() as u64)
 }

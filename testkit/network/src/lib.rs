@@ -33,6 +33,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use synod_codec::frame;
 use synod_engine::{ClusterId, Incarnation, NodeId};
+use synod_net::Framed;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -126,19 +127,11 @@ impl Network {
         let _here = self.handle.enter();
         let listener = tokio::net::TcpListener::from_std(listener)?;
         let shared = self.shared.clone();
-        self.handle.spawn(async move {
-            loop {
-                match listener.accept().await {
-                    Ok((stream, _)) => {
-                        let shared = shared.clone();
-                        // Errors are ignored, because a disconnected peer dials again.
-                        tokio::spawn(async move { shared.relay(stream, (node, to)).await.ok() });
-                    }
-                    // Accept errors, such as too many open files, are temporary.
-                    Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
-                }
-            }
-        });
+        self.handle.spawn(synod_net::serve(listener, usize::MAX, move |stream| {
+            let shared = shared.clone();
+            // Errors are ignored, because a disconnected peer dials again.
+            async move { shared.relay(stream, node, to).await }
+        }));
         Ok(address)
     }
 
@@ -191,7 +184,7 @@ impl Drop for Network {
 
 impl Shared {
     /// Relays a connection to the node `to`, which listens at `at`.
-    async fn relay(&self, mut stream: TcpStream, (to, at): (usize, SocketAddr)) -> io::Result<()> {
+    async fn relay(&self, mut stream: TcpStream, to: usize, at: SocketAddr) -> io::Result<()> {
         let (from, hello) = introduction(&mut stream).await?;
         // A handshake needs both directions.
         self.passes((from, to)).await?;
@@ -272,20 +265,13 @@ type Greeting = (ClusterId, NodeId, NodeId, Incarnation, u8);
 
 /// Reads the hello. Returns the id of the dialing node and all bytes read.
 async fn introduction(stream: &mut TcpStream) -> io::Result<(usize, BytesMut)> {
-    let mut said = BytesMut::new();
-    loop {
-        if let Some(hello) = frame::read(&mut said.clone(), 1 << 10).map_err(io::Error::other)? {
-            // The magic and version are followed by the greeting and, optionally, the engine's
-            // name.
-            let (_, NodeId(who), ..) = synod_codec::decode::<Greeting>(&hello.payload[10..])
-                .or_else(|_| {
-                    synod_codec::decode::<(_, String)>(&hello.payload[10..]).map(|said| said.0)
-                })
-                .map_err(io::Error::other)?;
-            return Ok((who as usize, said));
-        }
-        if stream.read_buf(&mut said).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-    }
+    let mut connection = Framed::new(stream);
+    // Parsing a copy leaves the hello in the buffer, so that it is forwarded too.
+    let hello = connection.receive(|buffer| frame::read(&mut buffer.clone(), 1 << 10)).await?;
+    // The magic and version are followed by the greeting and, optionally, the engine's name.
+    let greeting = hello.payload.get(10..).unwrap_or_default();
+    let (_, NodeId(source), ..) = synod_codec::decode::<Greeting>(greeting)
+        .or_else(|_| synod_codec::decode::<(_, String)>(greeting).map(|(greeting, _)| greeting))
+        .map_err(io::Error::other)?;
+    Ok((source as usize, connection.into_parts().1))
 }

@@ -7,11 +7,11 @@
 //! | `NAME.pem`, `NAME.key` | the newest certificate of a node or a user |
 //! | `issued/NAME.SERIAL.pem` | every certificate that it has issued, so that old ones can be revoked too |
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName,
@@ -20,6 +20,8 @@ use rcgen::{
 };
 use ring::rand::{SystemRandom, generate};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName};
+use synod_io::clock;
+use synod_io::file::Replacement;
 
 use super::config::{about, all, describe, read};
 use super::der;
@@ -188,7 +190,7 @@ impl Authority {
     }
 
     fn write_list(&self, serials: Vec<Vec<u8>>) -> Result<(), String> {
-        let this_update = date_time_ymd(1970, 1, 1) + since_1970() - SKEW;
+        let this_update = date_time_ymd(1970, 1, 1) + clock::now() - SKEW;
         let entry = |serial| RevokedCertParams {
             serial_number: SerialNumber::from(serial),
             revocation_time: this_update,
@@ -225,7 +227,7 @@ fn params(name: &str, hosts: &[String], valid: Duration) -> Result<CertificatePa
     let mut params = CertificateParams::new(hosts).map_err(failed)?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    let now = date_time_ymd(1970, 1, 1) + since_1970();
+    let now = date_time_ymd(1970, 1, 1) + clock::now();
     (params.not_before, params.not_after) = (now - SKEW, now + valid.min(CENTURY));
     let mut serial = random()?;
     // Positive, and of full length.
@@ -241,10 +243,6 @@ fn own_params(name: &str, valid: Duration) -> Result<CertificateParams, String> 
     Ok(params)
 }
 
-fn since_1970() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
-}
-
 fn random() -> Result<[u8; 12], String> {
     generate(&SystemRandom::new()).map(ring::rand::Random::expose).map_err(failed)
 }
@@ -258,17 +256,12 @@ fn lock(dir: &Path) -> Result<File, String> {
     File::open(dir).and_then(|file| file.lock().map(|()| file)).map_err(|error| about(dir, error))
 }
 
-/// Replaces a file at once, and durably: a node may read it at any moment.
+/// Replaces a file atomically and durably, because a node may read it at any moment.
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
-    let new = path.with_added_extension("new");
     let written = || -> io::Result<()> {
-        // A file that is left from an interrupted run would keep its mode.
-        fs::remove_file(&new).ok();
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&new, path)?;
-        File::open(path.parent().unwrap_or(path))?.sync_all()
+        let mut replacement = Replacement::create(path, mode)?;
+        replacement.write_all(text.as_bytes())?;
+        replacement.commit().map(drop)
     };
     written().map_err(|error| format!("cannot write {}: {error}", path.display()))
 }

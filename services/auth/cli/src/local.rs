@@ -1,7 +1,6 @@
 //! `synod up --secure`: certificates for a cluster of this machine, and `[tls]` in its files.
 
-use std::fs::{self, File};
-use std::io::Write;
+use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cluster::Wish;
 use synod_cluster::config::{Cluster, Node};
 use synod_cluster::layout::{CLUSTER_FILE, node_file, prepare};
+use synod_io::file::write_durably;
 use synod_tls::address::host;
 use synod_tls::authority::{Authority, CA, REVOKED, Subject};
 
@@ -55,18 +55,11 @@ pub fn secure(dir: &Path, wish: &Wish, is_asked: bool) -> Result<()> {
 }
 
 fn add_section(file: &Path, name: &str, more: &str) -> Result<()> {
-    let new = file.with_extension("toml.new");
-    let written = || {
-        let (text, mut out) = (fs::read_to_string(file)?, File::create(&new)?);
-        write!(
-            out,
-            "{text}\n[tls]\nca = \"{CERTS}/{CA}\"\ncert = \"{CERTS}/{name}.pem\"\nkey = \"{CERTS}/{name}.key\"\n{more}"
-        )?;
-        out.sync_all()?;
-        fs::rename(&new, file)?;
-        File::open(file.with_file_name("."))?.sync_all()
-    };
-    written().map_err(|error| {
+    let section = format!(
+        "\n[tls]\nca = \"{CERTS}/{CA}\"\ncert = \"{CERTS}/{name}.pem\"\nkey = \"{CERTS}/{name}.key\"\n{more}"
+    );
+    let text = fs::read_to_string(file).map(|text| text + &section);
+    text.and_then(|text| write_durably(file, text.as_bytes())).map_err(|error| {
         Failure::new(Exit::Data, format!("cannot write {}: {error}", file.display()))
     })
 }

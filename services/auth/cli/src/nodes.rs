@@ -1,31 +1,31 @@
 //! Asks the nodes of a cluster about users and roles, over HTTP.
 
-use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1::handshake;
-use hyper::{Request, StatusCode, header};
-use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 use synod_auth::{Command, Response};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::tell;
 use synod_cli::place::ClusterArgs;
 use synod_cli::{note, say};
 use synod_cluster::config::Node;
-use synod_tls::{Connector, refusal_behind};
+use synod_net::http::{Client, Request, Timeouts};
+use synod_net::{Error, Failover, Outcome, Retry};
+use synod_tls::Connector;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::Instant;
 
-/// More than the listing of all users and roles that there can be.
-const MAX_ANSWER_BYTES: usize = 256 << 20;
-const CONNECT: Duration = Duration::from_secs(2);
-const PAUSE: Duration = Duration::from_millis(100);
+/// More than the largest possible listing of users and roles.
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Pause after all nodes were tried without success.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// No attempt starts this close to the deadline. It would end with an unknown outcome.
+const MIN_ATTEMPT_TIME: Duration = Duration::from_millis(400);
 
 /// Options that select the cluster and the identity to act as.
 #[derive(Args, Debug)]
@@ -42,15 +42,6 @@ pub(crate) struct Nodes {
     addresses: Vec<String>,
     patience: Duration,
     pub(crate) json: bool,
-}
-
-/// The reason why a node gave no answer.
-enum Unanswered {
-    /// No state was changed. Another node or a later attempt may succeed.
-    Unavailable(String),
-    /// No state was changed, and retrying this node will not help.
-    Refused(String),
-    Unknown(String),
 }
 
 impl At {
@@ -98,109 +89,66 @@ impl Nodes {
 
     /// Makes a change, and waits until every node that can be reached has it.
     pub(crate) async fn change(&self, command: &Command) -> Result<()> {
-        let response: Response = self.ask("change", json!(command).to_string()).await?;
+        let response: Response = self.ask("change", &json!(command).to_string()).await?;
         response
             .map_err(|why| Failure::new(Exit::NotDone, format!("{why}; nothing was changed")))?;
-        let mut confirmed = JoinSet::new();
+        let timeout = self.patience.min(2 * CONNECT_TIMEOUT);
+        let mut confirmations = JoinSet::new();
         for address in self.addresses.clone() {
-            let deadline = Instant::now() + self.patience.min(2 * CONNECT);
-            confirmed.spawn(async move {
-                (post(&address, "me", String::new(), deadline).await, address)
-            });
+            confirmations.spawn(async move { post(&address, "me", "", timeout).await });
         }
-        for (answer, address) in confirmed.join_all().await {
-            // A node that refuses may do so because of this very change.
-            if let Err(Unanswered::Unavailable(_) | Unanswered::Unknown(_)) = answer {
+        for error in confirmations.join_all().await.into_iter().filter_map(std::result::Result::err)
+        {
+            // A refusal may be the effect of this very change.
+            if !matches!(error.outcome, Outcome::Denied | Outcome::Refused) {
                 note!(
-                    "{address} has not confirmed the change; until it has caught up it goes by the old rights"
+                    "{} has not confirmed the change; it applies the old rights until it has caught up",
+                    error.address
                 );
             }
         }
         Ok(())
     }
 
-    /// Asks one node after the other, until one answers or may have changed something.
-    pub(crate) async fn ask<T: DeserializeOwned>(&self, route: &str, body: String) -> Result<T> {
+    /// Tries the nodes in turn, until one answers or may have changed something. A request with an
+    /// empty `body` is a read.
+    pub(crate) async fn ask<T: DeserializeOwned>(&self, route: &str, body: &str) -> Result<T> {
         let deadline = Instant::now() + self.patience;
-        loop {
-            let (mut refusal, mut trouble) = (None, String::new());
-            for address in &self.addresses {
-                match post(address, route, body.clone(), deadline).await {
-                    Ok(answer) => {
-                        let garbled =
-                            |error| Failure::new(Exit::Unknown, format!("{address}: {error}"));
-                        return serde_json::from_slice(&answer).map_err(garbled);
-                    }
-                    Err(Unanswered::Unknown(why)) if !body.is_empty() => {
-                        let what = format!(
-                            "{address}: {why}; it may or may not take effect; `list` tells"
-                        );
-                        return Err(Failure::new(Exit::Unknown, what));
-                    }
-                    Err(Unanswered::Refused(why)) => refusal = Some(format!("{address}: {why}")),
-                    Err(Unanswered::Unavailable(why) | Unanswered::Unknown(why)) => {
-                        trouble = format!("{address}: {why}");
-                    }
+        let attempt = |address: String| async move {
+            let timeout = deadline.saturating_duration_since(Instant::now());
+            let result = post(&address, route, body, timeout).await;
+            result.map_err(|error| match error.outcome {
+                Outcome::Unknown if body.is_empty() => {
+                    Error::new(Outcome::Unavailable, &address, error.reason)
                 }
+                _ => error,
+            })
+        };
+        let last_start = self.patience - MIN_ATTEMPT_TIME.min(self.patience / 2);
+        let nodes = Failover::new(self.addresses.clone());
+        let response = nodes.run(Retry::within(last_start, RETRY_PAUSE), attempt).await;
+        let response = response.map_err(|error| match error.outcome {
+            Outcome::NotSent | Outcome::Unavailable => Failure::unreachable(error.to_string()),
+            Outcome::Denied | Outcome::Refused => {
+                Failure::new(Exit::NotDone, format!("{error}; nothing was changed"))
             }
-            if let Some(why) = refusal {
-                return Err(Failure::new(Exit::NotDone, format!("{why}; nothing was changed")));
-            }
-            if Instant::now() + 5 * PAUSE > deadline {
-                return Err(Failure::unreachable(trouble));
-            }
-            sleep(PAUSE).await;
-        }
+            Outcome::Unknown => Failure::new(
+                Exit::Unknown,
+                format!("{error}; the change may or may not take effect; check with `list`"),
+            ),
+        })?;
+        serde_json::from_slice(&response)
+            .map_err(|error| Failure::new(Exit::Unknown, format!("invalid response: {error}")))
     }
 }
 
 async fn post(
     address: &str,
     route: &str,
-    body: String,
-    deadline: Instant,
-) -> std::result::Result<Bytes, Unanswered> {
-    let connector = Connector::current();
-    let connected =
-        timeout(CONNECT, connector.connect(address)).await.map_err(io::Error::from).flatten();
-    let stream = connected.map_err(|error| refused_or(&error, Unanswered::Unavailable))?;
-    let mut request = Request::post(format!("/auth/{route}")).header(header::HOST, address);
-    if let Some(credential) = connector.credential() {
-        request = request.header(header::AUTHORIZATION, credential.to_header());
-    }
-    let exchange = async {
-        let (mut sender, connection) = handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
-        let answer = sender.send_request(request.body(Full::new(Bytes::from(body)))?).await?;
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), MAX_ANSWER_BYTES).collect().await?;
-        Ok::<_, Box<dyn std::error::Error + Send + Sync>>((status, body.to_bytes()))
-    };
-    let answer = timeout_at(deadline, exchange)
-        .await
-        .map_err(|_| Unanswered::Unknown("no answer in time".into()))?;
-    let (status, body) = answer.map_err(|error| refused_or(&*error, Unanswered::Unknown))?;
-    let why = || {
-        let said: Value = serde_json::from_slice(&body).unwrap_or_default();
-        said["error"]
-            .as_str()
-            .map_or(status.to_string(), |it| it.replace("; nothing was changed", ""))
-    };
-    match status {
-        StatusCode::OK => Ok(body),
-        StatusCode::SERVICE_UNAVAILABLE => Err(Unanswered::Unavailable(why())),
-        _ if status.is_client_error() => Err(Unanswered::Refused(why())),
-        _ => Err(Unanswered::Unknown(why())),
-    }
-}
-
-/// A refusal if TLS is behind this error.
-fn refused_or(
-    error: &(dyn std::error::Error + 'static),
-    otherwise: fn(String) -> Unanswered,
-) -> Unanswered {
-    match refusal_behind(error) {
-        Some(cause) => Unanswered::Refused(cause.to_string()),
-        None => otherwise(error.to_string()),
-    }
+    body: &str,
+    timeout: Duration,
+) -> std::result::Result<Bytes, Error> {
+    let client = Client::new(Connector::current(), Timeouts::new(CONNECT_TIMEOUT, timeout));
+    let request = Request::post(format!("/auth/{route}"), body.to_owned());
+    client.send(address, &request).await?.success().await?.bytes(MAX_RESPONSE_BYTES).await
 }

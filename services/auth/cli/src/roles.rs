@@ -75,10 +75,7 @@ pub(crate) async fn run(RolesArgs { at, what }: RolesArgs) -> Result<()> {
     let nodes = at.nodes()?;
     let command = match what {
         What::List => {
-            return nodes
-                .ask("list", String::new())
-                .await
-                .map(|listing| list(&listing, nodes.json));
+            return nodes.ask("list", "").await.map(|listing| list(&listing, nodes.json));
         }
         What::Grant(right) => Command::Grant(right.role.clone(), right.permissions()),
         What::Revoke(right) => Command::Revoke(right.role.clone(), right.permissions()),

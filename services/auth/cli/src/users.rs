@@ -11,6 +11,7 @@ use synod_cli::exit::Result;
 use synod_cli::output::{table, tell};
 use synod_cli::{note, say};
 use synod_guard::secrets::{digest_of, random, token};
+use synod_io::clock;
 
 use crate::nodes::{At, Nodes};
 use crate::password;
@@ -75,10 +76,7 @@ pub(crate) async fn run(UsersArgs { at, what }: UsersArgs) -> Result<()> {
     let nodes = at.nodes()?;
     let command = match what {
         What::List => {
-            return nodes
-                .ask("list", String::new())
-                .await
-                .map(|listing| list(&listing, nodes.json));
+            return nodes.ask("list", "").await.map(|listing| list(&listing, nodes.json));
         }
         What::Me => return me(&nodes).await,
         What::Token { user, name, valid } => return add_token(&nodes, user, name, valid).await,
@@ -105,7 +103,7 @@ async fn add_token(
     name: String,
     valid: Option<Duration>,
 ) -> Result<()> {
-    let (token, now_s) = (token(), UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
+    let (token, now_s) = (token(), clock::now_s());
     let expires_s = valid.map(|valid| now_s + valid.as_secs().min(MAX_VALID_S));
     nodes
         .change(&Command::AddToken(Token { user, name, digest: digest_of(&token), expires_s }))
@@ -125,7 +123,7 @@ async fn me(nodes: &Nodes) -> Result<()> {
         user: Option<String>,
         permissions: Vec<Permission>,
     }
-    let Me { user, permissions } = nodes.ask("me", String::new()).await?;
+    let Me { user, permissions } = nodes.ask("me", "").await?;
     if nodes.json {
         tell(&json!({ "user": user, "permissions": permissions }));
     } else {

@@ -6,10 +6,11 @@
 //! ends, and must get the result when it retries.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use ring::hmac::{self, HMAC_SHA256, Key, Tag};
 use synod_auth::{Digest, Password, Proof, Rights};
+use synod_io::sync::lock;
 use synod_node::{Gate, Verified};
 use synod_tls::Credential;
 use tokio::sync::{Semaphore, watch};
@@ -39,7 +40,7 @@ struct Known {
 
 impl Known {
     fn tags(&self) -> MutexGuard<'_, BTreeMap<String, (Password, Tag)>> {
-        self.tags.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.tags)
     }
 
     fn has(&self, user: &str, kept: Password, password: &str) -> bool {
@@ -55,7 +56,7 @@ impl Known {
             return Some(true);
         }
         let attempt = self.attempt(user, kept, password);
-        let wrong = self.wrong.lock().unwrap_or_else(PoisonError::into_inner);
+        let wrong = lock(&self.wrong);
         wrong.iter().any(|tag| tag.as_ref() == attempt.as_ref()).then_some(false)
     }
 
@@ -68,7 +69,7 @@ impl Known {
         if is_right {
             self.add(user.into(), against, password);
         } else {
-            let mut wrong = self.wrong.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut wrong = lock(&self.wrong);
             wrong.truncate(MAX_WRONG - 1);
             wrong.push_front(self.attempt(user, kept, password));
         }

@@ -2,7 +2,6 @@
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use ring::digest::{SHA256, digest};
-use ring::rand::{SecureRandom, SystemRandom};
 use synod_auth::{Digest, Password};
 use synod_tls::authority::hexadecimal;
 
@@ -10,7 +9,7 @@ use synod_tls::authority::hexadecimal;
 #[must_use]
 pub fn random<const BYTES: usize>() -> [u8; BYTES] {
     let mut bytes = [0; BYTES];
-    SystemRandom::new().fill(&mut bytes).expect("the system has random bytes");
+    synod_io::random::fill(&mut bytes);
     bytes
 }
 

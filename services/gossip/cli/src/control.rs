@@ -40,14 +40,7 @@ pub(crate) fn line(value: &impl Serialize) -> Vec<u8> {
 pub(crate) async fn serve(listener: TcpListener, mesh: Mesh) {
     let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
-        let mut stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
-            Err(error) => {
-                tracing::warn!("cannot accept a command: {error}");
-                tokio::time::sleep(Duration::from_secs(1)).await;
-                continue;
-            }
-        };
+        let (mut stream, _) = synod_net::accept(&listener).await;
         let (mesh, permit) = (mesh.clone(), Arc::clone(&connections).try_acquire_owned());
         tokio::spawn(async move {
             let answered = match &permit {

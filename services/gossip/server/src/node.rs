@@ -6,14 +6,14 @@ mod outlets;
 mod published;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, RandomState};
 use std::mem;
 use std::net::SocketAddr;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use synod_detector::{Event, Kind, Request, Swim};
 use synod_engine::{Engine, Input, Instant, NodeId, Random, Token};
 use synod_gossip::anti_entropy::{self, Replica};
+use synod_io::clock;
 use synod_runtime::host::Host;
 use tokio::sync::broadcast;
 
@@ -75,12 +75,12 @@ impl Node {
             ..anti_entropy::Config::new(id, [])
         };
         swim.check().and(replica.check()).expect("a checked configuration suits both engines");
-        let mut random = Random::new(RandomState::new().hash_one(id));
+        let mut random = Random::new(synod_io::random::u64());
         let facts = mem::take(&mut config.facts);
         let mut node = Self {
             id,
             started: std::time::Instant::now(),
-            run: Run { address, started_us: wall_clock_us() },
+            run: Run { address, started_us: clock::now_us() },
             swim: Host::new(id, Vec::new(), Swim::new(swim), random.fork()),
             replica: Host::new(id, Vec::new(), Replica::new(replica), random),
             seeds,
@@ -283,8 +283,4 @@ fn seed_id(seed: SocketAddr) -> NodeId {
 /// Both engines answer within the step, so tokens need not differ.
 fn request<E: Engine>(request: E::Request) -> Option<Input<E>> {
     Some(Input::Request { token: Token(0), request })
-}
-
-fn wall_clock_us() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_micros() as u64)
 }

@@ -8,14 +8,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_codec::frame;
 use synod_engine::NodeId;
+use synod_net::Framed;
 use synod_paxos::Ballot;
 use synod_paxos::basic::{Proposal, Value};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -70,14 +70,11 @@ pub struct Status {
 }
 
 /// One end of a console connection.
-pub struct Conversation {
-    stream: TcpStream,
-    buffer: BytesMut,
-}
+pub struct Conversation(Framed<TcpStream>);
 
 impl Conversation {
     pub(crate) fn on(stream: TcpStream) -> Self {
-        Self { stream, buffer: BytesMut::new() }
+        Self(Framed::new(stream))
     }
 
     /// Connects to the node at `address` and sends a request.
@@ -107,7 +104,7 @@ impl Conversation {
     pub(crate) async fn say<T: Serialize>(&mut self, word: &T) -> io::Result<()> {
         let mut bytes = Vec::new();
         frame::write(CONSOLE, 0, &mut bytes, |out| synod_codec::encode(word, out));
-        timeout(PATIENCE, self.stream.write_all(&bytes)).await?
+        timeout(PATIENCE, self.0.send(&bytes)).await?
     }
 
     /// Receives the next answer; `None` once the node has closed the connection.
@@ -121,25 +118,20 @@ impl Conversation {
     /// Receives the next message; `None` once the peer has closed the connection.
     async fn word<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {
         let bad = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
-        loop {
-            let frame = frame::read(&mut self.buffer, MAX_BYTES);
-            if let Some(frame) = frame.map_err(|error| bad(error.to_string()))? {
-                if frame.kind != CONSOLE {
-                    return Err(bad("something else than a console speaks there".into()));
-                }
-                let word = synod_codec::decode(&frame.payload);
-                return word.map(Some).map_err(|error| bad(error.to_string()));
-            }
-            if self.stream.read_buf(&mut self.buffer).await? == 0 {
-                return Ok(None);
-            }
+        let frame = match self.0.receive(|buffer| frame::read(buffer, MAX_BYTES)).await {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+            received => received?,
+        };
+        if frame.kind != CONSOLE {
+            return Err(bad("the peer does not use the console protocol".into()));
         }
+        synod_codec::decode(&frame.payload).map(Some).map_err(|error| bad(error.to_string()))
     }
 
     /// Waits for the client to disconnect. A client sends nothing after its request.
     pub(crate) async fn gone(&mut self) {
         // Any result of the read ends the connection.
-        self.stream.read_buf(&mut self.buffer).await.ok();
+        self.0.stream_mut().read_u8().await.ok();
     }
 }
 

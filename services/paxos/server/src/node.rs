@@ -7,7 +7,7 @@ use synod_paxos::basic::{Paxos, Request, Value};
 use synod_runtime::StopReason;
 use synod_runtime::solo;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::config::{Config, Error, group};
@@ -67,24 +67,12 @@ impl Drop for Node {
 
 /// Accepts and serves console connections.
 async fn serve(console: TcpListener, node: Arc<Running>, audience: Arc<Audience>) {
-    let places = Arc::new(Semaphore::new(MAX_CONVERSATIONS));
-    loop {
-        let Ok(place) = places.clone().acquire_owned().await else { return };
-        match console.accept().await {
-            Ok((stream, _)) => {
-                let (node, audience) = (node.clone(), audience.clone());
-                tokio::spawn(async move {
-                    // An error only means that the client is gone.
-                    converse(stream, &node, &audience).await.ok();
-                    drop(place);
-                });
-            }
-            Err(error) => {
-                tracing::warn!("a command was not let in: {error}");
-                tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-            }
-        }
-    }
+    synod_net::serve(console, MAX_CONVERSATIONS, |stream| {
+        let (node, audience) = (node.clone(), audience.clone());
+        // An error only means that the client is gone.
+        async move { converse(stream, &node, &audience).await }
+    })
+    .await;
 }
 
 async fn converse(stream: TcpStream, node: &Running, audience: &Audience) -> std::io::Result<()> {

@@ -1,10 +1,11 @@
 //! The node's local user, which observes the engine and forwards its activity to listeners.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
+use std::sync::{Arc, Mutex};
 
 use synod_engine::{Engine, Instant, Token};
+use synod_io::clock;
+use synod_io::sync::lock;
 use synod_paxos::basic::{Attempt, Event, Paxos, Timer, View};
 use synod_runtime::host::Host;
 use synod_runtime::solo::{Sight, User};
@@ -45,10 +46,6 @@ impl Audience {
     fn tell(&self, seen: &Seen) {
         lock(&self.listeners).retain(|listener| listener.try_send(seen.clone()).is_ok());
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Collects the engine's activity and publishes it to the listeners.
@@ -114,8 +111,7 @@ impl User<Paxos> for Onlooker {
         self.look(now, &view, host);
         *lock(&self.audience.view) = Some(view);
         // The wall-clock time is only for display.
-        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-        let at_us = since.map_or(0, |since| since.as_micros() as u64);
+        let at_us = clock::now_us();
         for what in self.fresh.drain(..) {
             self.audience.tell(&Seen { at_us, node: self.node, what });
         }

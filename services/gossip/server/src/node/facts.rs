@@ -8,9 +8,10 @@ use std::collections::BTreeSet;
 
 use synod_engine::Input;
 use synod_gossip::anti_entropy::{Entry, Event, Refusal, Replica, Request};
+use synod_io::clock;
 
 use super::published::RUN_KEY;
-use super::{Gathered, Node, request, wall_clock_us};
+use super::{Gathered, Node, request};
 use crate::wire::{Body, node_id, qualify, split};
 use crate::{Error, Health, MAX_FACTS, check_fact};
 
@@ -108,7 +109,7 @@ impl Node {
 
     fn write(&self, name: &str, key: &str, value: Option<&str>) -> Option<Input<Replica>> {
         let value = value.map(|value| value.to_owned().into());
-        let time = wall_clock_us().max(self.run.started_us);
+        let time = clock::now_us().max(self.run.started_us);
         request(Request::Write { key: qualify(name, key), value, time })
     }
 }
