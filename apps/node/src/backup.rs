@@ -73,7 +73,7 @@ pub fn sources(node: &AnyNode, engine: EngineName, services: &[Service]) -> Sour
             None => held.extend(node.freezer(group).map(|freezer| (name, freezer))),
             Some(ExternalData { items, .. }) => {
                 let instead =
-                    format!("`synod backup` copies its {items}, unless it is told not to");
+                    format!("`synod backup` copies its {items}, unless --without excludes them");
                 left_out.push(LeftOut { name: name.into(), instead });
             }
         }
@@ -123,7 +123,9 @@ impl Loaded {
         let Some(service) =
             Service::named(name).filter(|service| service.external_data().is_none())
         else {
-            return Err(format!("it holds the service {name}, which this program cannot restore"));
+            return Err(format!(
+                "the backup holds the service {name}, which this program cannot restore"
+            ));
         };
         let (index, epoch) = (Index(now_us.max(held.index + 1)), Epoch(held.epoch.max(1)));
         let state = (service.backup.load)(chunks, Beginning { index, epoch, unrestored });

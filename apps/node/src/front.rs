@@ -24,7 +24,7 @@ pub struct Front {
 pub struct Fronts(pub(crate) Vec<Open>);
 
 impl Fronts {
-    /// Opens all fronts. Call this within a tokio runtime that lives as long as the node.
+    /// Opens all fronts. Call this within a tokio runtime that runs as long as the node.
     ///
     /// # Errors
     /// The reason why a service cannot start.

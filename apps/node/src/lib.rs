@@ -148,7 +148,7 @@ struct Base<'a> {
     node: &'a NodeConfig,
     engine: EngineName,
     part: Part,
-    knobs: &'a LogKnobs,
+    settings: &'a LogKnobs,
     /// The key-value store before its first command. Other components subscribe to it.
     store: Watched,
     /// The state of the whole cluster, as this node applies it.
@@ -181,10 +181,10 @@ impl Base<'_> {
         R: Reply<S>,
         D: HostedDuties<S>,
     {
-        let Self { engine, part, knobs, .. } = self;
+        let Self { engine, part, settings, .. } = self;
         let (group, cluster) = (service.group, SERVICES[0].group);
         let seed = with_engine!(engine, Log => {
-            let engine = Log::config(part.clone(), knobs, Sound);
+            let engine = Log::config(part.clone(), settings, Sound);
             AnySeed::with_duties::<Log, S, R, D>(Seed { group, engine, empty })
         });
         let seed = seed.named(service.name, engine.name());
@@ -206,10 +206,10 @@ pub fn start(
     engine: EngineName,
     node: (&NodeConfig, Endpoints),
     part: &dyn Fn(&Identity) -> Part,
-    knobs: &LogKnobs,
+    settings: &LogKnobs,
     services: (&[Service], Watched),
 ) -> Result<AnyNode, StartError> {
-    start_with_fronts(engine, node, part, knobs, services).map(|(node, _)| node)
+    start_with_fronts(engine, node, part, settings, services).map(|(node, _)| node)
 }
 
 /// As [`start`], and gives the services' fronts too, for the caller to open.
@@ -220,14 +220,14 @@ pub fn start_with_fronts(
     engine: EngineName,
     (node, endpoints): (&NodeConfig, Endpoints),
     part: &dyn Fn(&Identity) -> Part,
-    knobs: &LogKnobs,
+    settings: &LogKnobs,
     (services, store): (&[Service], Watched),
 ) -> Result<(AnyNode, Fronts), StartError> {
     let (mut fronts, mut failure) = (Fronts::default(), None);
     let started = start_mixed(node, endpoints, |identity| {
         let (part, cluster, reserve) = (part(identity), store.cluster(), DiskReserve::of(node));
         let mut base =
-            Base { node, engine, part, knobs, store, cluster, reserve, fronts: &mut fronts };
+            Base { node, engine, part, settings, store, cluster, reserve, fronts: &mut fronts };
         let seeds: Result<Vec<_>, _> = services.iter().map(|service| base.host(service)).collect();
         // Without groups, the start ends before the log is touched.
         let seeds = seeds.map_err(|error| failure = Some(error)).unwrap_or_default();

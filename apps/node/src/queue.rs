@@ -15,7 +15,7 @@
 use serde::Deserialize;
 use serde_json::json;
 use synod_auth::Kind;
-use synod_node::{Awaited, Calls, Needs, Small};
+use synod_node::{Awaited, Calls, JsonService, Needs};
 use synod_queue::{Answer, Command, Query, Queue, Response, Take};
 use synod_runtime::{Handle, Oneshot};
 
@@ -46,7 +46,7 @@ struct Attempt {
 }
 
 /// The queue's HTTP routes.
-pub(crate) fn shown(handle: Handle<Queue, Oneshot<Queue>>) -> Small<Queue> {
+pub(crate) fn shown(handle: Handle<Queue, Oneshot<Queue>>) -> JsonService<Queue> {
     let calls = Calls::new(handle.clone());
     let awaited = Awaited::<Queue> {
         is_nothing: |response| *response == Response::Empty,
@@ -54,7 +54,7 @@ pub(crate) fn shown(handle: Handle<Queue, Oneshot<Queue>>) -> Small<Queue> {
     };
     let take = |Wait { wait_ms, take }| (Command::Take(take), wait_ms.unwrap_or(WAIT_MS));
     let working = |Attempt { attempt }| Query::Working(attempt);
-    Small::new("queue", handle, Query::Size)
+    JsonService::new("queue", handle, Query::Size)
         .shows(|queue| json!({ "waiting": queue.waiting(), "taken": queue.taken() }))
         .route("/push", calls.write(Command::Push))
         .route("/take", calls.write_when(awaited, take))

@@ -53,15 +53,16 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
         // A node that joins hosts every service, though its cluster may have no tasks.
         let Some(address) = &file.me().http else { return Ok(Front::default()) };
         let master = node.group(group).expect("the node was started with this seed");
-        let addresses =
-            || file.nodes.iter().filter_map(|it| Some((NodeId(it.id), it.http.clone()?)));
+        let addresses = || {
+            file.nodes.iter().filter_map(|member| Some((NodeId(member.id), member.http.clone()?)))
+        };
         let (shown, lifecycle) = synod_mesos::open_with_lifecycle(
             id,
             addresses().collect(),
             master.clone(),
             dir.clone(),
         );
-        let seat = Seat {
+        let agent_config = Seat {
             node: Some(id.0),
             host: address.rsplit_once(':').map(|(host, _)| host.into()),
             incarnation: Some(node.identity().incarnation.0),
@@ -69,7 +70,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
             ..Seat::new(dir, addresses().map(|(_, address)| address).collect())
         };
         let (stop, stopped) = oneshot::channel();
-        let agent = run_agent(master, seat, lifecycle.failures(), stopped);
+        let agent = run_agent(master, agent_config, lifecycle.failures(), stopped);
         let agent = config.has_agent().then(|| tokio::spawn(agent));
         let mut interrupts = signal(SignalKind::interrupt()).map_err(|error| error.to_string())?;
         let stop = async move {
@@ -90,14 +91,14 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
 /// unless configured to.
 async fn run_agent(
     master: Handle<Replicated, Oneshot<Replicated>>,
-    seat: Seat,
+    agent_config: Seat,
     failures: Failures,
     mut stop: oneshot::Receiver<Stop>,
 ) {
     let take = async {
         master.changes().wait_for(|status| !status.log.members.is_empty()).await.ok();
         loop {
-            match Supervisor::take(seat.clone()).await {
+            match Supervisor::take(agent_config.clone()).await {
                 Ok(supervisor) => return supervisor,
                 Err(error) => {
                     tracing::error!(%error, "this node runs no agent");

@@ -24,7 +24,7 @@ Examples:
 pub enum Command {
     /// Save the state of a running cluster in a file, or check such a file
     Backup(BackupArgs),
-    /// Make a new cluster of a backup, with any number of nodes and on any engine
+    /// Create a new cluster from a backup, with any number of nodes and on any engine
     Restore(RestoreArgs),
     /// Examine a running cluster and its machines, and recommend fixes; exit code 1 if something is
     /// wrong
@@ -58,7 +58,7 @@ pub struct BackupArgs {
     /// Leave out the data that this service keeps outside the log, such as rows or files
     #[arg(long, value_name = "SERVICE", value_parser = PossibleValuesParser::new(ServiceCopy::names()), value_delimiter = ',', conflicts_with = "verify")]
     pub(crate) without: Vec<String>,
-    /// Take it from this node [default: a follower, else the leader]
+    /// Take the backup from this node [default: a follower, else the leader]
     #[arg(long, value_name = "ID", conflicts_with = "verify")]
     pub(crate) node: Option<u64>,
     #[command(flatten)]
@@ -75,10 +75,10 @@ pub struct RestoreArgs {
     /// The new cluster's data directory, which must be missing or empty
     #[arg(long, required_unless_present_any = ["into", "abandon"])]
     pub(crate) dir: Option<PathBuf>,
-    /// Make none: write the rows and files to a running cluster, named by its cluster.toml or HTTP addresses
+    /// Create no cluster: write the rows and files to a running cluster, named by its cluster.toml or HTTP addresses
     #[arg(long, value_name = "FILE|ADDRESSES", conflicts_with_all = ["dir", "nodes", "engine", "port"])]
     pub(crate) into: Option<String>,
-    /// With --into: write though the cluster has rows or files, in place of those with the same names
+    /// With --into: write even if the cluster has rows or files, replacing those with the same names
     #[arg(long, conflicts_with = "dir")]
     pub(crate) overwrite: bool,
     /// Give up the unfinished restore of this running cluster: it keeps the data that it has, and allows backups again
@@ -120,6 +120,6 @@ impl RestoreArgs {
 }
 
 /// The timeout for a node of `target`.
-pub(crate) fn patience(target: &Target) -> Duration {
+pub(crate) fn node_timeout(target: &Target) -> Duration {
     Duration::from_millis(target.options.timeout_ms)
 }

@@ -17,7 +17,7 @@ use synod_net::http::StatusCode;
 use synod_node::backup::external::{Sink, Transfer};
 use synod_node::backup::format::{Decoder, Encoder, Manifest, Missing};
 
-use crate::args::{BackupArgs, patience};
+use crate::args::{BackupArgs, node_timeout};
 use crate::destination::Destination;
 use crate::external::ServiceCopy;
 use crate::http::{failure_reason, get};
@@ -33,7 +33,7 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
     let (path, json) = (&*args.file, args.nodes.json);
     let is_piped = path == Path::new("-");
     if is_piped && (json || io::stdout().is_terminal()) {
-        let what = "`-` writes the backup to standard output, which must be no terminal and has no room for \
+        let what = "`-` writes the backup to standard output, so it cannot be used with a terminal or with \
                     --json; nothing was changed";
         return Err(Failure::usage(what));
     }
@@ -49,7 +49,7 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
     let mut transfers = Vec::new();
     let saved = tokio::select! {
         saved = save(args, &mut out, &mut transfers) => saved,
-        () = asked => Err(not_taken("it was interrupted")),
+        () = asked => Err(not_taken("the command was interrupted")),
     };
     for transfer in transfers {
         transfer.release().await.unwrap_or_else(|why| note!("{why}"));
@@ -63,7 +63,7 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
     let word = if is_complete { "saved" } else { "INCOMPLETE" };
     match is_piped {
         true => saved.lines(word).iter().for_each(|line| note!("{line}")),
-        false => saved.tell(word, json),
+        false => saved.print(word, json),
     }
     if name != path {
         note!("{} is unchanged; the incomplete backup is in {}", path.display(), name.display());
@@ -89,7 +89,7 @@ pub(crate) fn verify(args: &BackupArgs) -> Result<Exit> {
     let saved = saved::read(&args.file, drop)?;
     let (word, exit) =
         if saved.missing.is_empty() { ("whole", Exit::Done) } else { ("INCOMPLETE", Exit::No) };
-    saved.tell(word, args.nodes.json);
+    saved.print(word, args.nodes.json);
     Ok(exit)
 }
 
@@ -101,15 +101,15 @@ async fn save(
     transfers: &mut Vec<Box<dyn Transfer>>,
 ) -> Result<Saved> {
     let target = args.nodes.target()?;
-    let (mut draft, survey) = insist(args, &target, out).await?;
+    let (mut draft, survey) = fetch_with_retries(args, &target, out).await?;
     let (manifest, mut missing) = (draft.manifest.clone(), Vec::new());
     let mut copies: Vec<_> =
         manifest.copied.iter().filter_map(|name| ServiceCopy::named(name)).collect();
-    for (place, copy) in (manifest.services.len()..).zip(&mut copies) {
+    for (index, copy) in (manifest.services.len()..).zip(&mut copies) {
         transfers.push(copy.connect(&target, &survey));
         let (name, transfer) = (copy.name, transfers.last().expect("one was just added"));
         let mut sink =
-            CopySink { draft: &mut draft, out, place, copy, missing: &mut missing, failure: None };
+            CopySink { draft: &mut draft, out, index, copy, missing: &mut missing, failure: None };
         let saved = transfer.save(&mut sink).await;
         if let Some(error) = sink.failure {
             return Err(unwritten(&args.file, &error));
@@ -126,7 +126,7 @@ struct CopySink<'a> {
     draft: &'a mut Draft,
     out: &'a mut Destination,
     /// The service's place in the manifest.
-    place: usize,
+    index: usize,
     copy: &'a mut ServiceCopy,
     missing: &'a mut Vec<Missing>,
     /// Set if the destination failed, rather than the service.
@@ -136,7 +136,7 @@ struct CopySink<'a> {
 impl Sink for CopySink<'_> {
     fn chunk(&mut self, chunk: &[u8]) -> std::result::Result<(), String> {
         self.copy.count(chunk)?;
-        let added = self.draft.add(self.place, chunk, self.out);
+        let added = self.draft.add(self.index, chunk, self.out);
         added.map_err(|error| self.failure.insert(error).to_string())
     }
 
@@ -151,35 +151,37 @@ impl Sink for CopySink<'_> {
 
 /// Tries the nodes in turn until one has sent a whole backup, or none has sent anything within the
 /// timeout.
-async fn insist(
+async fn fetch_with_retries(
     args: &BackupArgs,
     target: &Target,
     out: &mut Destination,
 ) -> Result<(Draft, Survey)> {
-    let (mut deadline, mut broken) = (Instant::now() + patience(target), 0);
+    let (mut deadline, mut broken) = (Instant::now() + node_timeout(target), 0);
     loop {
         let survey = Survey::of(target).await?;
         let mut whys = Vec::new();
         for node in candidates(&survey, args.node)? {
             let mut decoder = Decoder::default();
             let why = match fetch(target, node, &args.without, &mut decoder, out).await {
-                Ok(draft) => match survey.services().iter().copied().find(|it| !draft.names(it)) {
-                    Some(service) => format!("its backup lacks the service {service}"),
-                    None => return Ok((draft, survey)),
-                },
-                Err(Broken::Denied(why)) => return Err(Failure::new(Exit::NotDone, why)),
-                Err(Broken::Node(why)) => why,
-                Err(Broken::Refused(why)) => return Err(not_taken(&why)),
-                Err(Broken::Out(error)) => return Err(unwritten(&args.file, &error)),
+                Ok(draft) => {
+                    match survey.services().iter().copied().find(|name| !draft.names(name)) {
+                        Some(service) => format!("its backup lacks the service {service}"),
+                        None => return Ok((draft, survey)),
+                    }
+                }
+                Err(FetchError::Denied(why)) => return Err(Failure::new(Exit::NotDone, why)),
+                Err(FetchError::Node(why)) => why,
+                Err(FetchError::Refused(why)) => return Err(not_taken(&why)),
+                Err(FetchError::Out(error)) => return Err(unwritten(&args.file, &error)),
             };
             let why = format!("node {}: {why}", node.status.node);
             if decoder.size_bytes() > 0 {
-                (deadline, broken) = (Instant::now() + patience(target), broken + 1);
+                (deadline, broken) = (Instant::now() + node_timeout(target), broken + 1);
                 let is_cleared = out.clear().map_err(|error| unwritten(&args.file, &error))?;
                 if !is_cleared || broken == MAX_BROKEN {
                     return Err(not_taken(&why));
                 }
-                note!("{why}; beginning anew");
+                note!("{why}; starting again");
             }
             whys.push(why);
         }
@@ -203,13 +205,13 @@ fn candidates(survey: &Survey, wanted: Option<u64>) -> Result<Vec<&Node>> {
     nodes.sort_by_key(|node| (node.status.reason.is_some(), node.status.role == "leader"));
     if nodes.is_empty() {
         let services = Vec::from_iter(services).join(", ");
-        return Err(not_taken(&format!("no node that may be asked hosts all of {services}")));
+        return Err(not_taken(&format!("no available node hosts all of {services}")));
     }
     Ok(nodes)
 }
 
 /// The side of a transfer that failed.
-enum Broken {
+enum FetchError {
     Node(String),
     /// The cluster must not be backed up now. Every node would refuse.
     Refused(String),
@@ -224,19 +226,19 @@ async fn fetch(
     without: &[String],
     decoder: &mut Decoder,
     out: &mut Destination,
-) -> std::result::Result<Draft, Broken> {
-    let flawed = |flaw| Broken::Node(format!("what it sent: {flaw}"));
-    let node_failed = |error: synod_net::Error| Broken::Node(error.reason);
+) -> std::result::Result<Draft, FetchError> {
+    let flawed = |flaw| FetchError::Node(format!("invalid response: {flaw}"));
+    let node_failed = |error: synod_net::Error| FetchError::Node(error.reason);
     let mut response = get(target, &node.address, "/backup").await.map_err(node_failed)?;
     let status = response.status();
     if !status.is_success() {
         let why = failure_reason(response, "/backup").await;
         return Err(match status {
-            StatusCode::CONFLICT => Broken::Refused(why),
+            StatusCode::CONFLICT => FetchError::Refused(why),
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-                Broken::Denied(format!("{why}; nothing was changed"))
+                FetchError::Denied(format!("{why}; nothing was changed"))
             }
-            _ => Broken::Node(why),
+            _ => FetchError::Node(why),
         });
     }
     let mut draft = None;
@@ -245,10 +247,11 @@ async fn fetch(
         loop {
             let chunk = decoder.chunk().map_err(flawed)?;
             if let (None, Some(manifest)) = (&draft, decoder.manifest()) {
-                draft = Some(Draft::begin(manifest.clone(), without, out).map_err(Broken::Out)?);
+                draft =
+                    Some(Draft::begin(manifest.clone(), without, out).map_err(FetchError::Out)?);
             }
             let (Some(draft), Some((service, chunk))) = (&mut draft, chunk) else { break };
-            draft.add(service, &chunk, out).map_err(Broken::Out)?;
+            draft.add(service, &chunk, out).map_err(FetchError::Out)?;
         }
     }
     decoder.end().map(|_| draft.expect("a whole backup has a manifest")).map_err(flawed)
@@ -269,10 +272,10 @@ impl Draft {
         without: &[String],
         out: &mut Destination,
     ) -> io::Result<Self> {
-        let copied = manifest.left_out.extract_if(.., |it| {
-            ServiceCopy::named(&it.name).is_some() && !without.contains(&it.name)
+        let copied = manifest.left_out.extract_if(.., |service| {
+            ServiceCopy::named(&service.name).is_some() && !without.contains(&service.name)
         });
-        manifest.copied = copied.map(|it| it.name).collect();
+        manifest.copied = copied.map(|service| service.name).collect();
         let (encoder, head) = Encoder::new(&manifest);
         let style = ProgressStyle::with_template("{bytes} at {bytes_per_sec}");
         let progress = ProgressBar::no_length().with_style(style.expect("the template is right"));
@@ -283,7 +286,10 @@ impl Draft {
     /// Whether the manifest lists this service, as included or as left out.
     fn names(&self, service: &str) -> bool {
         let Manifest { services, copied, left_out, .. } = &self.manifest;
-        let names = services.iter().map(|it| &it.name).chain(left_out.iter().map(|it| &it.name));
+        let names = services
+            .iter()
+            .map(|service| &service.name)
+            .chain(left_out.iter().map(|service| &service.name));
         names.chain(copied).any(|name| name == service)
     }
 

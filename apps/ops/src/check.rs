@@ -58,21 +58,21 @@ fn services(node: &Node) -> Vec<Finding> {
 fn listen(node: &Node) -> Vec<Finding> {
     let (client, peer, http) = node.listen();
     let is_here = |address: &SocketAddr| TcpListener::bind((address.ip(), 0)).is_ok();
-    let check = |(key, place): (&str, Option<&str>)| {
-        let place = place?;
-        let why = match Resolver::default().find(place) {
+    let check = |(key, setting): (&str, Option<&str>)| {
+        let setting = setting?;
+        let why = match Resolver::default().find(setting) {
             Ok(addresses) if addresses.iter().any(is_here) => return None,
-            Ok(_) => "is no address of this host".to_owned(),
+            Ok(_) => "is not an address of this host".to_owned(),
             Err(error) => format!("cannot be looked up: {error}"),
         };
         let advice = format!(
             "is `id = {}` meant for this machine? Behind a translated address, set `{key}` under [listen]",
             node.id
         );
-        Some(Finding::problem(format!("{key} = {place:?} {why}"), &advice))
+        Some(Finding::problem(format!("{key} = {setting:?} {why}"), &advice))
     };
-    let places = [("client", Some(client)), ("peer", Some(peer)), ("http", http)];
-    let findings: Vec<_> = places.into_iter().filter_map(check).collect();
+    let settings = [("client", Some(client)), ("peer", Some(peer)), ("http", http)];
+    let findings: Vec<_> = settings.into_iter().filter_map(check).collect();
     if !findings.is_empty() {
         return findings;
     }
@@ -89,24 +89,25 @@ fn is_running(node: &Node) -> bool {
 fn nodes(node: &Node) -> Vec<Finding> {
     let (mut findings, mut loopback, mut is_spread) = (Vec::new(), Vec::new(), false);
     for member in &node.nodes {
-        let place = format!("[[node]] id = {}: peer = {:?}", member.id, member.peer);
+        let setting = format!("[[node]] id = {}: peer = {:?}", member.id, member.peer);
         match Resolver::default().find(&member.peer) {
-            Ok(found) if found.iter().any(|it| it.ip().is_unspecified()) => {
-                let advice =
-                    "name the address at which others reach it; [listen] says where it listens";
-                findings.push(Finding::warning(format!("{place} names no host"), advice));
+            Ok(found) if found.iter().any(|address| address.ip().is_unspecified()) => {
+                let advice = "use the address at which other nodes reach this one; [listen] sets the local address";
+                findings.push(Finding::warning(format!("{setting} names no host"), advice));
             }
-            Ok(found) if found.iter().all(|it| it.ip().is_loopback()) => loopback.push(place),
+            Ok(found) if found.iter().all(|address| address.ip().is_loopback()) => {
+                loopback.push(setting);
+            }
             Ok(_) => is_spread = true,
             Err(error) => {
-                let what = format!("{place} cannot be looked up: {error}");
-                findings.push(Finding::warning(what, "mend the name; the node keeps trying"));
+                let what = format!("{setting} cannot be looked up: {error}");
+                findings.push(Finding::warning(what, "correct the name; the node keeps trying"));
             }
         }
     }
-    findings.extend(loopback.iter().filter(|_| is_spread).map(|place| {
-        let what = format!("{place} means this host alone, and other nodes are elsewhere");
-        Finding::warning(what, "name the address at which they reach it")
+    findings.extend(loopback.iter().filter(|_| is_spread).map(|setting| {
+        let what = format!("{setting} is a loopback address, but other nodes are on other hosts");
+        Finding::warning(what, "use an address that the other nodes can reach")
     }));
     findings.extend(finding::voters(node.nodes.len()).filter(|_| !node.join));
     findings

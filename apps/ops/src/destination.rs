@@ -24,7 +24,7 @@ impl Destination {
             return Ok(Self::Pipe(io::stdout().as_fd().try_clone_to_owned()?.into()));
         }
         if path.exists() && !is_backup_or_empty(path)? {
-            return Err(io::Error::other("it is there, and is no backup"));
+            return Err(io::Error::other("the file exists and is not a backup"));
         }
         Replacement::create_unique(path, PRIVATE_MODE).map(Self::File)
     }

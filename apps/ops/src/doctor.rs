@@ -48,7 +48,7 @@ struct Examined {
     survey: Survey,
     hosts: Vec<Host>,
     /// Nodes that did not report on their machines, each with the reason.
-    untold: Vec<(u64, String)>,
+    unreported: Vec<(u64, String)>,
     /// Each member's report on its services, or the reason why it gave none.
     healths: Vec<(u64, std::result::Result<NodeHealth, String>)>,
     /// The ports of other members that each member cannot reach.
@@ -86,10 +86,12 @@ pub(crate) async fn run(args: &NodesArgs) -> Result<Exit> {
 async fn examine(target: &Target) -> Result<Examined> {
     let mut examined = Examined { survey: Survey::of(target).await?, ..Examined::default() };
     let nodes = &examined.survey.nodes;
-    for (node, host) in nodes.iter().zip(join_all(nodes.iter().map(|it| host(target, it))).await) {
+    for (node, host) in
+        nodes.iter().zip(join_all(nodes.iter().map(|node| host(target, node))).await)
+    {
         match host {
             Ok(host) => examined.hosts.push(host),
-            Err(why) => examined.untold.push((node.status.node, why)),
+            Err(why) => examined.unreported.push((node.status.node, why)),
         }
     }
     let is_member =

@@ -5,7 +5,7 @@ use synod_cli::place::Target;
 use synod_node::backup::external::{ExternalData, Transfer};
 use synod_serve::{SERVICES, Service};
 
-use crate::args::patience;
+use crate::args::node_timeout;
 use crate::survey::Survey;
 
 /// The copy of one service, with its item and byte counts.
@@ -31,7 +31,7 @@ impl ServiceCopy {
 
     pub(crate) fn connect(&self, target: &Target, survey: &Survey) -> Box<dyn Transfer> {
         let nodes: Vec<_> = survey.nodes.iter().map(|node| node.address.clone()).collect();
-        (self.data.connect)(&nodes, patience(target))
+        (self.data.connect)(&nodes, node_timeout(target))
     }
 
     /// Adds a chunk to the counts. Fails if the chunk cannot be written back.

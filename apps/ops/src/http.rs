@@ -9,7 +9,7 @@ use synod_net::Error;
 use synod_net::http::{Client, Request, Response, StatusCode, Timeouts};
 use synod_tls::Connector;
 
-use crate::args::patience;
+use crate::args::node_timeout;
 
 /// A host that is down must not delay a command that other nodes can serve.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -18,7 +18,7 @@ const MAX_PAGE_BYTES: usize = 4 << 20;
 
 /// Sends a request to the node of `target` at `address`. Returns a response of any status.
 pub(crate) async fn get(target: &Target, address: &str, path: &str) -> Result<Response, Error> {
-    let timeouts = Timeouts::new(CONNECT_TIMEOUT, patience(target));
+    let timeouts = Timeouts::new(CONNECT_TIMEOUT, node_timeout(target));
     Client::new(Connector::current(), timeouts).send(address, &Request::get(path)).await
 }
 

@@ -16,7 +16,7 @@ use synod_cli::{note, say};
 use synod_lifecycle::ClusterCommand;
 use synod_node::backup::external::Source;
 
-use crate::args::{RestoreArgs, patience};
+use crate::args::{RestoreArgs, node_timeout};
 use crate::saved::{self, Reader, Saved};
 use crate::survey::Survey;
 
@@ -81,7 +81,8 @@ async fn write_back(
     survey: &Survey,
 ) -> Result<()> {
     let in_part = |why| {
-        let what = format!("{why}; a part may be written: do it again, with --overwrite");
+        let what =
+            format!("{why}; some data may have been written: repeat the command with --overwrite");
         Failure::new(Exit::Unknown, what)
     };
     let (mut reader, refusals) = (Reader::open(args.file())?, Cell::new(0));
@@ -90,10 +91,10 @@ async fn write_back(
             note!("{name:?} is refused: {why}");
         }
     };
-    for (place, copy) in (saved.manifest.services.len()..).zip(&saved.copies) {
+    for (index, copy) in (saved.manifest.services.len()..).zip(&saved.copies) {
         let missing = saved.missing.iter().filter(|missing| missing.service == copy.name);
         let missing = missing.map(|missing| missing.name.as_str()).collect();
-        let source = Source { chunks: &mut reader.chunks_of(place), missing, refused: &refused };
+        let source = Source { chunks: &mut reader.chunks_of(index), missing, refused: &refused };
         let written = copy.connect(target, survey).write_back(source).await;
         written.map_err(|why| in_part(format!("{}: {why}", copy.name)))?;
     }
@@ -106,7 +107,7 @@ async fn write_back(
         0 => Ok(()),
         count => Err(Failure::new(
             Exit::Unknown,
-            format!("all is written, but for {count} refused{advice}"),
+            format!("all data is written, except for {count} refused{advice}"),
         )),
     }
 }
@@ -142,6 +143,6 @@ async fn finish(target: &Target, survey: &Survey, service: &str) -> Result<()> {
         None => survey.members.iter().filter_map(|member| member.client.clone()).collect(),
     };
     let operator = Operator::new(addresses, target.options.clone());
-    let operator = operator.until(Instant::now() + patience(target));
+    let operator = operator.until(Instant::now() + node_timeout(target));
     Ok(operator.change_cluster(ClusterCommand::FinishRestore(service.into())).await?)
 }

@@ -34,9 +34,9 @@ pub(crate) fn run(args: &RestoreArgs, dir: &Path) -> Result<Exit> {
     is_empty(dir).map_err(|error| unusable(dir, &error))?;
     let mut loaded = Vec::new();
     let saved = saved::read(args.file(), |service| loaded.push(service))?;
-    let cluster = make(dir, &wish(args, &saved.manifest, &loaded)?, &loaded)?;
+    let cluster = make(dir, &cluster_options(args, &saved.manifest, &loaded)?, &loaded)?;
     let (id, nodes, engine) = (cluster.cluster, cluster.nodes.len(), cluster.engine);
-    let revision = loaded.iter().find_map(|it| facts(&it.state).remove("revision"));
+    let revision = loaded.iter().find_map(|loaded| facts(&loaded.state).remove("revision"));
     let revision = revision.unwrap_or_default();
     if args.json {
         let (id, backup) = (format!("{id:016x}"), saved.as_json());
@@ -80,24 +80,28 @@ fn is_empty(dir: &Path) -> io::Result<()> {
     };
     // The root of a file system has this one.
     match entries.flatten().any(|entry| entry.file_name() != "lost+found") {
-        true => Err(io::Error::other("it is not empty, and a restore makes a new cluster")),
+        true => {
+            Err(io::Error::other("the directory is not empty, and a restore creates a new cluster"))
+        }
         false => Ok(()),
     }
 }
 
 /// The options of the new cluster: those of the old one, overridden by the arguments.
-fn wish(args: &RestoreArgs, manifest: &Manifest, loaded: &[Loaded]) -> Result<Wish> {
+fn cluster_options(args: &RestoreArgs, manifest: &Manifest, loaded: &[Loaded]) -> Result<Wish> {
     let engine = args.engine.or_else(|| EngineName::named(&manifest.engine)).unwrap_or_default();
-    if let Some(Loaded { service, state }) = loaded.iter().find(|it| !it.fits(engine)) {
+    if let Some(Loaded { service, state }) = loaded.iter().find(|loaded| !loaded.fits(engine)) {
         let (name, epoch) = (service.name, state.epoch);
         return Err(Failure::usage(format!(
-            "{name} has come to epoch {epoch}, in which {engine} cannot begin; nothing was changed; choose \
+            "{name} has reached epoch {epoch}, at which {engine} cannot start; nothing was changed; choose \
              another --engine"
         )));
     }
-    let empty = manifest.copied.iter().chain(manifest.left_out.iter().map(|it| &it.name));
-    let services =
-        loaded.iter().map(|it| it.service).chain(empty.filter_map(|it| Service::named(it)));
+    let empty = manifest.copied.iter().chain(manifest.left_out.iter().map(|service| &service.name));
+    let services = loaded
+        .iter()
+        .map(|entry| entry.service)
+        .chain(empty.filter_map(|entry| Service::named(entry)));
     Ok(Wish {
         services: services.map(|service| service.name.to_owned()).collect(),
         nodes: Some(args.nodes.unwrap_or(manifest.voters.clamp(1, MAX_NODES))),
@@ -108,13 +112,14 @@ fn wish(args: &RestoreArgs, manifest: &Manifest, loaded: &[Loaded]) -> Result<Wi
 }
 
 /// Creates the cluster, and cleans up on failure.
-fn make(dir: &Path, wish: &Wish, loaded: &[Loaded]) -> Result<Cluster> {
+fn make(dir: &Path, options: &Wish, loaded: &[Loaded]) -> Result<Cluster> {
     let failed = |error| unusable(dir, &error);
     let missing: Vec<_> = dir.ancestors().take_while(|dir| !dir.exists()).collect();
     let unfinished = dir.join(UNFINISHED);
     fs::create_dir_all(dir).and_then(|()| fs::create_dir(&unfinished)).map_err(failed)?;
-    let made = build(&unfinished, wish, loaded);
-    let made = made.and_then(|it| move_up(&unfinished, dir, &it).map(|()| it).map_err(failed));
+    let made = build(&unfinished, options, loaded);
+    let made = made
+        .and_then(|cluster| move_up(&unfinished, dir, &cluster).map(|()| cluster).map_err(failed));
     // Errors are ignored: leftovers are harmless, or keep the next attempt from starting.
     fs::remove_dir_all(&unfinished).ok();
     if made.is_err() {
@@ -123,8 +128,8 @@ fn make(dir: &Path, wish: &Wish, loaded: &[Loaded]) -> Result<Cluster> {
     made
 }
 
-fn build(dir: &Path, wish: &Wish, loaded: &[Loaded]) -> Result<Cluster> {
-    let (cluster, _hold) = prepare(dir, wish)?;
+fn build(dir: &Path, options: &Wish, loaded: &[Loaded]) -> Result<Cluster> {
+    let (cluster, _hold) = prepare(dir, options)?;
     for member in &cluster.nodes {
         found(&Node::read(&node_file(dir, member.id))?, loaded)?;
     }
@@ -135,7 +140,7 @@ fn build(dir: &Path, wish: &Wish, loaded: &[Loaded]) -> Result<Cluster> {
 /// empty.
 fn move_up(from: &Path, to: &Path, cluster: &Cluster) -> io::Result<()> {
     let of_nodes =
-        |end: &str| cluster.nodes.iter().map(|it| format!("node{}{end}", it.id)).collect();
+        |end: &str| cluster.nodes.iter().map(|node| format!("node{}{end}", node.id)).collect();
     for names in [of_nodes(""), of_nodes(".toml"), vec![CLUSTER_FILE.to_owned()]] {
         names.iter().try_for_each(|name| fs::rename(from.join(name), to.join(name)))?;
         sync_dir(to)?;

@@ -32,7 +32,7 @@ pub(crate) struct Saved {
 impl Saved {
     /// Prints a summary that starts with `word`. Omissions go to standard error, so that a pipe
     /// does not hide them.
-    pub(crate) fn tell(&self, word: &str, json: bool) {
+    pub(crate) fn print(&self, word: &str, json: bool) {
         match json {
             true => tell(&self.as_json()),
             false => self.held(word).for_each(|line| say!("{line}")),
@@ -40,17 +40,17 @@ impl Saved {
         self.lacks().for_each(|line| note!("{line}"));
     }
 
-    /// The lines that [`tell`](Self::tell) prints without JSON.
+    /// The lines that [`print`](Self::print) prints without JSON.
     pub(crate) fn lines(&self, word: &str) -> Vec<String> {
         self.held(word).chain(self.lacks()).collect()
     }
 
     pub(crate) fn as_json(&self) -> Value {
-        let mut told = json!(self.manifest);
-        told["size_bytes"] = self.size_bytes.into();
-        told["copied"] = self.copies.iter().map(|copy| (copy.name, copy.facts())).collect();
-        told["missing"] = json!(self.missing);
-        told
+        let mut summary = json!(self.manifest);
+        summary["size_bytes"] = self.size_bytes.into();
+        summary["copied"] = self.copies.iter().map(|copy| (copy.name, copy.facts())).collect();
+        summary["missing"] = json!(self.missing);
+        summary
     }
 
     /// A line for the whole, and one for each service.
@@ -92,7 +92,8 @@ fn line(service: &str, facts: &Map<String, Value>) -> String {
     format!("  {service}:{}", facts.iter().map(fact).collect::<Vec<_>>().join(","))
 }
 
-/// Reads the backup in a file, and gives `each` the state of every service in it. They are of no use unless this succeeds.
+/// Reads the backup in a file, and passes the state of every service to `each`. Discard those
+/// states if this fails.
 pub(crate) fn read(path: &Path, each: impl FnMut(Loaded)) -> Result<Saved> {
     let mut reader = Reader::open(path)?;
     let manifest = reader.decoder.manifest().cloned().unwrap_or_default();
@@ -154,10 +155,10 @@ impl Reader {
     ) -> std::result::Result<(), String> {
         // The clock of this machine may be wrong.
         let now_us = clock::now_us().max(manifest.taken_ms * 1_000);
-        for (place, held) in manifest.services.iter().enumerate() {
+        for (index, held) in manifest.services.iter().enumerate() {
             each(Loaded::read_awaiting(
                 held,
-                &mut self.chunks_of(place),
+                &mut self.chunks_of(index),
                 now_us,
                 &manifest.copied,
             )?);
@@ -166,11 +167,12 @@ impl Reader {
     }
 
     fn count(&mut self, manifest: &Manifest) -> std::result::Result<Vec<ServiceCopy>, String> {
-        let count = |(place, name): (usize, &String)| {
-            let unknown =
-                || format!("it holds the service {name}, which this program cannot restore");
+        let count = |(index, name): (usize, &String)| {
+            let unknown = || {
+                format!("the backup holds the service {name}, which this program cannot restore")
+            };
             let mut copy = ServiceCopy::named(name).ok_or_else(unknown)?;
-            let counted = self.chunks_of(place).try_for_each(|chunk| copy.count(&chunk));
+            let counted = self.chunks_of(index).try_for_each(|chunk| copy.count(&chunk));
             counted.map(|()| copy).map_err(|why| format!("{name}: {why}"))
         };
         (manifest.services.len()..).zip(&manifest.copied).map(count).collect()

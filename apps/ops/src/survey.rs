@@ -119,11 +119,12 @@ impl Survey {
         let answers: Vec<std::result::Result<Status, _>> =
             join_all(addresses.iter().map(ask)).await;
         for (address, answer) in addresses.into_iter().zip(answers) {
-            let named = target.cluster.as_ref().map(|it| format!("{:016x}", it.cluster));
+            let named = target.cluster.as_ref().map(|file| format!("{:016x}", file.cluster));
             let cluster = named.or_else(|| Some(self.nodes.first()?.status.cluster.clone()));
             match answer {
                 Ok(status) if cluster.is_some_and(|cluster| cluster != status.cluster) => {
-                    let why = format!("it belongs to cluster {}", status.cluster.escape_debug());
+                    let why =
+                        format!("the node belongs to cluster {}", status.cluster.escape_debug());
                     self.silent.insert(address, why);
                 }
                 Ok(status) => self.nodes.push(Node { address, status }),

@@ -14,7 +14,7 @@ use crate::{Mode, Stream, Tls};
 const HANDSHAKE: [u8; 2] = [22, 3];
 
 /// Time that a refused client has to read the final message.
-const FAREWELL: Duration = Duration::from_millis(200);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The reason why a connection was not accepted.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl Refused {
     pub fn why(&self) -> Option<&str> {
         match self {
             Self::Gone => None,
-            Self::Plain(_) => Some("it speaks no TLS, which is required here"),
+            Self::Plain(_) => Some("the peer does not use TLS, which is required here"),
             Self::Handshake(why) => Some(why),
         }
     }
@@ -64,21 +64,24 @@ pub async fn accept(tls: Option<&Tls>, mut socket: TcpStream) -> Result<Stream, 
         (_, false) => Ok(socket.into()),
         (None, true) => {
             // TLS clients recognise an HTTP response and report it.
-            farewell(&mut socket, b"HTTP/1.1 400 Bad Request\r\n\r\nthis port speaks no TLS\n")
-                .await;
-            Err(Refused::Handshake("it speaks TLS, and this node's file has no [tls]".into()))
+            send_and_close(
+                &mut socket,
+                b"HTTP/1.1 400 Bad Request\r\n\r\nthis port speaks no TLS\n",
+            )
+            .await;
+            Err(Refused::Handshake("the peer uses TLS, and this node's file has no [tls]".into()))
         }
     }
 }
 
 /// Sends a final message, then reads briefly until the client disconnects. Closing earlier could
 /// discard the message.
-pub async fn farewell(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), words: &[u8]) {
-    let parting = async {
-        if stream.write_all(words).await.is_ok() && stream.shutdown().await.is_ok() {
+pub async fn send_and_close(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), message: &[u8]) {
+    let closing = async {
+        if stream.write_all(message).await.is_ok() && stream.shutdown().await.is_ok() {
             let mut rest = [0; 4096];
             while matches!(stream.read(&mut rest).await, Ok(1..)) {}
         }
     };
-    timeout(FAREWELL, parting).await.ok();
+    timeout(CLOSE_TIMEOUT, closing).await.ok();
 }

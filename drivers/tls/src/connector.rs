@@ -23,7 +23,7 @@ use crate::{Blocking, Certificate, Credential, Files, Mode, Stream, Tls};
 const NEXT_AFTER: Duration = Duration::from_millis(250);
 
 /// Maximum number of servers whose certificate is remembered.
-const MAX_MET: usize = 256;
+const MAX_REMEMBERED: usize = 256;
 
 static INSTALLED: Mutex<Option<Connector>> = Mutex::new(None);
 
@@ -67,8 +67,8 @@ impl Connector {
     /// # Errors
     /// If a file cannot be used, or the variables contradict each other.
     pub fn from_environment(files: Option<Files>) -> io::Result<Self> {
-        let path = |name| env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
-        let text = |name| env::var(name).ok().filter(|it| !it.is_empty());
+        let path = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+        let text = |name| env::var(name).ok().filter(|value| !value.is_empty());
         let wrong = |why: &str| Err(io::Error::new(ErrorKind::InvalidInput, why));
         let credential = match (text("SYNOD_TOKEN"), text("SYNOD_USER"), text("SYNOD_PASSWORD")) {
             (None, None, None) => None,
@@ -157,7 +157,7 @@ impl Connector {
     ///
     /// # Errors
     /// Those of the network; [`ErrorKind::PermissionDenied`] if either side does not accept the other, which
-    /// the first read may be the first to tell.
+    /// may only be reported by the first read.
     pub async fn connect(&self, address: &str) -> io::Result<Stream> {
         if let Some(fault) = &self.fault {
             return Err(io::Error::new(ErrorKind::PermissionDenied, fault.clone()));
@@ -169,25 +169,21 @@ impl Connector {
             session => Stream::secure(session?),
         };
         let mut met = lock(&self.met);
-        if let Some(certificate) = stream.certificate().filter(|_| met.len() < MAX_MET) {
+        if let Some(certificate) = stream.certificate().filter(|_| met.len() < MAX_REMEMBERED) {
             met.insert(address.into(), certificate.clone());
         }
         Ok(stream)
     }
 
-    /// Like `connect`, but blocking. `patience` is the timeout of each step and of later reads.
+    /// Like `connect`, but blocking. `timeout` is the timeout of each step and of later reads.
     ///
     /// # Errors
     /// As [`connect`](Self::connect).
-    pub fn connect_blocking(
-        &self,
-        address: SocketAddr,
-        patience: Duration,
-    ) -> io::Result<Blocking> {
+    pub fn connect_blocking(&self, address: SocketAddr, timeout: Duration) -> io::Result<Blocking> {
         let dial = || {
-            let socket = std::net::TcpStream::connect_timeout(&address, patience)?;
+            let socket = std::net::TcpStream::connect_timeout(&address, timeout)?;
             socket.set_nodelay(true)?;
-            socket.set_read_timeout(Some(patience)).map(|()| socket)
+            socket.set_read_timeout(Some(timeout)).map(|()| socket)
         };
         let socket = dial()?;
         let Some(tls) = &self.tls else { return Ok(Blocking { socket, secure: None }) };
@@ -209,7 +205,7 @@ pub fn refusal_behind<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Er
 async fn dial(address: &str) -> io::Result<TcpStream> {
     let mut addresses = lookup_host(resolvable(address).into_owned()).await?;
     let mut attempts = JoinSet::new();
-    let mut last = io::Error::new(ErrorKind::NotFound, "the name stands for no address");
+    let mut last = io::Error::new(ErrorKind::NotFound, "the name resolves to no address");
     loop {
         match addresses.next() {
             Some(address) => drop(attempts.spawn(TcpStream::connect(address))),

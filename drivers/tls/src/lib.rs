@@ -17,7 +17,7 @@
 //! # }
 //! ```
 //!
-//! A certificate's common name says who has it: [`NODE`] is any node of the cluster, every other name a user.
+//! A certificate's common name identifies its owner: [`NODE`] is any node of the cluster, every other name a user.
 
 #[cfg(not(feature = "rustls"))]
 mod absent;
@@ -28,15 +28,18 @@ mod accept;
 pub mod address;
 mod connector;
 mod credential;
+mod deprecated;
 mod files;
 mod stream;
 
 #[cfg(not(feature = "rustls"))]
 use absent as secure;
 
-pub use accept::{Refused, accept, farewell};
+pub use accept::{Refused, accept, send_and_close};
 pub use connector::{Connector, refusal_behind};
 pub use credential::Credential;
+#[allow(deprecated)]
+pub use deprecated::farewell;
 pub use files::{Certificate, Files, Mode};
 pub use secure::Tls;
 #[cfg(feature = "rustls")]

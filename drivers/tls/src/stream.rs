@@ -10,8 +10,8 @@ use tokio::net::TcpStream;
 use crate::Certificate;
 use crate::secure::Session;
 
-/// A connection. Over TLS a write may leave up to 64 KiB behind in the stream: they go out with a flush, or while
-/// somebody waits to read.
+/// A connection. Over TLS a write may leave up to 64 KiB behind in the stream: they are sent by a flush, or while
+/// a read is pending.
 #[derive(Debug)]
 pub struct Stream(Kind);
 
@@ -41,7 +41,7 @@ impl Stream {
         }
     }
 
-    /// Whether it is TLS.
+    /// Whether the connection uses TLS.
     #[must_use]
     pub fn is_secure(&self) -> bool {
         matches!(self.0, Kind::Secure(_))
@@ -78,7 +78,7 @@ impl Stream {
         let (socket, secure) = match self.0 {
             Kind::Plain(socket) => (socket.into_std()?, None),
             Kind::Secure(session) => {
-                session.into_blocking().map(|(socket, it)| (socket, Some(it)))?
+                session.into_blocking().map(|(socket, tls)| (socket, Some(tls)))?
             }
         };
         socket.set_nonblocking(false)?;

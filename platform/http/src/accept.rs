@@ -1,4 +1,4 @@
-//! Accepts clients of any protocol. Each gets a connection slot (`Place`) or an error.
+//! Accepts clients of any protocol. Each gets a connection slot (`ConnectionSlot`) or an error.
 //!
 //! TCP keepalive and the user timeout detect vanished hosts, whether or not data is in flight.
 
@@ -9,54 +9,54 @@ use std::time::Duration;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::places::{Place, Places};
+use crate::slots::{ConnectionSlot, ConnectionSlots};
 
 /// Number of keepalive intervals within the silence timeout.
 const PROBES: u64 = 3;
 
 /// Serves the clients of one protocol. Each connection is a task.
 pub trait Protocol: Clone + Send + 'static {
-    /// Serves a client until either side closes, or another client [wants](Place::wanted) the slot
+    /// Serves a client until either side closes, or another client [needs](ConnectionSlot::evicted) the slot
     /// while this one is idle. Must close a silent connection after a timeout.
-    fn serve(self, stream: TcpStream, place: Place) -> impl Future<Output = ()> + Send;
+    fn serve(self, stream: TcpStream, slot: ConnectionSlot) -> impl Future<Output = ()> + Send;
 
-    /// Tells a client that no slot is free.
+    /// Notifies a client that no slot is free.
     fn turn_away(self, stream: TcpStream) -> impl Future<Output = ()> + Send;
 }
 
 /// Accepts connections while this future is polled. Open connections continue without it.
-pub async fn accept(listener: TcpListener, places: &Arc<Places>, protocol: impl Protocol) {
+pub async fn accept(listener: TcpListener, slots: &Arc<ConnectionSlots>, protocol: impl Protocol) {
     loop {
         let (stream, _) = synod_net::accept(&listener).await;
-        admit(stream, places, protocol.clone());
+        admit(stream, slots, protocol.clone());
     }
 }
 
 /// Serves a new connection if a slot is free or an idle client gives one up.
-fn admit(stream: TcpStream, places: &Arc<Places>, protocol: impl Protocol) {
-    if let Some(place) = places.free() {
-        tokio::spawn(serve(stream, place, protocol));
+fn admit(stream: TcpStream, slots: &Arc<ConnectionSlots>, protocol: impl Protocol) {
+    if let Some(slot) = slots.free() {
+        tokio::spawn(serve(stream, slot, protocol));
         return;
     }
-    let Ok(farewell) = places.farewells.clone().try_acquire_owned() else {
-        places.refused.inc();
+    let Ok(permit) = slots.overflow.clone().try_acquire_owned() else {
+        slots.refused.inc();
         return;
     };
-    let places = places.clone();
+    let slots = slots.clone();
     tokio::spawn(async move {
-        if let Some(place) = places.take_over().await {
-            drop(farewell);
-            return serve(stream, place, protocol).await;
+        if let Some(slot) = slots.take_over().await {
+            drop(permit);
+            return serve(stream, slot, protocol).await;
         }
-        places.refused.inc();
+        slots.refused.inc();
         protocol.turn_away(stream).await;
     });
 }
 
-async fn serve(stream: TcpStream, place: Place, protocol: impl Protocol) {
+async fn serve(stream: TcpStream, slot: ConnectionSlot, protocol: impl Protocol) {
     // If the options cannot be set, the client has disconnected.
-    if tune(&stream, Duration::from_millis(place.silence_ms())).is_ok() {
-        protocol.serve(stream, place).await;
+    if tune(&stream, Duration::from_millis(slot.silence_ms())).is_ok() {
+        protocol.serve(stream, slot).await;
     }
 }
 
@@ -80,84 +80,84 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::farewell;
-    use crate::places::PlaceLimits;
+    use crate::send_and_close;
+    use crate::slots::SlotLimits;
 
-    /// Says which connections were served and how they ended.
+    /// Echoes bytes, and sends a reason when it closes a connection.
     #[derive(Clone)]
     struct Echo;
 
     impl Protocol for Echo {
-        async fn serve(self, mut stream: TcpStream, place: Place) {
-            let mut said = [0; 64];
+        async fn serve(self, mut stream: TcpStream, slot: ConnectionSlot) {
+            let mut buffer = [0; 64];
             loop {
-                place.rests(true);
+                slot.set_idle(true);
                 let count = tokio::select! {
-                    read = stream.read(&mut said) => read.unwrap_or(0),
-                    () = place.wanted() => return farewell(&mut stream, b"wanted").await,
+                    read = stream.read(&mut buffer) => read.unwrap_or(0),
+                    () = slot.evicted() => return send_and_close(&mut stream, b"wanted").await,
                 };
-                if count == 0 || stream.write_all(&said[..count]).await.is_err() {
+                if count == 0 || stream.write_all(&buffer[..count]).await.is_err() {
                     return;
                 }
             }
         }
 
         async fn turn_away(self, mut stream: TcpStream) {
-            farewell(&mut stream, b"full").await;
+            send_and_close(&mut stream, b"full").await;
         }
     }
 
     /// Starts a listener with these limits. Returns its slots and address.
-    async fn serving(limits: PlaceLimits) -> (Arc<Places>, std::net::SocketAddr) {
-        let places = Places::new(limits);
+    async fn serving(limits: SlotLimits) -> (Arc<ConnectionSlots>, std::net::SocketAddr) {
+        let slots = ConnectionSlots::new(limits);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let shared = places.clone();
+        let shared = slots.clone();
         tokio::spawn(async move { accept(listener, &shared, Echo).await });
-        (places, address)
+        (slots, address)
     }
 
-    /// Sends `word` and returns the reply, or the final message of a closed connection.
-    async fn say(stream: &mut TcpStream, word: &str) -> String {
-        stream.write_all(word.as_bytes()).await.ok();
-        let mut said = [0; 64];
-        let count = stream.read(&mut said).await.unwrap_or(0);
-        String::from_utf8_lossy(&said[..count]).into_owned()
+    /// Sends `text` and returns the reply, or the final message of a closed connection.
+    async fn exchange(stream: &mut TcpStream, text: &str) -> String {
+        stream.write_all(text.as_bytes()).await.ok();
+        let mut buffer = [0; 64];
+        let count = stream.read(&mut buffer).await.unwrap_or(0);
+        String::from_utf8_lossy(&buffer[..count]).into_owned()
     }
 
     #[tokio::test]
-    async fn who_comes_when_all_places_are_taken_gets_that_of_one_who_rests() {
-        let limits = PlaceLimits { max: 2, min_rest_ms: 0, patience_ms: 1_000, silence_ms: 9_000 };
-        let (places, address) = serving(limits).await;
+    async fn a_new_connection_evicts_an_idle_one_when_all_slots_are_taken() {
+        let limits = SlotLimits { max: 2, min_rest_ms: 0, patience_ms: 1_000, silence_ms: 9_000 };
+        let (slots, address) = serving(limits).await;
         let mut clients = Vec::new();
         for _ in 0..6 {
             let mut client = TcpStream::connect(address).await.unwrap();
-            assert_eq!(say(&mut client, "hello").await, "hello");
+            assert_eq!(exchange(&mut client, "hello").await, "hello");
             clients.push(client);
         }
-        assert_eq!(say(&mut clients[0], "").await, "wanted");
-        assert_eq!(say(&mut clients[5], "again").await, "again");
+        assert_eq!(exchange(&mut clients[0], "").await, "wanted");
+        assert_eq!(exchange(&mut clients[5], "again").await, "again");
         drop(clients);
-        places.all_free().await;
+        slots.all_free().await;
     }
 
     /// The clients' hosts vanish: all packets to them are dropped.
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn clients_that_vanish_without_a_word_give_back_their_places() {
+    async fn the_slots_of_vanished_clients_are_freed() {
         const CLIENTS: usize = 64;
         let max = CLIENTS as u32;
         // No connection is idle long enough to be evicted.
-        let limits = PlaceLimits { max, min_rest_ms: 600_000, patience_ms: 100, silence_ms: 1_000 };
-        let (places, address) = serving(limits).await;
+        let limits = SlotLimits { max, min_rest_ms: 600_000, patience_ms: 100, silence_ms: 1_000 };
+        let (slots, address) = serving(limits).await;
         let mut clients = Vec::new();
         for _ in 0..CLIENTS {
             let mut client = TcpStream::connect(address).await.unwrap();
-            assert_eq!(say(&mut client, "hello").await, "hello");
+            assert_eq!(exchange(&mut client, "hello").await, "hello");
             clients.push(client);
         }
         let mut late = TcpStream::connect(address).await.unwrap();
-        assert_eq!(say(&mut late, "").await, "full");
+        assert_eq!(exchange(&mut late, "").await, "full");
         /// A packet filter's `ret #0`: it lets none through.
         const NONE: u16 = 0x06;
         for client in &clients {
@@ -166,9 +166,9 @@ mod tests {
                 .unwrap();
         }
         let begin = Instant::now();
-        places.all_free().await;
+        slots.all_free().await;
         assert!(begin.elapsed() < Duration::from_secs(8), "{:?}", begin.elapsed());
         let mut next = TcpStream::connect(address).await.unwrap();
-        assert_eq!(say(&mut next, "hello").await, "hello");
+        assert_eq!(exchange(&mut next, "hello").await, "hello");
     }
 }

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use synod_auth::{CLUSTER, Kind, Names};
 use synod_io::sync::lock;
 
-use crate::{Caller, Denial, Origin, Security, Service, Unidentified, Visit, refuse};
+use crate::{Caller, Denial, Origin, RequestContext, Security, Service, Unidentified, refuse};
 
 /// The permission that a route requires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,13 +24,13 @@ pub enum Needs {
 }
 
 /// The authentication state of one connection.
-pub(crate) struct Line {
+pub(crate) struct ConnectionAuth {
     origin: Origin,
     /// The last header and its caller, cached so that a password is verified only once.
     last: Mutex<Option<(Option<HeaderValue>, Caller)>>,
 }
 
-impl Line {
+impl ConnectionAuth {
     pub(crate) fn new(origin: Origin) -> Self {
         Self { origin, last: Mutex::default() }
     }
@@ -41,9 +41,9 @@ impl Line {
         header: Option<HeaderValue>,
     ) -> Result<Caller, Unidentified> {
         let last = || lock(&self.last);
-        if let Some((_, caller)) = last().as_mut().filter(|(shown, _)| *shown == header) {
+        if let Some((_, caller)) = last().as_mut().filter(|(cached, _)| *cached == header) {
             caller.refresh();
-            if caller.counts() {
+            if caller.is_valid() {
                 return Ok(caller.clone());
             }
         }
@@ -54,16 +54,17 @@ impl Line {
     }
 }
 
-/// Lets a request through to a service, or without one to the node's own pages, if its caller may.
+/// Middleware that checks the caller's permission for a service or, given `None`, for the node's
+/// own routes.
 pub(crate) async fn admit(
     State(service): State<Option<Arc<dyn Service>>>,
-    Extension(visit): Extension<Visit>,
+    Extension(context): Extension<RequestContext>,
     mut request: Request,
     next: Next,
 ) -> Response {
-    let (name, needs) = match (&service, visit.uri.path()) {
+    let (name, needs) = match (&service, context.uri.path()) {
         (Some(service), path) => {
-            (service.name(), service.needs(path).unwrap_or_else(|| usual(&request)))
+            (service.name(), service.needs(path).unwrap_or_else(|| default_needs(&request)))
         }
         // Load balancers have no passwords.
         (None, "/healthz" | "/readyz") => return next.run(request).await,
@@ -74,7 +75,7 @@ pub(crate) async fn admit(
         (None, _) => (CLUSTER, Needs::Right(Kind::Admin)),
     };
     let header = request.headers().get(AUTHORIZATION).cloned();
-    let caller = match visit.line.caller(visit.server.security(), header).await {
+    let caller = match context.auth.caller(context.server.security(), header).await {
         Ok(caller) => caller,
         Err(unidentified) => return unidentified.into_response(),
     };
@@ -87,10 +88,10 @@ pub(crate) async fn admit(
     next.run(request).await
 }
 
-fn usual(request: &Request) -> Needs {
-    let only_looks = [Method::GET, Method::HEAD].contains(request.method())
+fn default_needs(request: &Request) -> Needs {
+    let is_read_only = [Method::GET, Method::HEAD].contains(request.method())
         && !request.headers().contains_key(UPGRADE);
-    Needs::Right(if only_looks { Kind::Read } else { Kind::Write })
+    Needs::Right(if is_read_only { Kind::Read } else { Kind::Write })
 }
 
 impl IntoResponse for Unidentified {

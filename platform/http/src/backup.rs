@@ -1,7 +1,7 @@
 //! `GET /backup`: the state of every replicated service of a node, as one stream.
 //!
-//! All services are [frozen](Freezer::freeze) first, which takes no time that grows with them; then a thread of its own
-//! makes bytes of them as fast as the client takes them. [`mod@format`] says which bytes.
+//! All services are first [frozen](Freezer::freeze), in constant time. A separate thread then
+//! encodes them as fast as the client reads. [`mod@format`] defines the encoding.
 
 pub mod external;
 pub mod format;
@@ -27,15 +27,15 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
 use crate::HttpServer;
-use crate::visit::{Visit, refuse};
+use crate::request::{RequestContext, refuse};
 use format::{Encoder, Held, LeftOut, Manifest};
 
 /// Maximum number of concurrent backups. Each keeps data in memory that is overwritten meanwhile.
-const AT_A_TIME: usize = 2;
-/// Pieces that wait for the client.
-const AHEAD: usize = 4;
+const MAX_CONCURRENT: usize = 2;
+/// Maximum number of chunks that are queued for the client.
+const MAX_QUEUED_CHUNKS: usize = 4;
 /// Pause before a freeze is retried.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The inputs for a backup of this node.
 pub struct Sources {
@@ -52,28 +52,29 @@ pub struct Sources {
 impl Sources {
     /// The route, for [`HttpServer::operated`].
     pub fn routes(self) -> Router {
-        let (sources, places) = (Arc::new(self), Arc::new(Semaphore::new(AT_A_TIME)));
-        let backup = async move |Extension(visit): Extension<Visit>| {
-            let sent = sources.send(&visit.server, places).await;
+        let (sources, slots) = (Arc::new(self), Arc::new(Semaphore::new(MAX_CONCURRENT)));
+        let backup = async move |Extension(context): Extension<RequestContext>| {
+            let sent = sources.send(&context.server, slots).await;
             sent.unwrap_or_else(|why| refuse(StatusCode::SERVICE_UNAVAILABLE, why))
         };
         Router::new().route("/backup", get(backup))
     }
 
-    async fn send(&self, server: &HttpServer, places: Arc<Semaphore>) -> Result<Response, String> {
-        let place = places.try_acquire_owned();
-        let place = place.map_err(|_| format!("{AT_A_TIME} backups are under way; try again"))?;
-        let patience = Duration::from_millis(server.common.limits.leader_timeout_ms);
+    async fn send(&self, server: &HttpServer, slots: Arc<Semaphore>) -> Result<Response, String> {
+        let slot = slots.try_acquire_owned();
+        let slot =
+            slot.map_err(|_| format!("{MAX_CONCURRENT} backups are already running; try again"))?;
+        let limit = Duration::from_millis(server.common.limits.leader_timeout_ms);
         let (mut manifest, mut states) = (self.manifest(server), Vec::new());
         for (name, freezer) in &self.held {
-            let frozen = freeze(freezer, patience).await;
+            let frozen = freeze(freezer, limit).await;
             let Some(frozen) = frozen.map_err(|why| format!("{name}: {why}"))? else { continue };
             let (index, epoch, facts) = (frozen.index.0, frozen.epoch.0, (self.facts)(&frozen));
             manifest.services.push(Held { name: (*name).to_owned(), index, epoch, facts });
             states.push(frozen);
         }
         if states.is_empty() {
-            return Err("this node has no data: it is an arbiter, or no member yet".into());
+            return Err("this node has no data: it is an arbiter, or not a member yet".into());
         }
         // The node has caught up by now, so this state is current.
         let unrestored = Vec::from_iter(server.cluster().unrestored).join(" and ");
@@ -84,18 +85,19 @@ impl Sources {
             );
             return Ok(refuse(StatusCode::CONFLICT, why));
         }
-        let (pieces, body) = mpsc::channel(AHEAD);
+        let (queue, body) = mpsc::channel(MAX_QUEUED_CHUNKS);
         let write = move || {
-            let _place = place;
-            let outcome = match write(&manifest, states, &pieces) {
+            let _slot = slot;
+            let outcome = match write(&manifest, states, &queue) {
                 Some(()) => "a backup was sent",
-                None => "a backup was broken off by its client",
+                None => "a backup was cancelled by its client",
             };
             tracing::info!(node = manifest.node, "{outcome}");
         };
         let thread = std::thread::Builder::new().name("synod-backup".into()).spawn(write);
-        thread.map_err(|error| format!("no thread for a backup: {error}"))?;
-        Ok(([(CONTENT_TYPE, "application/octet-stream")], Body::new(Pieces(body))).into_response())
+        thread.map_err(|error| format!("cannot start a thread for the backup: {error}"))?;
+        Ok(([(CONTENT_TYPE, "application/octet-stream")], Body::new(ChunkBody(body)))
+            .into_response())
     }
 
     /// A manifest without the services that are held.
@@ -115,30 +117,31 @@ impl Sources {
             voters: members.quorum().iter().count() as u64,
             services: Vec::new(),
             copied: Vec::new(),
-            left_out: self.left_out.iter().filter(|it| !is_absent(it)).cloned().collect(),
+            left_out: self.left_out.iter().filter(|service| !is_absent(service)).cloned().collect(),
         }
     }
 }
 
-/// Freezes a state, retrying through an election for up to `patience`.
-async fn freeze(freezer: &Freezer, patience: Duration) -> Result<Option<Frozen>, String> {
-    let mut why = "its leader does not answer, or this node has not caught up".to_owned();
-    let insist = async {
+/// Freezes a state, retrying through an election for up to `limit`.
+async fn freeze(freezer: &Freezer, limit: Duration) -> Result<Option<Frozen>, String> {
+    let mut why = "the leader does not answer, or this node has not caught up".to_owned();
+    let retry = async {
         loop {
             match freezer.freeze().await {
                 Ok(frozen) => return frozen,
                 Err(refusal) => why = refusal.to_string(),
             }
-            sleep(AGAIN).await;
+            sleep(RETRY_PAUSE).await;
         }
     };
-    let frozen = timeout(patience, insist).await;
+    let frozen = timeout(limit, retry).await;
     frozen.map_err(|_| why)
 }
 
-/// `None` if the client has gone. The system ends the connection of one that has stopped reading.
-fn write(manifest: &Manifest, states: Vec<Frozen>, pieces: &mpsc::Sender<Bytes>) -> Option<()> {
-    let send = |bytes: Vec<u8>| pieces.blocking_send(bytes.into()).ok();
+/// Encodes the backup. Returns `None` if the client has disconnected. The kernel closes the
+/// connection of a client that has stopped reading.
+fn write(manifest: &Manifest, states: Vec<Frozen>, queue: &mpsc::Sender<Bytes>) -> Option<()> {
+    let send = |bytes: Vec<u8>| queue.blocking_send(bytes.into()).ok();
     let (mut encoder, head) = Encoder::new(manifest);
     send(head)?;
     for (service, state) in (0..).zip(states) {
@@ -149,9 +152,9 @@ fn write(manifest: &Manifest, states: Vec<Frozen>, pieces: &mpsc::Sender<Bytes>)
 }
 
 /// The body of the answer.
-struct Pieces(mpsc::Receiver<Bytes>);
+struct ChunkBody(mpsc::Receiver<Bytes>);
 
-impl HttpBody for Pieces {
+impl HttpBody for ChunkBody {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -159,6 +162,6 @@ impl HttpBody for Pieces {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        self.0.poll_recv(context).map(|piece| piece.map(|piece| Ok(Frame::data(piece))))
+        self.0.poll_recv(context).map(|chunk| chunk.map(|chunk| Ok(Frame::data(chunk))))
     }
 }

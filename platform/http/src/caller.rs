@@ -18,15 +18,15 @@ pub struct Caller {
     security: Arc<Security>,
     address: IpAddr,
     is_secure: bool,
-    who: Who,
+    identity: Identity,
 }
 
 #[derive(Clone)]
-enum Who {
+enum Identity {
     /// An anonymous caller, on a node that allows them.
-    Anybody,
-    /// Root or a node, by a certificate. That needs no log, so it works while there is no majority.
-    Almighty(Arc<str>),
+    Anonymous,
+    /// Root or a node, identified by a certificate. This needs no log, so it works without a majority.
+    Superuser(Arc<str>),
     User(User),
 }
 
@@ -35,7 +35,7 @@ struct User {
     name: Arc<str>,
     proof: Proof,
     rights: watch::Receiver<Option<Rights>>,
-    /// `None` once the proof counts no more.
+    /// `None` once the proof is no longer valid.
     standing: Option<Arc<Standing>>,
 }
 
@@ -50,46 +50,47 @@ impl fmt::Display for Denial {
 }
 
 impl Caller {
-    fn new(security: &Arc<Security>, origin: &Origin, who: Who) -> Self {
+    fn new(security: &Arc<Security>, origin: &Origin, identity: Identity) -> Self {
         Self {
             security: security.clone(),
             address: origin.address,
             is_secure: origin.is_secure,
-            who,
+            identity,
         }
     }
 
-    pub(crate) fn anybody(security: &Arc<Security>, origin: &Origin) -> Self {
-        Self::new(security, origin, Who::Anybody)
+    pub(crate) fn anonymous(security: &Arc<Security>, origin: &Origin) -> Self {
+        Self::new(security, origin, Identity::Anonymous)
     }
 
-    pub(crate) fn almighty(security: &Arc<Security>, origin: &Origin, name: &str) -> Self {
-        Self::new(security, origin, Who::Almighty(name.into()))
+    pub(crate) fn superuser(security: &Arc<Security>, origin: &Origin, name: &str) -> Self {
+        Self::new(security, origin, Identity::Superuser(name.into()))
     }
 
-    /// `None` if the proof does not count.
+    /// Returns `None` if the proof is not valid.
     pub(crate) fn user(
         security: &Arc<Security>,
         origin: &Origin,
-        (name, proof): (&str, Proof),
+        name: &str,
+        proof: Proof,
         mut rights: watch::Receiver<Option<Rights>>,
     ) -> Option<Self> {
         let standing = Some(Arc::new(rights.borrow_and_update().as_ref()?.standing(name, &proof)?));
         let mut caller = Self::new(
             security,
             origin,
-            Who::User(User { name: name.into(), proof, rights, standing }),
+            Identity::User(User { name: name.into(), proof, rights, standing }),
         );
         caller.refresh();
-        caller.counts().then_some(caller)
+        caller.is_valid().then_some(caller)
     }
 
-    /// The name of the user, if it is one.
+    /// The user's name; `None` for an anonymous caller.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
-        match &self.who {
-            Who::Anybody => None,
-            Who::Almighty(name) | Who::User(User { name, .. }) => Some(name),
+        match &self.identity {
+            Identity::Anonymous => None,
+            Identity::Superuser(name) | Identity::User(User { name, .. }) => Some(name),
         }
     }
 
@@ -99,43 +100,46 @@ impl Caller {
         self.address
     }
 
-    /// Whether it calls over TLS.
+    /// Whether the caller uses TLS.
     #[must_use]
     pub fn is_secure(&self) -> bool {
         self.is_secure
     }
 
-    /// Whether it may do what only nodes do among themselves.
+    /// Whether the caller may make the requests that are reserved for nodes.
     #[must_use]
     pub fn is_trusted_as_node(&self) -> bool {
         self.name().is_none_or(|name| name == NODE)
     }
 
-    /// Whether its requests must be looked at: it is not root by certificate, a node, or anybody at an open node.
+    /// Whether the caller's requests need permission checks. Root by certificate, nodes, and
+    /// anonymous callers of an open node need none.
     #[must_use]
     pub fn is_restricted(&self) -> bool {
-        matches!(self.who, Who::User(_))
+        matches!(self.identity, Identity::User(_))
     }
 
     /// Whether the caller's credential is still valid.
     #[must_use]
-    pub fn counts(&self) -> bool {
-        !matches!(self.who, Who::User(User { standing: None, .. }))
+    pub fn is_valid(&self) -> bool {
+        !matches!(self.identity, Identity::User(User { standing: None, .. }))
     }
 
     /// The caller's permissions.
     #[must_use]
     pub fn permissions(&self) -> Vec<Permission> {
-        match &self.who {
-            Who::Anybody | Who::Almighty(_) => vec![Permission::everything()],
-            Who::User(user) => user.standing.iter().flat_map(|it| it.permissions.clone()).collect(),
+        match &self.identity {
+            Identity::Anonymous | Identity::Superuser(_) => vec![Permission::everything()],
+            Identity::User(user) => {
+                user.standing.iter().flat_map(|standing| standing.permissions.clone()).collect()
+            }
         }
     }
 
     /// Reloads the caller's rights and returns whether they may have changed. Call it before each
     /// batch of requests.
     pub fn refresh(&mut self) -> bool {
-        let Who::User(user) = &mut self.who else { return false };
+        let Identity::User(user) = &mut self.identity else { return false };
         let Some(standing) = &user.standing else { return false };
         if standing.expires_s.is_some_and(|expires_s| expires_s <= clock::now_s()) {
             user.standing = None;
@@ -148,15 +152,15 @@ impl Caller {
             .rights
             .borrow_and_update()
             .as_ref()
-            .and_then(|it| it.standing(&user.name, &user.proof));
-        // With another key it is another user of the same name.
+            .and_then(|rights| rights.standing(&user.name, &user.proof));
+        // A different key means a new user with the same name.
         user.standing = now.filter(|now| now.key == standing.key).map(Arc::new);
         true
     }
 
     /// Waits until there is something to [refresh](Self::refresh). Safe to cancel.
     pub async fn changed(&mut self) {
-        if let Who::User(User { rights, standing: Some(_), .. }) = &mut self.who
+        if let Identity::User(User { rights, standing: Some(_), .. }) = &mut self.identity
             && rights.changed().await.is_ok()
         {
             return rights.mark_changed();
@@ -164,16 +168,18 @@ impl Caller {
         std::future::pending::<()>().await;
     }
 
-    /// Whether it has a right.
+    /// Whether the caller has a right.
     #[must_use]
     pub fn has(&self, need: Need<'_>) -> bool {
-        match &self.who {
+        match &self.identity {
             // Anonymous callers may not add users, who would remain after anonymous access ends.
-            Who::Anybody => need.service != AUTH,
-            Who::Almighty(_) => true,
-            Who::User(user) => {
-                user.standing.iter().flat_map(|it| &it.permissions).any(|it| it.covers(need))
-            }
+            Identity::Anonymous => need.service != AUTH,
+            Identity::Superuser(_) => true,
+            Identity::User(user) => user
+                .standing
+                .iter()
+                .flat_map(|granted| &granted.permissions)
+                .any(|granted| granted.covers(need)),
         }
     }
 
@@ -186,12 +192,12 @@ impl Caller {
             return Ok(());
         }
         Err(self.deny(match self.name() {
-            None => {
-                "users and roles are for who shows a certificate, a password or a token, over TLS"
-                    .into()
+            None => "managing users and roles needs a certificate, a password or a token, over TLS"
+                .into(),
+            Some(name) if self.is_valid() => format!("{name} lacks {need}"),
+            Some(name) => {
+                format!("{name} was removed, or the password or token is no longer valid")
             }
-            Some(name) if self.counts() => format!("{name} lacks {need}"),
-            Some(name) => format!("{name} was removed, or the password or token counts no more"),
         }))
     }
 
@@ -204,16 +210,19 @@ impl Caller {
 
     /// The permutation that hides this user's numbers from others. Root and nodes have none.
     #[must_use]
-    pub fn veil(&self) -> Option<Veil> {
-        let Who::User(user) = &self.who else { return None };
-        Some(Veil { gate: self.security.gate.get()?.clone(), key: user.standing.as_ref()?.key? })
+    pub fn id_permutation(&self) -> Option<IdPermutation> {
+        let Identity::User(user) = &self.identity else { return None };
+        Some(IdPermutation {
+            gate: self.security.gate.get()?.clone(),
+            key: user.standing.as_ref()?.key?,
+        })
     }
 }
 
 /// A secret permutation of numbers, one per user. A service with sequential session ids exposes
 /// them through it. Another user's guess then maps to a random number, which is not a session.
 #[derive(Clone)]
-pub struct Veil {
+pub struct IdPermutation {
     gate: Arc<dyn Gate>,
     key: Digest,
 }
@@ -221,7 +230,7 @@ pub struct Veil {
 /// Rounds of the Feistel network. It runs once per session, so many are affordable.
 const ROUNDS: u8 = 10;
 
-impl Veil {
+impl IdPermutation {
     /// Maps an internal number to the one that the user sees.
     #[must_use]
     pub fn hide(&self, number: u64) -> u64 {
@@ -244,8 +253,8 @@ impl Veil {
     }
 }
 
-impl fmt::Debug for Veil {
+impl fmt::Debug for IdPermutation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Veil")
+        f.write_str("IdPermutation")
     }
 }

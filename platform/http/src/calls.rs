@@ -1,4 +1,4 @@
-//! Requests of clients as JSON, for any replicated state machine whose commands and answers serde knows.
+//! JSON routes for any replicated state machine whose commands and answers are serializable.
 //!
 //! ```text
 //!  POST /queue/push {"work":"…"} ──▶ command ──▶ Handle ──▶ log, state machine ──▶ response ──▶ {"task":7}
@@ -8,9 +8,9 @@
 //! | code | means | try again? |
 //! |---|---|---|
 //! | 200 | the state machine's answer | |
-//! | 400, 413 | the request makes no sense, or is too long; nothing was changed | no |
-//! | 503 | nobody leads, or a queue is full; nothing was changed | yes |
-//! | 504 | it may or may not have taken effect | if the service knows repeated requests |
+//! | 400, 413 | the request is invalid or too long; nothing was changed | no |
+//! | 503 | there is no leader, or a queue is full; nothing was changed | yes |
+//! | 504 | the request may or may not have taken effect | if the service deduplicates requests |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,31 +32,31 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::forward::{FORWARDED, forward};
 use crate::pages::json;
-use crate::visit::{Visit, refuse};
+use crate::request::{RequestContext, refuse};
 
 const WAITED: HeaderName = HeaderName::from_static("synod-waited-ms");
 
 /// Pause before a retry when no leadership change is reported.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Makes routes of the commands and queries of one group. Clones are for the same group.
 pub struct Calls<S: StateMachine> {
     handle: Handle<S, Oneshot<S>>,
     /// The FIFO queue of requests that wait for a state change. The first one watches the state.
-    line: Arc<Mutex<()>>,
+    queue: Arc<Mutex<()>>,
 }
 
 impl<S: StateMachine> Clone for Calls<S> {
     fn clone(&self) -> Self {
-        Self { handle: self.handle.clone(), line: self.line.clone() }
+        Self { handle: self.handle.clone(), queue: self.queue.clone() }
     }
 }
 
 /// The condition that a long-polling request waits for.
 pub struct Awaited<S: StateMachine> {
-    /// Whether a response says that there is nothing yet. The command is then made again.
+    /// Whether a response means that no result is available yet. The command is then repeated.
     pub is_nothing: fn(&S::Response) -> bool,
-    /// Whether there may be something by now.
+    /// Whether the state may have a result now.
     pub is_there: fn(&S) -> bool,
 }
 
@@ -78,7 +78,7 @@ where
     /// Requests to the group behind `handle`.
     #[must_use]
     pub fn new(handle: Handle<S, Oneshot<S>>) -> Self {
-        Self { handle, line: Arc::default() }
+        Self { handle, queue: Arc::default() }
     }
 
     /// `POST` a `Q`, of which `command` makes a command; the answer is the state machine's response.
@@ -91,10 +91,10 @@ where
         C: Serialize + 'static,
     {
         let calls = self.clone();
-        post(async move |asked: Asked| {
-            let command = encoded(&command(asked.parse()?));
+        post(async move |request: JsonRequest| {
+            let command = encoded(&command(request.parse()?));
             let response =
-                asked.carry(&calls.handle, || calls.handle.write(command.clone())).await?;
+                request.execute(&calls.handle, || calls.handle.write(command.clone())).await?;
             Ok::<_, Response>(json(&response))
         })
     }
@@ -112,22 +112,22 @@ where
         C: Serialize + 'static,
     {
         let calls = self.clone();
-        post(async move |asked: Asked| {
+        post(async move |request: JsonRequest| {
             let (command, deadline) = {
-                let (command, wait_ms) = command(asked.parse()?);
-                (encoded(&command), asked.deadline(wait_ms))
+                let (command, wait_ms) = command(request.parse()?);
+                (encoded(&command), request.deadline(wait_ms))
             };
             let write = || calls.handle.write(command.clone());
             let (begin, mut waited) = (Instant::now(), Duration::ZERO);
-            let mut response = asked.carry(&calls.handle, write).await?;
+            let mut response = request.execute(&calls.handle, write).await?;
             while (awaited.is_nothing)(&response)
-                && let Some(turn) = calls.turn(&asked.visit, deadline, awaited.is_there).await
+                && let Some(turn) = calls.turn(&request.context, deadline, awaited.is_there).await
             {
                 waited = begin.elapsed();
-                response = asked.carry(&calls.handle, write).await?;
+                response = request.execute(&calls.handle, write).await?;
                 if (awaited.is_nothing)(&response) {
                     // The available item does not suit this request.
-                    sleep(AGAIN).await;
+                    sleep(RETRY_PAUSE).await;
                 }
                 drop(turn);
             }
@@ -159,8 +159,8 @@ where
         Q: DeserializeOwned + 'static,
     {
         let calls = self.clone();
-        post(async move |asked: Asked| {
-            let query = query(asked.parse()?);
+        post(async move |request: JsonRequest| {
+            let query = query(request.parse()?);
             let read = async || match calls.handle.query(query.clone()).await {
                 Outcome::Done(answer) if no_answer(&answer) => {
                     let leader = calls.handle.status().log.leader;
@@ -168,21 +168,21 @@ where
                 }
                 outcome => outcome,
             };
-            let answer = asked.carry(&calls.handle, read).await?;
+            let answer = request.execute(&calls.handle, read).await?;
             Ok::<_, Response>(json(&answer))
         })
     }
 
-    /// Waits until it is this request's turn and there may be something for it. `None` if its time is up first, or
-    /// the node stops.
+    /// Waits until this request is first in the queue and a result may be available. Returns `None`
+    /// at the deadline, or if the node stops.
     async fn turn(
         &self,
-        visit: &Visit,
+        context: &RequestContext,
         deadline: Instant,
         is_there: fn(&S) -> bool,
     ) -> Option<OwnedMutexGuard<()>> {
         let turn = async {
-            let first = self.line.clone().lock_owned().await;
+            let first = self.queue.clone().lock_owned().await;
             let mut changes = self.handle.changes();
             while self.handle.look(is_there).await != Some(true) {
                 changes.changed().await.ok()?;
@@ -191,35 +191,35 @@ where
         };
         tokio::select! {
             turn = timeout_at(deadline, turn) => turn.ok().flatten(),
-            () = visit.stopping() => None,
+            () = context.stopping() => None,
         }
     }
 }
 
-/// A request, as it came.
-struct Asked {
-    visit: Visit,
-    /// Whether another node handed it on.
+/// A request with its unparsed body.
+struct JsonRequest {
+    context: RequestContext,
+    /// Whether another node forwarded the request.
     is_forwarded: bool,
     body: Bytes,
 }
 
-impl<T: Send + Sync> FromRequest<T> for Asked {
+impl<T: Send + Sync> FromRequest<T> for JsonRequest {
     type Rejection = Response;
 
     async fn from_request(request: Request, state: &T) -> Result<Self, Response> {
-        let visit = request.extensions().get::<Visit>().cloned();
-        let visit = visit.expect("the server gives one to every request");
+        let context = request.extensions().get::<RequestContext>().cloned();
+        let context = context.expect("the server gives one to every request");
         let is_forwarded = request.headers().contains_key(FORWARDED);
         let body = Bytes::from_request(request, state).await;
         let body = body.map_err(|bad| {
             refuse(bad.status(), format!("{}; nothing was changed", bad.body_text()))
         })?;
-        Ok(Self { visit, is_forwarded, body })
+        Ok(Self { context, is_forwarded, body })
     }
 }
 
-impl Asked {
+impl JsonRequest {
     /// Parses the JSON body. An empty body counts as `null`.
     #[allow(clippy::result_large_err, reason = "it is the answer, and moved once")]
     fn parse<Q: DeserializeOwned>(&self) -> Result<Q, Response> {
@@ -231,13 +231,13 @@ impl Asked {
 
     /// The deadline for waiting, somewhat before the request timeout.
     fn deadline(&self, wait_ms: u64) -> Instant {
-        let most = self.visit.server.common.limits.request_timeout_ms;
+        let most = self.context.server.common.limits.request_timeout_ms;
         Instant::now() + Duration::from_millis(wait_ms.min(most - most / 8))
     }
 
     /// Runs the call locally or forwards it to the leader, retrying until the leader timeout. `Err`
     /// holds a finished response: the leader's, or a refusal.
-    async fn carry<S, T, F>(
+    async fn execute<S, T, F>(
         &self,
         handle: &Handle<S, Oneshot<S>>,
         call: impl Fn() -> F,
@@ -248,8 +248,8 @@ impl Asked {
         S::Answer: Send,
         F: Future<Output = Outcome<T>>,
     {
-        let patience = self.visit.server.common.limits.leader_timeout_ms;
-        let deadline = Instant::now() + Duration::from_millis(patience);
+        let limit = self.context.server.common.limits.leader_timeout_ms;
+        let deadline = Instant::now() + Duration::from_millis(limit);
         let mut leadership = handle.leader_changes();
         loop {
             let refusal = match call().await {
@@ -259,32 +259,32 @@ impl Asked {
             };
             let Refusal::NotLeader { leader } = refusal else { return Err(refused(refusal)) };
             if self.is_forwarded {
-                return Err(refuse(StatusCode::MISDIRECTED_REQUEST, "this node does not lead"));
+                return Err(refuse(StatusCode::MISDIRECTED_REQUEST, "this node is not the leader"));
             }
-            let trouble = match leader.filter(|leader| *leader != self.visit.server.common.node) {
+            let reason = match leader.filter(|leader| *leader != self.context.server.common.node) {
                 Some(leader) => self.ask(leader, handle.http_address(leader)).await?,
                 None => "no node leads: a majority must be up and connected (see /readyz)".into(),
             };
-            let news = timeout(AGAIN, leadership.changed());
-            if timeout_at(deadline, news).await.is_err() {
-                let what = format!("{trouble}; nothing was changed; try again");
+            let change = timeout(RETRY_PAUSE, leadership.changed());
+            if timeout_at(deadline, change).await.is_err() {
+                let what = format!("{reason}; nothing was changed; try again");
                 return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, what));
             }
         }
     }
 
     /// Forwards the request to the leader. `Err` is its response, and `Ok` the reason why there is
-    /// none. `says` is its advertised address, which overrides the configured one.
-    async fn ask(&self, leader: NodeId, says: Option<String>) -> Result<String, Response> {
-        let configured = || self.visit.server.nodes.get(&leader)?.http.clone();
-        let Some(address) = says.or_else(configured) else {
+    /// none. `advertised` is its advertised address, which overrides the configured one.
+    async fn ask(&self, leader: NodeId, advertised: Option<String>) -> Result<String, Response> {
+        let configured = || self.context.server.nodes.get(&leader)?.http.clone();
+        let Some(address) = advertised.or_else(configured) else {
             let what = format!(
-                "node {leader} leads, and this one does not know its address for HTTP: ask it, or write the address \
-                 into this node's file; nothing was changed"
+                "the HTTP address of the leader, node {leader}, is unknown: send the request there, or add the \
+                 address to this node's configuration; nothing was changed"
             );
             return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, what));
         };
-        match forward(&address, &self.visit.uri, self.body.clone()).await {
+        match forward(&address, &self.context.uri, self.body.clone()).await {
             Ok(answer) => Err(answer),
             Err(error) if error.outcome == synod_net::Outcome::Unknown => Err(refuse(
                 StatusCode::GATEWAY_TIMEOUT,
@@ -296,7 +296,7 @@ impl Asked {
 }
 
 /// The message for a request with an unknown outcome.
-const UNKNOWN: &str = "it may or may not take effect";
+const UNKNOWN: &str = "the request may or may not take effect";
 
 fn refused(refusal: Refusal) -> Response {
     let code = match refusal {

@@ -10,7 +10,7 @@ use std::fmt;
 use prometheus_client::encoding::text;
 use prometheus_client::registry::Registry;
 
-/// A format, told by the value of `content-type`.
+/// A text format of metrics, identified by `content-type`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Format {
     OpenMetrics,

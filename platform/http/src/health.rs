@@ -50,13 +50,14 @@ impl HttpServer {
 
     /// Whether every service is ready for clients, found out now.
     pub async fn is_ready(&self) -> bool {
-        self.look().await.is_none()
+        self.check_readiness().await.is_none()
     }
 
     /// The health of this node, without names that `caller` may not read.
     pub async fn health(&self, caller: &Caller) -> NodeHealth {
         let mut health = NodeHealth::default();
-        (health.not_ready, health.services) = join(self.look(), self.service_health()).await;
+        (health.not_ready, health.services) =
+            join(self.check_readiness(), self.service_health()).await;
         health.cluster = self.cluster();
         for (name, service) in &mut health.services {
             hide_names(&mut service.health.problems, name, caller);

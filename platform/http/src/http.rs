@@ -4,7 +4,7 @@
 //! then be evicted by a new one. Service requests may use at most three quarters of the slots.
 //! Neither idle connections nor waiting requests can thus keep a health check out.
 //!
-//! Next: `pages`, the routes of every node; [`Visit`], the context of a service's requests.
+//! Next: `pages`, the routes of every node; [`RequestContext`], the context of a service's requests.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,40 +24,40 @@ use prometheus_client::registry::Registry;
 use synod_engine::{ClusterId, NodeId};
 use synod_io::sync::lock;
 use synod_runtime::NodeStatus;
-use synod_tls::{Refused, Tls, farewell};
+use synod_tls::{Refused, Tls, send_and_close};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
 use crate::accept::{Protocol, accept};
-use crate::admission::{Line, admit};
+use crate::admission::{ConnectionAuth, admit};
 use crate::download::Downloads;
 use crate::health::Environment;
 use crate::health_metrics::HealthMetrics;
-use crate::places::{Place, PlaceLimits, Places};
-use crate::readiness::{Hosted, PATIENCE};
+use crate::readiness::{Hosted, PROBE_TIMEOUT};
+use crate::request::{RequestContext, apply_timeout, limit_requests};
 use crate::security::{Origin, Security};
-use crate::visit::{Visit, in_time, within};
+use crate::slots::{ConnectionSlot, ConnectionSlots, SlotLimits};
 use crate::{machine, pages};
 
 /// Time that a new connection has to send a request before it can be evicted, in milliseconds.
-const MIN_REST_MS: u64 = 20;
+const MIN_IDLE_MS: u64 = 20;
 /// Silence after which a client's host counts as gone.
 pub(crate) const SILENCE_MS: u64 = if cfg!(test) { 1_000 } else { 15_000 };
 /// Time that an evicted connection has to finish a response from the node's own routes.
-const PARTING: Duration = Duration::from_secs(1);
+const EVICTION_GRACE: Duration = Duration::from_secs(1);
 
 /// The limits of the HTTP server, and the behaviour beyond them.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpLimits {
     /// Maximum number of connections. A further one evicts the longest idle one. Three quarters may
-    /// wait for a service; further requests are told to retry.
+    /// wait for a service; further requests get status 503.
     pub max_connections: u32,
     /// Time that a client has to send a request, at first and after each response, in milliseconds.
     /// The connection is then closed.
     pub idle_timeout_ms: u64,
-    /// Longest body of a request; a route that takes more says so by a `DefaultBodyLimit` of its own.
+    /// Longest body of a request; a route can raise it with its own `DefaultBodyLimit`.
     pub max_request_bytes: usize,
     /// Time that a service has to answer, in milliseconds. The outcome is then reported as unknown.
     pub request_timeout_ms: u64,
@@ -83,7 +83,7 @@ impl Default for HttpLimits {
 
 /// The known addresses of a node, as `host:port`.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct Located {
+pub struct NodeAddresses {
     /// The address for clients.
     pub client: Option<String>,
     /// The address for other nodes.
@@ -98,7 +98,7 @@ pub struct HttpServer {
     pub(crate) common: Arc<Common>,
     /// Never empty. The top-level log fields of `/status` describe the first.
     pub(crate) services: Arc<Vec<Hosted>>,
-    pub(crate) nodes: Arc<BTreeMap<NodeId, Located>>,
+    pub(crate) nodes: Arc<BTreeMap<NodeId, NodeAddresses>>,
     /// The routes that are for operators.
     operated: Router,
 }
@@ -112,8 +112,8 @@ pub(crate) struct Common {
     pub(crate) health_metrics: HealthMetrics,
     pub(crate) environment: OnceLock<Environment>,
     pub(crate) started: Instant,
-    pub(crate) places: Arc<Places>,
-    /// Requests to services that may be under way.
+    pub(crate) slots: Arc<ConnectionSlots>,
+    /// Limits the requests to services that are in flight.
     pub(crate) requests: Arc<Semaphore>,
     security: Arc<Security>,
     /// The thread that serves clients, once it does.
@@ -122,7 +122,7 @@ pub(crate) struct Common {
 }
 
 impl HttpServer {
-    /// A server of this node that shows what it hosts, beginning with `first`, and publishes what is in `registry`.
+    /// Creates the server of a node, with `first` as its first service and the metrics of `registry`.
     #[must_use]
     pub fn new(
         (cluster, node): (ClusterId, NodeId),
@@ -131,17 +131,17 @@ impl HttpServer {
         mut registry: Registry,
     ) -> Self {
         let max = limits.max_connections;
-        let places = Places::new(PlaceLimits {
+        let slots = ConnectionSlots::new(SlotLimits {
             max,
-            min_rest_ms: MIN_REST_MS,
-            patience_ms: 3 * PARTING.as_millis() as u64,
+            min_rest_ms: MIN_IDLE_MS,
+            patience_ms: 3 * EVICTION_GRACE.as_millis() as u64,
             silence_ms: SILENCE_MS,
         });
         let ready = Gauge::default();
-        let help = "1 if the node was ready when it was asked last, and is as far as it knows";
+        let help = "1 if the node passed its last readiness probe and knows of no problem since";
         registry.register("synod_ready", help, ready.clone());
-        let help = "Connections and requests over HTTP that were turned away at their bounds";
-        registry.register("synod_http_refused", help, places.refused.clone());
+        let help = "Connections and requests over HTTP that were refused because of a limit";
+        registry.register("synod_http_refused", help, slots.refused.clone());
         let health_metrics = HealthMetrics::default();
         registry.register_collector(Box::new(health_metrics.clone()));
         let common = Common {
@@ -153,7 +153,7 @@ impl HttpServer {
             health_metrics,
             environment: OnceLock::new(),
             started: Instant::now(),
-            places,
+            slots,
             requests: Arc::new(Semaphore::new((max - max / 4) as usize)),
             security: Arc::default(),
             serving: OnceLock::new(),
@@ -210,16 +210,18 @@ impl HttpServer {
     pub(crate) fn present(&self) -> impl Iterator<Item = &Hosted> {
         let first = self.services.first();
         let others = self.services.iter().skip(1);
-        first.into_iter().chain(others.filter(|it| !it.service.status().log.members.is_empty()))
+        first
+            .into_iter()
+            .chain(others.filter(|hosted| !hosted.service.status().log.members.is_empty()))
     }
 
     /// Sets the addresses of the nodes, for forwarding requests to the leader.
     #[must_use]
-    pub fn located(self, nodes: BTreeMap<NodeId, Located>) -> Self {
+    pub fn located(self, nodes: BTreeMap<NodeId, NodeAddresses>) -> Self {
         Self { nodes: Arc::new(nodes), ..self }
     }
 
-    /// The node is healthy only while this thread answers: it serves clients.
+    /// Registers the thread that serves clients. The node is healthy only while that thread responds.
     pub fn depends_on(&self, thread: runtime::Handle) {
         self.common.serving.get_or_init(|| thread);
     }
@@ -228,17 +230,17 @@ impl HttpServer {
     pub async fn serve(&self, listener: TcpListener) {
         let http = Http { server: self.clone(), routes: TowerToHyperService::new(self.routes()) };
         tokio::select! {
-            () = accept(listener, &self.common.places, http) => {}
+            () = accept(listener, &self.common.slots, http) => {}
             () = self.stopping() => {}
         }
     }
 
-    /// Stops serving. Requests that wait are told at once, others are waited for within bounds.
+    /// Stops serving. Waiting requests are answered at once. Others get a limited time to finish.
     pub async fn stop(&self) {
         self.common.stopping.send_replace(true);
-        let patience = Duration::from_millis(2 * self.common.limits.drain_ms);
+        let limit = Duration::from_millis(2 * self.common.limits.drain_ms);
         // Remaining connections are closed when the process exits.
-        timeout(patience, self.common.places.all_free()).await.ok();
+        timeout(limit, self.common.slots.all_free()).await.ok();
     }
 
     /// Waits until the server is being stopped.
@@ -252,27 +254,29 @@ impl HttpServer {
 
     /// Whether the thread that serves clients answers.
     pub(crate) async fn serves(&self) -> bool {
-        // Before it serves there is nothing to ask.
+        // No thread is registered while the node starts.
         let Some(thread) = self.common.serving.get() else { return true };
-        timeout(PATIENCE, thread.spawn(async {})).await.is_ok_and(|answer| answer.is_ok())
+        timeout(PROBE_TIMEOUT, thread.spawn(async {})).await.is_ok_and(|answer| answer.is_ok())
     }
 
     fn routes(&self) -> Router {
         let mut routes = pages::routes(self);
-        routes = routes.merge(self.operated.clone().route_layer(from_fn(within)));
+        routes = routes.merge(self.operated.clone().route_layer(from_fn(limit_requests)));
         routes = routes.route_layer(from_fn_with_state(None, admit));
         for hosted in &*self.services {
             let admission = from_fn_with_state(Some(hosted.service.clone()), admit);
             let own = hosted.service.routes();
             if own.has_routes() {
                 let body = DefaultBodyLimit::max(self.common.limits.max_request_bytes);
-                let own = own.layer(body).layer(from_fn(in_time)).layer(from_fn(within));
+                let own =
+                    own.layer(body).layer(from_fn(apply_timeout)).layer(from_fn(limit_requests));
                 routes = routes
                     .nest(&format!("/{}", hosted.service.name()), own.layer(admission.clone()));
             }
             let streams = hosted.service.streams();
             if streams.has_routes() {
-                routes = routes.merge(streams.route_layer(from_fn(within)).route_layer(admission));
+                routes = routes
+                    .merge(streams.route_layer(from_fn(limit_requests)).route_layer(admission));
             }
         }
         routes
@@ -291,7 +295,7 @@ impl Http {
     async fn answer(
         self,
         socket: TcpStream,
-        place: &Arc<Place>,
+        slot: &Arc<ConnectionSlot>,
         downloads: Option<Arc<Downloads>>,
     ) -> Ended {
         let Self { server, routes } = self;
@@ -299,23 +303,24 @@ impl Http {
         let mut stopping = pin!(server.stopping());
         let accepted = tokio::select! {
             accepted = timeout(idle, server.security().accept(socket)) => accepted,
-            () = place.wanted() => return Ended::ByServer,
+            () = slot.evicted() => return Ended::ByServer,
             () = &mut stopping => return Ended::ByServer,
         };
         let stream = match accepted {
             Ok(Ok(stream)) => stream,
             Ok(Err(Refused::Plain(mut socket))) => {
                 let what = serde_json::json!({ "error": Refused::PLAIN }).to_string() + "\n";
-                farewell(&mut socket, &last_words(StatusCode::BAD_REQUEST, "", &what)).await;
+                send_and_close(&mut socket, &final_response(StatusCode::BAD_REQUEST, "", &what))
+                    .await;
                 return Ended::ByServer;
             }
             Ok(Err(Refused::Gone | Refused::Handshake(_))) | Err(_) => return Ended::ByServer,
         };
         let answer = {
-            let (place, line) = (place.clone(), Arc::new(Line::new(Origin::of(&stream))));
+            let (slot, auth) = (slot.clone(), Arc::new(ConnectionAuth::new(Origin::of(&stream))));
             service_fn(move |mut request| {
-                let visit = Visit::new(&server, (&place, &line), &request);
-                request.extensions_mut().insert(visit);
+                let context = RequestContext::new(&server, &slot, &auth, &request);
+                request.extensions_mut().insert(context);
                 let (method, downloads) = (request.method().clone(), downloads.clone());
                 let response = routes.call(request);
                 async move {
@@ -333,11 +338,11 @@ impl Http {
         tokio::select! {
             // An error here means that the client left mid-request, and needs no report.
             _ = connection.as_mut() => return Ended::ByProtocol,
-            () = place.wanted() => {}
+            () = slot.evicted() => {}
             () = stopping => {}
         }
         connection.as_mut().graceful_shutdown();
-        while timeout(PARTING, connection.as_mut()).await.is_err() && !place.is_at_rest() {}
+        while timeout(EVICTION_GRACE, connection.as_mut()).await.is_err() && !slot.is_idle() {}
         Ended::ByServer
     }
 }
@@ -347,39 +352,39 @@ impl Http {
 enum Ended {
     /// The last response was written, the client left, or it was idle for too long.
     ByProtocol,
-    /// The server refused the client, needs the place, or stops.
+    /// The server refused the client, needs the slot, or stops.
     ByServer,
 }
 
 impl Protocol for Http {
-    async fn serve(self, socket: TcpStream, place: Place) {
-        place.rests(true);
-        let (place, stopping) = (Arc::new(place), self.server.stopping());
+    async fn serve(self, socket: TcpStream, slot: ConnectionSlot) {
+        slot.set_idle(true);
+        let (slot, stopping) = (Arc::new(slot), self.server.stopping());
         // Without a free file descriptor the client is still served, with the short timeout.
         let downloads =
             Downloads::new(&socket, Duration::from_millis(SILENCE_MS)).ok().map(Arc::new);
-        let ended = self.answer(socket, &place, downloads.clone()).await;
+        let ended = self.answer(socket, &slot, downloads.clone()).await;
         if let Some(downloads) = downloads.filter(|_| ended == Ended::ByProtocol) {
             tokio::select! {
                 _ = downloads.linger() => {}
-                () = place.wanted() => {}
+                () = slot.evicted() => {}
                 () = stopping => {}
             }
         }
     }
 
     async fn turn_away(self, socket: TcpStream) {
-        let words = last_words(
+        let response = final_response(
             StatusCode::SERVICE_UNAVAILABLE,
             "retry-after: 1\r\n",
             "all connections are taken\n",
         );
-        self.server.security().turn_away(socket, &words).await;
+        self.server.security().turn_away(socket, &response).await;
     }
 }
 
 /// A complete HTTP response that closes the connection, whatever the request.
-fn last_words(code: StatusCode, headers: &str, what: &str) -> Vec<u8> {
+fn final_response(code: StatusCode, headers: &str, what: &str) -> Vec<u8> {
     let length = what.len();
     format!(
         "HTTP/1.1 {code}\r\ncontent-length: {length}\r\n{headers}connection: close\r\n\r\n{what}"

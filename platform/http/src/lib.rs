@@ -1,19 +1,19 @@
 //! A node's HTTP server and client connection handling, shared by all services.
 //!
 //! ```text
-//!  clients of any protocol ──▶ accept ──▶ Places: who is served, who gives way to whom
+//!  clients of any protocol ──▶ accept ──▶ ConnectionSlots: limits connections, evicts idle ones
 //!  curl, scrapers, workers ──▶ HttpServer ─┬─▶ /healthz /readyz /metrics /status /members
 //!                                          └─▶ /NAME/…: the routes of each Service
 //! ```
 //!
 //! A wire protocol implements [`Protocol`]. [`accept()`] gives each of its clients a connection
-//! slot ([`Place`]) and detects vanished hosts. A service implements [`Service`]. One that is only
-//! a state machine can use [`Small`], with [`Calls`] turning its commands and queries into routes:
+//! slot ([`ConnectionSlot`]) and detects vanished hosts. A service implements [`Service`]. One that is only
+//! a state machine can use [`JsonService`], with [`Calls`] turning its commands and queries into routes:
 //!
 //! ```no_run
 //! # use synod_consensus::StateMachine;
 //! # use synod_runtime::{Handle, Oneshot};
-//! use synod_node::{Calls, Hosted, HttpServer, Small};
+//! use synod_node::{Calls, Hosted, HttpServer, JsonService};
 //! # #[derive(serde::Serialize)] struct Push { work: String }
 //! # fn show<S>(http: HttpServer, handle: Handle<S, Oneshot<S>>, query: S::Query) -> HttpServer
 //! # where S: StateMachine + 'static, S::Query: Clone + Send + Sync,
@@ -21,7 +21,7 @@
 //!
 //! let calls = Calls::new(handle.clone());
 //! let push = calls.write(|work: String| Push { work });
-//! http.with(Hosted::new(Small::new("queue", handle, query).route("/push", push)))
+//! http.with(Hosted::new(JsonService::new("queue", handle, query).route("/push", push)))
 //! # }
 //! ```
 //!
@@ -35,38 +35,43 @@ pub mod backup;
 mod caller;
 mod calls;
 mod connections;
+mod deprecated;
 mod download;
 mod exposition;
 mod forward;
 mod health;
 mod health_metrics;
 mod http;
+mod json_service;
 mod lifecycle;
 mod location;
 mod machine;
 mod pages;
-mod places;
 mod readiness;
+mod request;
 mod security;
 mod service;
-mod small;
+mod slots;
 #[cfg(test)]
 mod tests;
-mod visit;
 
 pub use accept::{Protocol, accept};
 pub use admission::Needs;
-pub use caller::{Caller, Denial, Veil};
+pub use caller::{Caller, Denial, IdPermutation};
 pub use calls::{Awaited, Calls};
 pub use connections::Unreachable;
-pub use http::{HttpLimits, HttpServer, Located};
+#[allow(deprecated)]
+pub use deprecated::{Located, Place, PlaceLimits, Places, Question, Small, Veil, Visit};
+pub use http::{HttpLimits, HttpServer, NodeAddresses};
+pub use json_service::JsonService;
 pub use lifecycle::{Lifecycle, Neutral, Setup};
 pub use location::escape_target;
 pub use machine::Machine;
-pub use places::{Place, PlaceLimits, Places};
-pub use readiness::{Hosted, Question};
+pub use readiness::{Hosted, ReadinessProbe};
+pub use request::{RequestContext, refuse};
 pub use security::{Gate, Origin, Security, Unidentified, Verified};
 pub use service::Service;
-pub use small::Small;
+pub use slots::{ConnectionSlot, ConnectionSlots, SlotLimits};
+#[allow(deprecated)]
 pub use synod_tls::farewell;
-pub use visit::{Visit, refuse};
+pub use synod_tls::send_and_close;

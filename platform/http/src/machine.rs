@@ -11,7 +11,7 @@ use crate::pages::json;
 /// The clock and open files of a node's machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Machine {
-    /// Its clock, in milliseconds since 1970.
+    /// The machine's clock, in milliseconds since 1970.
     pub time_ms: u64,
     /// The number of files and sockets that the node has open, if known.
     pub open_files: Option<u64>,
@@ -20,10 +20,10 @@ pub struct Machine {
 }
 
 pub(crate) fn routes() -> Router {
-    Router::new().route("/machine", get(async || json(&look())))
+    Router::new().route("/machine", get(async || json(&inspect())))
 }
 
-fn look() -> Machine {
+fn inspect() -> Machine {
     Machine {
         open_files: std::fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as u64),
         max_open_files: getrlimit(Resource::Nofile).current,

@@ -1,12 +1,12 @@
-//! What every node answers over HTTP: for machines that watch nodes, and people who look.
+//! The HTTP routes of every node, for monitoring systems and operators.
 //!
 //! | route | answers |
 //! |---|---|
 //! | `/healthz` | 200 while the thread that serves clients answers; else 503 |
-//! | `/readyz` | 200 while the node is to be sent traffic; else 503, and why |
+//! | `/readyz` | 200 while the node is ready for traffic; else 503 with the reason |
 //! | `/metrics` | all counters, in Prometheus's text format |
-//! | `/status` | how the node and its services are, as JSON |
-//! | `/members` | who belongs to the cluster, as JSON |
+//! | `/status` | the state of the node and its services, as JSON |
+//! | `/members` | the members of the cluster, as JSON |
 //! | `/health/services` | the problems and the disk usage of every service, as JSON |
 //! | `/health/connections` | the ports of other members that this node cannot reach, as JSON |
 
@@ -48,7 +48,7 @@ async fn healthz(State(server): State<HttpServer>) -> (StatusCode, String) {
 }
 
 async fn readyz(State(server): State<HttpServer>) -> (StatusCode, String) {
-    match server.look().await {
+    match server.check_readiness().await {
         None => (StatusCode::OK, "ready\n".to_owned()),
         Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
     }
@@ -65,7 +65,7 @@ async fn connections(State(server): State<HttpServer>) -> Response {
     json(&server.probe_connections().await)
 }
 
-/// OpenMetrics for those who ask for it; the older text format for everybody else: browsers, curl.
+/// Serves OpenMetrics if the client accepts it, and otherwise the older text format.
 async fn metrics(State(server): State<HttpServer>, headers: HeaderMap) -> Response {
     let is_ready = server.present().all(|hosted| hosted.unready().is_none());
     server.common.ready.set(is_ready.into());
@@ -107,12 +107,12 @@ struct Document {
     pid: u32,
     version: &'static str,
     uptime_ms: u64,
-    services: BTreeMap<String, Own>,
+    services: BTreeMap<String, ServiceStatus>,
 }
 
 /// The status of one service.
 #[derive(Serialize)]
-struct Own {
+struct ServiceStatus {
     #[serde(flatten)]
     log: Log,
     ready: bool,
@@ -137,9 +137,9 @@ struct Log {
 struct Peer {
     node: u64,
     connected: bool,
-    /// The version of the protocol between nodes that the two speak.
+    /// The negotiated version of the peer protocol.
     version: Option<u16>,
-    /// Two processes are this node: its directory was copied.
+    /// Whether two processes run as this node, because its directory was copied.
     doubled: bool,
 }
 
@@ -173,12 +173,12 @@ impl Log {
 }
 
 async fn status(State(server): State<HttpServer>) -> Response {
-    let why = server.look().await;
+    let why = server.check_readiness().await;
     let first = &server.services[0].service;
     let (twins, NodeStatus { incarnation, disk, peers, log, .. }) = (first.twins(), first.status());
     let own = server.present().map(|hosted| {
         let (service, why) = (&hosted.service, hosted.unready());
-        let own = Own {
+        let own = ServiceStatus {
             log: Log::of(&service.status().log),
             ready: why.is_none(),
             reason: why.map(|why| why.to_string()),
@@ -255,13 +255,13 @@ pub(crate) fn json(value: &impl Serialize) -> Response {
 
 impl HttpServer {
     /// Checks readiness now. Returns the first reason why any service is not ready.
-    pub(crate) async fn look(&self) -> Option<String> {
+    pub(crate) async fn check_readiness(&self) -> Option<String> {
         if !self.serves().await {
             return Some(Unready::Stuck.to_string());
         }
         let (mut reason, is_alone) = (None, self.present().count() == 1);
         for hosted in self.present() {
-            if let Some(why) = hosted.look().await {
+            if let Some(why) = hosted.check_readiness().await {
                 let name = hosted.service.name();
                 reason.get_or_insert(if is_alone {
                     why.to_string()

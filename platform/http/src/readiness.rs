@@ -16,9 +16,9 @@ use crate::lifecycle::DynLifecycle;
 use crate::{Lifecycle, Neutral, Service};
 
 /// Timeout of a probe. HTTP health checkers often time out after one second.
-pub(crate) const PATIENCE: Duration = Duration::from_millis(800);
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 /// Pause before a failed probe is repeated.
-const AGAIN: Duration = Duration::from_millis(50);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The reason why a service is not ready.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -69,7 +69,7 @@ impl Hosted {
         }
     }
 
-    /// The same service with its own answers to operator commands.
+    /// Sets the lifecycle, through which operator commands reach the service.
     #[must_use]
     pub fn with_lifecycle(self, lifecycle: impl Lifecycle) -> Self {
         Self { lifecycle: Arc::new(lifecycle), ..self }
@@ -81,12 +81,12 @@ impl Hosted {
     }
 
     fn ask(&self) {
-        self.readiness.ask(Instant::now(), |question| self.service.ask(question));
+        self.readiness.ask(Instant::now(), |probe| self.service.ask(probe));
     }
 
     /// Repeats the probe if one is unanswered. An idle service is not probed.
     pub fn ask_again(&self) {
-        if self.readiness.owes() {
+        if self.readiness.is_pending() {
             self.ask();
         }
     }
@@ -116,7 +116,7 @@ impl Hosted {
     }
 
     /// Probes now, and returns the reason why the service is not ready.
-    pub(crate) async fn look(&self) -> Option<Unready> {
+    pub(crate) async fn check_readiness(&self) -> Option<Unready> {
         self.ask();
         if self.service.status().log.leader.is_some() {
             self.settled().await;
@@ -126,73 +126,75 @@ impl Hosted {
 
     /// Probes until one is answered or the timeout passes.
     async fn settled(&self) {
-        let mut asked = self.readiness.0.subscribe();
+        let mut state = self.readiness.0.subscribe();
         let answered = async {
-            while timeout(AGAIN, asked.wait_for(|asked| asked.since.is_none())).await.is_err() {
+            while timeout(RETRY_PAUSE, state.wait_for(|state| state.since.is_none())).await.is_err()
+            {
                 self.ask();
             }
         };
-        drop(timeout(PATIENCE, answered).await);
+        drop(timeout(PROBE_TIMEOUT, answered).await);
     }
 }
 
 /// The probe state of a service. At most one probe is in flight.
 #[derive(Clone, Debug, Default)]
-struct Readiness(Arc<watch::Sender<Asked>>);
+struct Readiness(Arc<watch::Sender<ProbeState>>);
 
 /// A readiness probe in flight. Dropping it counts as a failure.
 #[derive(Debug)]
-pub struct Question {
+pub struct ReadinessProbe {
     readiness: Readiness,
     is_answered: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Asked {
+struct ProbeState {
     has_answered: bool,
-    is_asked: bool,
+    is_in_flight: bool,
     /// The time of the first probe since the last answer.
     since: Option<Instant>,
 }
 
-impl Asked {
+impl ProbeState {
     fn answers(&self, now: Instant) -> bool {
-        self.has_answered && self.since.is_none_or(|since| now.duration_since(since) < PATIENCE)
+        self.has_answered
+            && self.since.is_none_or(|since| now.duration_since(since) < PROBE_TIMEOUT)
     }
 }
 
 impl Readiness {
     /// Starts a probe through `ask`, unless one is in flight.
-    fn ask(&self, now: Instant, ask: impl FnOnce(Question)) {
-        let is_new = self.0.send_if_modified(|asked| {
-            asked.since.get_or_insert(now);
-            !std::mem::replace(&mut asked.is_asked, true)
+    fn ask(&self, now: Instant, ask: impl FnOnce(ReadinessProbe)) {
+        let is_new = self.0.send_if_modified(|state| {
+            state.since.get_or_insert(now);
+            !std::mem::replace(&mut state.is_in_flight, true)
         });
         if is_new {
-            ask(Question { readiness: self.clone(), is_answered: false });
+            ask(ReadinessProbe { readiness: self.clone(), is_answered: false });
         }
     }
 
-    /// Whether the node has yet to answer.
-    fn owes(&self) -> bool {
-        let asked = *self.0.borrow();
-        !asked.has_answered || asked.since.is_some()
+    /// Whether a probe is unanswered, or none has ever succeeded.
+    fn is_pending(&self) -> bool {
+        let state = *self.0.borrow();
+        !state.has_answered || state.since.is_some()
     }
 }
 
-impl Question {
+impl ReadinessProbe {
     /// Marks the probe as answered.
     pub fn answered(mut self) {
         self.is_answered = true;
     }
 }
 
-impl Drop for Question {
+impl Drop for ReadinessProbe {
     fn drop(&mut self) {
-        self.readiness.0.send_modify(|asked| {
-            asked.is_asked = false;
+        self.readiness.0.send_modify(|state| {
+            state.is_in_flight = false;
             if self.is_answered {
-                (asked.has_answered, asked.since) = (true, None);
+                (state.has_answered, state.since) = (true, None);
             }
         });
     }
@@ -203,32 +205,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_question_at_a_time_is_asked_until_one_is_answered() {
+    fn only_one_probe_is_in_flight_at_a_time() {
         let (readiness, now) = (Readiness::default(), Instant::now());
-        let mut questions = Vec::new();
-        readiness.ask(now, |question| questions.push(question));
-        readiness.ask(now, |_| panic!("one is under way"));
-        drop(questions.pop().expect("it was asked"));
-        assert!(readiness.owes());
-        readiness.ask(now, |question| questions.push(question));
-        questions.pop().expect("it was asked again").answered();
-        assert!(!readiness.owes());
+        let mut probes = Vec::new();
+        readiness.ask(now, |probe| probes.push(probe));
+        readiness.ask(now, |_| panic!("a probe is in flight"));
+        drop(probes.pop().expect("a probe was started"));
+        assert!(readiness.is_pending());
+        readiness.ask(now, |probe| probes.push(probe));
+        probes.pop().expect("a second probe was started").answered();
+        assert!(!readiness.is_pending());
     }
 
     #[test]
-    fn a_node_is_ready_once_it_has_answered_and_until_it_does_not_in_time() {
+    fn a_node_is_ready_from_its_first_answer_until_a_probe_times_out() {
         let (readiness, begin) = (Readiness::default(), Instant::now());
         let answers = |after: Duration| readiness.0.borrow().answers(begin + after);
-        let mut question = None;
+        let mut probe = None;
         assert!(!answers(Duration::ZERO));
-        readiness.ask(begin, Question::answered);
-        assert!(answers(2 * PATIENCE), "nobody asked since");
-        readiness.ask(begin, |asked| question = Some(asked));
-        assert!(answers(PATIENCE / 2) && !answers(PATIENCE));
-        drop(question.take());
-        readiness.ask(begin + PATIENCE, |asked| question = Some(asked));
-        assert!(!answers(PATIENCE), "a question that came to nothing is no answer");
-        question.take().expect("it was asked again").answered();
-        assert!(answers(PATIENCE));
+        readiness.ask(begin, ReadinessProbe::answered);
+        assert!(answers(2 * PROBE_TIMEOUT), "no probe was started since");
+        readiness.ask(begin, |started| probe = Some(started));
+        assert!(answers(PROBE_TIMEOUT / 2) && !answers(PROBE_TIMEOUT));
+        drop(probe.take());
+        readiness.ask(begin + PROBE_TIMEOUT, |started| probe = Some(started));
+        assert!(!answers(PROBE_TIMEOUT), "a failed probe is not an answer");
+        probe.take().expect("a second probe was started").answered();
+        assert!(answers(PROBE_TIMEOUT));
     }
 }

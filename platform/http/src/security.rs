@@ -22,7 +22,7 @@ use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 use synod_auth::{Digest, NODE, Proof, ROOT, Rights};
 use synod_io::clock;
-use synod_tls::{Credential, DENIED, Mode, Refused, Stream, Tls, farewell};
+use synod_tls::{Credential, DENIED, Mode, Refused, Stream, Tls, send_and_close};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -35,11 +35,11 @@ const REFRESH: Duration = Duration::from_secs(1);
 const REMIND: Duration = Duration::from_secs(6 * 3_600);
 /// Time that a caller waits for a starting node to load its users. Also the handshake timeout for a
 /// client that is being turned away.
-const PATIENCE: Duration = Duration::from_millis(800);
+const WAIT_TIMEOUT: Duration = Duration::from_millis(800);
 /// More denials in a second are counted and not logged, so that they cannot push changes of rights out of the log.
 const MAX_DENIALS_LOGGED: u64 = 100;
 
-/// The user whom a password or token stands for, if any, once that is known.
+/// A future of the user that a password or token belongs to, if any.
 pub type Verified<'a> = Pin<Box<dyn Future<Output = Option<(String, Proof)>> + Send + 'a>>;
 
 /// The service that knows the users. It is a trait so that a node can be built without cryptography.
@@ -94,7 +94,7 @@ fn address_of(socket: &TcpStream) -> IpAddr {
 pub enum Unidentified {
     /// The credential is missing or invalid.
     Denied(String),
-    /// This node cannot tell yet; another may.
+    /// This node has not loaded its users yet. Another node may have.
     NotYet,
 }
 
@@ -104,8 +104,8 @@ impl fmt::Display for Unidentified {
             Self::Denied(why) => write!(f, "{DENIED}: {why}"),
             Self::NotYet => write!(
                 f,
-                "{DENIED} for now: this node has not heard from a majority since it started, and does not know who \
-                 its users are"
+                "{DENIED} for now: this node has not reached a majority since it started, so its list of \
+                 users may be out of date"
             ),
         }
     }
@@ -129,24 +129,24 @@ impl Security {
         ] {
             registry.register(name, help, counter.clone());
         }
-        let help = "When the node's certificate, or that of an authority, ends: the first of them";
+        let help = "Earliest expiry of the node's certificate and of the authorities' certificates";
         registry.register("synod_certificate_expiry_timestamp_seconds", help, self.expiry.clone());
         self.expiry.set(expires_s(&tls));
         let (security, tls) = (Arc::downgrade(self), self.tls.get_or_init(|| tls).clone());
         thread::Builder::new()
             .name("synod-tls".into())
-            .spawn(move || follow(&security, &tls))
+            .spawn(move || reload_files(&security, &tls))
             .map(drop)
     }
 
-    /// Sends `words` to a client that gets no slot, over TLS if the client uses it.
-    pub async fn turn_away(&self, mut socket: TcpStream, words: &[u8]) {
+    /// Sends `message` to a client that gets no slot, over TLS if the client uses it.
+    pub async fn turn_away(&self, mut socket: TcpStream, message: &[u8]) {
         if self.tls.get().is_none() {
-            return farewell(&mut socket, words).await;
+            return send_and_close(&mut socket, message).await;
         }
-        match timeout(PATIENCE, self.accept(socket)).await {
-            Ok(Ok(mut stream)) => farewell(&mut stream, words).await,
-            Ok(Err(Refused::Plain(mut socket))) => farewell(&mut socket, words).await,
+        match timeout(WAIT_TIMEOUT, self.accept(socket)).await {
+            Ok(Ok(mut stream)) => send_and_close(&mut stream, message).await,
+            Ok(Err(Refused::Plain(mut socket))) => send_and_close(&mut socket, message).await,
             Ok(Err(Refused::Gone | Refused::Handshake(_))) | Err(_) => {}
         }
     }
@@ -160,7 +160,7 @@ impl Security {
         )
     }
 
-    /// The stream of a caller. Waits for its first bytes: bound its time.
+    /// Accepts a client's stream. Waits for its first bytes, so apply a timeout.
     ///
     /// # Errors
     /// [`Refused`], which is logged.
@@ -195,9 +195,11 @@ impl Security {
         let is_open = self.tls.get().is_none_or(|tls| tls.mode() == Mode::Accept);
         let credential = match (authorization.filter(|_| origin.is_secure), origin.name.as_deref())
         {
-            (None, None) if is_open => return Ok(Caller::anybody(self, origin)),
-            (None, None) => return Err(deny("", "no certificate, password or token was shown")),
-            (None, Some(name @ (ROOT | NODE))) => return Ok(Caller::almighty(self, origin, name)),
+            (None, None) if is_open => return Ok(Caller::anonymous(self, origin)),
+            (None, None) => {
+                return Err(deny("", "no certificate, password or token was presented"));
+            }
+            (None, Some(name @ (ROOT | NODE))) => return Ok(Caller::superuser(self, origin, name)),
             (None, Some(_)) => None,
             (Some(header), _) => {
                 let why = "the header Authorization is neither Basic nor Bearer";
@@ -206,7 +208,10 @@ impl Security {
         };
         let gate = self.gate.get().ok_or(Unidentified::NotYet)?;
         let mut rights = gate.rights();
-        if !timeout(PATIENCE, rights.wait_for(Option::is_some)).await.is_ok_and(|it| it.is_ok()) {
+        if !timeout(WAIT_TIMEOUT, rights.wait_for(Option::is_some))
+            .await
+            .is_ok_and(|loaded| loaded.is_ok())
+        {
             return Err(Unidentified::NotYet);
         }
         let (claimed, why) = match &credential {
@@ -218,7 +223,7 @@ impl Security {
             }
             None => {
                 let name = origin.name.clone().unwrap_or_default();
-                let why = format!("the certificate is that of {name:?}, and there is no such user");
+                let why = format!("the certificate is for {name:?}, and there is no such user");
                 (name, why)
             }
         };
@@ -227,11 +232,11 @@ impl Security {
             None => Some((claimed.clone(), Proof::Certificate)),
         };
         let caller =
-            verified.and_then(|(user, proof)| Caller::user(self, origin, (&user, proof), rights));
+            verified.and_then(|(user, proof)| Caller::user(self, origin, &user, proof, rights));
         caller.ok_or_else(|| deny(&claimed, &why))
     }
 
-    /// Leaves a line about a denial.
+    /// Writes a denial to the audit log.
     pub(crate) fn audit(&self, user: &str, address: IpAddr, why: &str) {
         self.denied.inc();
         if self.logged.fetch_add(1, Ordering::Relaxed) < MAX_DENIALS_LOGGED {
@@ -245,7 +250,7 @@ fn expires_s(tls: &Tls) -> i64 {
 }
 
 /// Reloads changed TLS files and warns of expiring certificates while the node serves.
-fn follow(security: &Weak<Security>, tls: &Tls) {
+fn reload_files(security: &Weak<Security>, tls: &Tls) {
     let mut reminded: Option<Instant> = None;
     while let Some(security) = security.upgrade() {
         match tls.refresh() {

@@ -1,6 +1,6 @@
 //! The interface between a hosted service and the node's HTTP server.
 //!
-//! Next: [`Small`](crate::Small), a service that has only a JSON API over HTTP.
+//! Next: [`JsonService`](crate::Small), a service that has only a JSON API over HTTP.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use serde_json::{Map, Value};
 use synod_engine::NodeId;
 use synod_runtime::NodeStatus;
 
-use crate::readiness::Question;
+use crate::readiness::ReadinessProbe;
 use crate::{Gate, Needs};
 
-/// A service, as [`HttpServer`](crate::HttpServer) asks and shows it.
+/// A service that an [`HttpServer`](crate::HttpServer) hosts.
 pub trait Service: Send + Sync + 'static {
     /// The service's name: its key in `/status` and the prefix of its routes.
     fn name(&self) -> &str;
@@ -29,8 +29,8 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
-    /// Runs a linearizable read as a readiness probe, and marks `question` if it succeeds.
-    fn ask(&self, question: Question);
+    /// Runs a linearizable read as a readiness probe, and marks `probe` if it succeeds.
+    fn ask(&self, probe: ReadinessProbe);
 
     /// The reason why clients are currently refused, if any.
     fn is_full(&self) -> Option<String> {
@@ -48,8 +48,8 @@ pub trait Service: Send + Sync + 'static {
         Router::new()
     }
 
-    /// Routes that move bulk bytes, or upgrade their connection. They have their paths as they are, and no
-    /// limit on time: each must give up by itself on a client that falls silent.
+    /// Routes that move bulk bytes, or upgrade their connection. Their paths get no prefix. They
+    /// have no timeout, so each must detect a silent client itself.
     fn streams(&self) -> Router {
         Router::new()
     }

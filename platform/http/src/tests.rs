@@ -18,7 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
-use crate::{Awaited, Calls, Hosted, HttpLimits, HttpServer, Located, Small};
+use crate::{Awaited, Calls, Hosted, HttpLimits, HttpServer, JsonService, NodeAddresses};
 
 /// More than the buffers of a connection hold.
 const LARGE_BYTES: usize = 16 << 20;
@@ -123,7 +123,13 @@ impl Cluster {
                 https
                     .iter()
                     .map(|(id, at)| {
-                        (NodeId(*id), Located { http: Some(at.to_string()), ..Located::default() })
+                        (
+                            NodeId(*id),
+                            NodeAddresses {
+                                http: Some(at.to_string()),
+                                ..NodeAddresses::default()
+                            },
+                        )
                     })
                     .collect(),
             );
@@ -167,7 +173,7 @@ fn shown(me: NodeId, node: &Node<Tray, Oneshot<Tray>>, limits: HttpLimits) -> Ht
         is_nothing: |response| *response == Response::Nothing,
         is_there: |tray| !tray.0.is_empty(),
     };
-    let tray = Small::new("tray", node.handle(), ())
+    let tray = JsonService::new("tray", node.handle(), ())
         .shows(|tray| json!({ "holds": tray.0.len() }))
         .route("/put", calls.write(Command::Put))
         .route("/take", calls.write_when(awaited, |take: Take| (Command::Take, take.wait_ms)))
@@ -176,7 +182,7 @@ fn shown(me: NodeId, node: &Node<Tray, Oneshot<Tray>>, limits: HttpLimits) -> Ht
     HttpServer::new((ClusterId(7), me), limits, Hosted::new(tray), Registry::default())
 }
 
-/// The code and what is said; a page that is no JSON as text.
+/// Returns the status and the body. A body that is not JSON becomes a string.
 async fn ask(at: SocketAddr, method: &str, path: &str, body: &str) -> (u16, Value) {
     ask_with(at, method, path, "", body).await
 }
@@ -204,7 +210,7 @@ async fn ask_with(
 }
 
 #[tokio::test]
-async fn any_node_answers_whoever_leads() {
+async fn any_node_answers_regardless_of_the_leader() {
     let limits = HttpLimits { leader_timeout_ms: 60_000, ..HttpLimits::default() };
     let mut cluster = Cluster::start(3, &[1, 2, 3], limits).await;
     for node in 1..=3 {
@@ -222,7 +228,7 @@ async fn any_node_answers_whoever_leads() {
 }
 
 #[tokio::test]
-async fn who_takes_waits_until_something_is_there_or_the_time_is_up() {
+async fn a_long_poll_waits_for_an_item_or_its_deadline() {
     let cluster = Cluster::start(3, &[1, 2, 3], HttpLimits::default()).await;
     let take = |node, wait_ms: u64| cluster.post(node, "/tray/take", json!({ "wait_ms": wait_ms }));
     assert_eq!(take(1, 20).await, (200, json!("Nothing")));
@@ -238,7 +244,7 @@ async fn who_takes_waits_until_something_is_there_or_the_time_is_up() {
 }
 
 #[tokio::test]
-async fn a_request_that_makes_no_sense_is_told_why_and_changes_nothing() {
+async fn an_invalid_request_gets_a_reason_and_changes_nothing() {
     let limits = HttpLimits { max_request_bytes: 1_000, ..HttpLimits::default() };
     let cluster = Cluster::start(1, &[1], limits).await;
     let at = cluster.https[&1];
@@ -251,9 +257,9 @@ async fn a_request_that_makes_no_sense_is_told_why_and_changes_nothing() {
         ("", "/tray/put", &long, 413, "nothing was changed"),
         (another_site, "/tray/put", "\"a\"", 403, "another site"),
     ] {
-        let (told, why) = ask_with(at, "POST", path, headers, body).await;
+        let (response, why) = ask_with(at, "POST", path, headers, body).await;
         let why = why["error"].as_str().unwrap_or_default();
-        assert!(told == code && why.contains(word), "{path} {body:.20}: {told} {why}");
+        assert!(response == code && why.contains(word), "{path} {body:.20}: {response} {why}");
         assert!(why.contains("nothing was changed"), "{why}");
     }
     assert_eq!(ask(at, "GET", "/tray/put", "").await.0, 405);
@@ -263,7 +269,7 @@ async fn a_request_that_makes_no_sense_is_told_why_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn without_a_majority_people_hear_what_is_missing() {
+async fn without_a_majority_the_error_names_the_cause() {
     let limits = HttpLimits { leader_timeout_ms: 200, ..HttpLimits::default() };
     let cluster = Cluster::start(3, &[2], limits).await;
     let (code, why) = cluster.post(2, "/tray/put", json!("it")).await;
@@ -277,7 +283,7 @@ async fn without_a_majority_people_hear_what_is_missing() {
 }
 
 #[tokio::test]
-async fn the_pages_tell_of_the_node_its_service_and_the_members() {
+async fn the_pages_describe_the_node_its_service_and_the_members() {
     let cluster = Cluster::start(3, &[1, 2, 3], HttpLimits::default()).await;
     cluster.post(1, "/tray/put", json!("it")).await;
     let leader = cluster.leader().unwrap();
@@ -292,19 +298,20 @@ async fn the_pages_tell_of_the_node_its_service_and_the_members() {
         assert_eq!(cluster.get(node, "/readyz").await, (200, json!("ready\n")));
         let (_, status) = cluster.get(node, "/status").await;
         let own = &status["services"]["tray"];
-        for told in [&status, own] {
-            let ready = (&told["ready"], &told["leader"], &told["holds"]);
+        for response in [&status, own] {
+            let ready = (&response["ready"], &response["leader"], &response["holds"]);
             assert_eq!(ready, (&json!(true), &json!(leader), &json!(1)), "{status}");
         }
         let (_, members) = cluster.get(node, "/members").await;
-        let leads: Vec<_> = members.as_array().unwrap().iter().map(|it| &it["leads"]).collect();
+        let leads: Vec<_> =
+            members.as_array().unwrap().iter().map(|member| &member["leads"]).collect();
         assert_eq!(leads, [1, 2, 3].map(|id| json!(id == leader)).each_ref(), "{members}");
         assert_eq!(members[0]["http"], json!(cluster.https[&1]));
     }
 }
 
 #[tokio::test]
-async fn requests_that_wait_keep_nobody_from_the_health_check_and_hear_that_the_node_stops() {
+async fn waiting_requests_do_not_block_health_checks_and_end_when_the_node_stops() {
     let limits = HttpLimits { max_connections: 4, drain_ms: 30_000, ..HttpLimits::default() };
     let cluster = Cluster::start(1, &[1], limits).await;
     let at = cluster.https[&1];
@@ -321,8 +328,8 @@ async fn requests_that_wait_keep_nobody_from_the_health_check_and_hear_that_the_
     }
     let begin = Instant::now();
     cluster.nodes[&1].http.stop().await;
-    for told in waiting {
-        assert_eq!(told.await.unwrap().0, 200);
+    for response in waiting {
+        assert_eq!(response.await.unwrap().0, 200);
     }
     assert!(begin.elapsed() < Duration::from_secs(20), "{:?}", begin.elapsed());
 }
@@ -338,5 +345,5 @@ async fn the_reader_of_a_download_may_pause_for_longer_than_a_host_may_be_silent
     stream.read_to_string(&mut page).await.unwrap();
     assert_eq!(page.split_once("\r\n\r\n").unwrap().1.len(), LARGE_BYTES);
     drop(stream);
-    cluster.nodes[&1].http.common.places.all_free().await;
+    cluster.nodes[&1].http.common.slots.all_free().await;
 }

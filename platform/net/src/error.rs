@@ -9,7 +9,7 @@ pub enum Outcome {
     NotSent,
     /// The server cannot serve the request now. Another server or a later attempt may.
     Unavailable,
-    /// One side did not accept the other's certificate or TLS mode. A retry will not help.
+    /// Client or server did not accept the other's certificate or TLS mode. A retry will not help.
     Denied,
     /// The request is invalid or not permitted. A retry will not help.
     Refused,

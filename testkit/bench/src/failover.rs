@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::{Error, Result, Servers, Stop, stopped};
 
 /// Timeout for all nodes to become ready, and for a write after the kill.
-const PATIENCE: Duration = Duration::from_secs(60);
-const ASK_EVERY: Duration = Duration::from_millis(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The settings of a failover benchmark.
 #[derive(Clone, Debug)]
@@ -81,7 +81,7 @@ async fn rounds(
     plan: &Plan,
     target: &Servers,
     watched: watch::Receiver<Option<Instant>>,
-    mut tell: impl FnMut(Killed),
+    mut report: impl FnMut(Killed),
 ) -> Result<()> {
     let mut killed = None;
     for _ in 0..plan.rounds {
@@ -89,7 +89,7 @@ async fn rounds(
         sleep(plan.calm).await;
         let time = kill(&leader, watched.clone()).await?;
         let node = leader.log.node.0;
-        tell(Killed { node, time });
+        report(Killed { node, time });
         killed = Some(node);
     }
     // Leave the cluster healthy for the next command.
@@ -99,11 +99,11 @@ async fn rounds(
 /// Writes continuously, and publishes the invocation time of the last acknowledged write.
 async fn write(clerk: Clerk, key: String, acknowledged: watch::Sender<Option<Instant>>) {
     loop {
-        let asked = Instant::now();
+        let sent = Instant::now();
         match clerk.put(key.clone(), "x").await {
-            Ok(_) => drop(acknowledged.send_replace(Some(asked))),
+            Ok(_) => drop(acknowledged.send_replace(Some(sent))),
             // The write timed out. The measuring task has its own timeout.
-            Err(_) => sleep(ASK_EVERY).await,
+            Err(_) => sleep(POLL_INTERVAL).await,
         }
     }
 }
@@ -116,10 +116,10 @@ async fn kill(
     let killed = Instant::now();
     signal(leader.pid, Signal::KILL)
         .map_err(|error| Error::Usage(format!("the leader cannot be killed: {error}")))?;
-    let is_later = |asked: &Option<Instant>| asked.is_some_and(|asked| asked > killed);
-    match timeout(PATIENCE, acknowledged.wait_for(is_later)).await {
+    let is_later = |sent: &Option<Instant>| sent.is_some_and(|sent| sent > killed);
+    match timeout(TIMEOUT, acknowledged.wait_for(is_later)).await {
         Ok(_) => Ok(killed.elapsed()),
-        Err(_) => Err(Error::NotDone("no write was done after the leader was killed".into())),
+        Err(_) => Err(Error::NotDone("no write succeeded after the leader was killed".into())),
     }
 }
 
@@ -140,17 +140,17 @@ async fn ready(target: &Servers, killed: Option<u64>) -> Result<NodeReport> {
             }
             match leader {
                 Some(leader) if is_ready => return leader,
-                Some(_) | None => sleep(ASK_EVERY).await,
+                Some(_) | None => sleep(POLL_INTERVAL).await,
             }
         }
     };
-    timeout(PATIENCE, all).await.map_err(|_| {
+    timeout(TIMEOUT, all).await.map_err(|_| {
         let what = match killed {
-            None => "not all nodes are ready; nothing was killed; `synod status` may say why".into(),
+            None => "not all nodes are ready; nothing was killed; see `synod status`".into(),
             Some(node) => format!(
-                "not all nodes are ready {} s after node {node} was killed; what runs them must start them \
-                 again, as `synod up --restart` does",
-                PATIENCE.as_secs()
+                "not all nodes are ready {} s after node {node} was killed; a supervisor must restart \
+                 them, as `synod up --restart` does",
+                TIMEOUT.as_secs()
             ),
         };
         Error::NotDone(what)

@@ -59,11 +59,11 @@ impl Keys {
     }
 
     /// Draws a key.
-    pub fn draw(&self, dice: &mut Dice) -> Bytes {
+    pub fn draw(&self, rng: &mut Dice) -> Bytes {
         if self.shares.is_empty() {
-            return self.name(dice.below(self.count));
+            return self.name(rng.below(self.count));
         }
-        let draw = share(dice);
+        let draw = share(rng);
         let rank = self.shares.partition_point(|share| *share < draw) as u64;
         self.name(rank.min(self.count - 1))
     }
@@ -77,8 +77,8 @@ pub fn prefix() -> String {
 }
 
 /// A number from 0 to 1.
-pub(crate) fn share(dice: &mut Dice) -> f64 {
-    (dice.bits() >> 11) as f64 / (1u64 << 53) as f64
+pub(crate) fn share(rng: &mut Dice) -> f64 {
+    (rng.bits() >> 11) as f64 / (1u64 << 53) as f64
 }
 
 #[cfg(test)]
@@ -88,10 +88,10 @@ mod tests {
     use super::*;
 
     fn count(keys: &Keys) -> BTreeMap<Bytes, u32> {
-        let mut dice = Dice::new(3);
+        let mut rng = Dice::new(3);
         let mut counts = BTreeMap::new();
         for _ in 0..100_000 {
-            *counts.entry(keys.draw(&mut dice)).or_default() += 1;
+            *counts.entry(keys.draw(&mut rng)).or_default() += 1;
         }
         counts
     }

@@ -92,9 +92,9 @@ impl Workload for Kv {
 
     fn client(&self, _: u64) {}
 
-    fn draw(&self, (): &mut (), dice: &mut Dice) -> Input {
-        let key = self.keys.draw(dice);
-        match self.read_share > 0.0 && share(dice) < self.read_share {
+    fn draw(&self, (): &mut (), rng: &mut Dice) -> Input {
+        let key = self.keys.draw(rng);
+        match self.read_share > 0.0 && share(rng) < self.read_share {
             true => Input::Get { key },
             false => Input::Put { key, value: self.value.clone() },
         }

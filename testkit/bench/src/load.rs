@@ -100,7 +100,8 @@ impl<W: Posted> Measured for W {
     async fn epoch(&self, servers: &[Server]) -> u64 {
         let mut newest = 0;
         for address in servers.iter().filter_map(|server| server.http.as_deref()) {
-            newest = health(address, W::SERVICE).await.map_or(newest, |it| newest.max(it.epoch));
+            newest =
+                health(address, W::SERVICE).await.map_or(newest, |health| newest.max(health.epoch));
         }
         newest
     }
@@ -109,7 +110,7 @@ impl<W: Posted> Measured for W {
 /// Runs `future` on this thread.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.expect("the system gives events to whoever has a connection");
+    let runtime = runtime.expect("cannot create an async runtime");
     let result = runtime.block_on(future);
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
@@ -151,8 +152,8 @@ impl Start {
     }
 
     /// Waits for all others; `None` if one of them failed.
-    fn wait(&self, plan: &Plan, is_well: bool) -> Option<Times> {
-        self.failed.fetch_or(!is_well, Ordering::Relaxed);
+    fn wait(&self, plan: &Plan, is_connected: bool) -> Option<Times> {
+        self.failed.fetch_or(!is_connected, Ordering::Relaxed);
         self.ready.wait();
         if self.failed.load(Ordering::Relaxed) {
             return None;
@@ -234,13 +235,13 @@ impl<W: Live> Load<'_, W> {
         let Some(times) = times else { return Ok(Tally::new()) };
         let Plan { connections: count, in_flight, seed, .. } = *self.plan;
         let mut requests = JoinSet::new();
-        for (place, connection) in &connections {
-            for lane in (*place..in_flight).step_by(count as usize) {
+        for (index, connection) in &connections {
+            for lane in (*index..in_flight).step_by(count as usize) {
                 let lane = Lane {
                     workload: self.workload.clone(),
                     connection: connection.clone(),
                     client: self.workload.client(lane.into()),
-                    dice: Dice::new(seed.wrapping_mul(1 << 20).wrapping_add(lane.into())),
+                    rng: Dice::new(seed.wrapping_mul(1 << 20).wrapping_add(lane.into())),
                     tally: tally.clone(),
                     times: times.clone(),
                 };
@@ -267,9 +268,9 @@ impl<W: Live> Load<'_, W> {
     /// This thread's share of the connections.
     async fn connect(&self) -> Result<Vec<(u32, Arc<W::Connection>)>> {
         let mut connections = Vec::new();
-        for place in (self.thread..self.plan.connections).step_by(self.threads as usize) {
-            let connected = self.workload.connect(self.servers, place.into()).await;
-            connections.push((place, Arc::new(connected.map_err(Error::Unreachable)?)));
+        for index in (self.thread..self.plan.connections).step_by(self.threads as usize) {
+            let connected = self.workload.connect(self.servers, index.into()).await;
+            connections.push((index, Arc::new(connected.map_err(Error::Unreachable)?)));
         }
         Ok(connections)
     }
@@ -280,7 +281,7 @@ struct Lane<W: Live> {
     workload: Arc<W>,
     connection: Arc<W::Connection>,
     client: W::Client,
-    dice: Dice,
+    rng: Dice,
     tally: Arc<Mutex<Tally>>,
     times: Times,
 }
@@ -298,7 +299,7 @@ impl<W: Live> Lane<W> {
     async fn run_closed(mut self) {
         let mut pause = FIRST_PAUSE;
         loop {
-            let asked = Instant::now();
+            let sent = Instant::now();
             let (kind, outcome) = self.ask().await;
             let now = Instant::now();
             if now >= self.times.end {
@@ -306,7 +307,7 @@ impl<W: Live> Lane<W> {
             }
             let is_done = matches!(outcome, Outcome::Done(_));
             if now >= self.times.begin {
-                self.note(kind, outcome, now - asked);
+                self.record(kind, outcome, now - sent);
             }
             if is_done {
                 pause = FIRST_PAUSE;
@@ -323,20 +324,20 @@ impl<W: Live> Lane<W> {
         while let Some(due) = schedule.next().await {
             let (kind, outcome) = self.ask().await;
             if due >= self.times.begin {
-                self.note(kind, outcome, due.elapsed());
+                self.record(kind, outcome, due.elapsed());
             }
         }
     }
 
     /// Makes one request: of which kind it was, and how it ended.
     async fn ask(&mut self) -> (&'static str, Outcome<W::Answer>) {
-        let call = self.workload.draw(&mut self.client, &mut self.dice);
+        let call = self.workload.draw(&mut self.client, &mut self.rng);
         let outcome = self.workload.call(&self.connection, &call).await;
         self.workload.ended(&mut self.client, &call, &outcome);
         (self.workload.kind(&call), outcome)
     }
 
-    fn note(&self, kind: &'static str, outcome: Outcome<W::Answer>, latency: Duration) {
+    fn record(&self, kind: &'static str, outcome: Outcome<W::Answer>, latency: Duration) {
         let mut tally = lock(&self.tally);
         match outcome {
             Outcome::Done(_) => {

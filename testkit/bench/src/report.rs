@@ -67,7 +67,7 @@ pub fn as_json(kinds: &[&'static str], plan: &Plan, tally: &Tally, time: Duratio
             "histogram": bars.collect::<Vec<_>>(),
         })
     };
-    let mut told = json!({
+    let mut report = json!({
         "in_flight": plan.in_flight,
         "rate": plan.rate,
         "dropped": tally.dropped,
@@ -78,9 +78,9 @@ pub fn as_json(kinds: &[&'static str], plan: &Plan, tally: &Tally, time: Duratio
         "errors": { "not_done": tally.not_done, "unknown": tally.unknown, "last": tally.last_error },
     });
     for name in kinds {
-        told[name] = kind(tally.kinds.get(name).unwrap_or(&histogram()));
+        report[name] = kind(tally.kinds.get(name).unwrap_or(&histogram()));
     }
-    told
+    report
 }
 
 #[cfg(test)]

@@ -7,20 +7,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use synod_workload::http::{Client, Posted};
-use synod_workload::{Judged, Live, Outcome, Server};
+use synod_workload::{CheckedWorkload, Live, Outcome, Server};
 
 use crate::load::{Plan, Tally, block_on, drive};
 use crate::{Error, Result, Stop};
 
 /// Time limit for the cleanup.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs the load until the time is over or `stop` is set. Returns the results and the measured
 /// time.
 ///
 /// # Errors
 /// If no server answers, or the service is in use.
-pub fn measure<W: Posted + Judged>(
+pub fn measure<W: Posted + CheckedWorkload>(
     plan: &Plan,
     workload: &Arc<W>,
     servers: &[Server],
@@ -34,7 +34,7 @@ pub fn measure<W: Posted + Judged>(
 }
 
 /// Whether a single call shows that the service is empty.
-async fn is_free<W: Posted + Judged>(workload: &W, servers: &[Server]) -> Result<bool> {
+async fn is_free<W: Posted + CheckedWorkload>(workload: &W, servers: &[Server]) -> Result<bool> {
     let (connection, mut client) = last(workload, servers).await?;
     let Some(call) = workload.last(&mut client) else { return Ok(true) };
     let outcome = workload.call(&connection, &call).await;
@@ -49,14 +49,14 @@ async fn is_free<W: Posted + Judged>(workload: &W, servers: &[Server]) -> Result
 ///
 /// # Errors
 /// If that takes too long.
-pub async fn empty<W: Posted + Judged>(workload: &W, servers: &[Server]) -> Result<()> {
+pub async fn empty<W: Posted + CheckedWorkload>(workload: &W, servers: &[Server]) -> Result<()> {
     let (connection, mut client) = last(workload, servers).await?;
     let begin = Instant::now();
     while let Some(call) = workload.last(&mut client) {
         let outcome = workload.call(&connection, &call).await;
         workload.ended(&mut client, &call, &outcome);
-        if begin.elapsed() > PATIENCE {
-            let what = format!("something of the benchmark is left in the {}", W::SERVICE);
+        if begin.elapsed() > TIMEOUT {
+            let what = format!("data of the benchmark remains in the {}", W::SERVICE);
             return Err(Error::NotDone(what));
         }
     }

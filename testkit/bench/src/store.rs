@@ -32,15 +32,15 @@ impl Workload for Rows {
 
     fn client(&self, _: u64) {}
 
-    fn draw(&self, (): &mut (), dice: &mut Dice) -> Call {
-        let key = Bytes::from(format!("{PREFIX}{}", dice.below(self.keys)));
-        let operation = if dice.below(100) < self.read_percent {
+    fn draw(&self, (): &mut (), rng: &mut Dice) -> Call {
+        let key = Bytes::from(format!("{PREFIX}{}", rng.below(self.keys)));
+        let operation = if rng.below(100) < self.read_percent {
             Operation::Get(key)
         } else {
             let mut value = vec![0; self.value_bytes];
             value
                 .chunks_mut(8)
-                .for_each(|it| it.copy_from_slice(&dice.bits().to_le_bytes()[..it.len()]));
+                .for_each(|chunk| chunk.copy_from_slice(&rng.bits().to_le_bytes()[..chunk.len()]));
             Operation::Put { key, value: Some(value.into()), context: None }
         };
         Call { keyspace: self.keyspace.clone(), operation, tuning: self.tuning }
@@ -61,7 +61,8 @@ impl Live for Rows {
     /// Clients are spread over all nodes.
     async fn connect(&self, servers: &[Server], client: u64) -> Result<Client, String> {
         let servers = servers.iter().cycle().skip(client as usize).take(servers.len());
-        let store = Client::new(servers.map(|it| it.http.as_ref().unwrap_or(&it.client)));
+        let store =
+            Client::new(servers.map(|server| server.http.as_ref().unwrap_or(&server.client)));
         store
             .keyspace(&self.keyspace)
             .tuned(self.tuning)

@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 use crate::{Error, Result, Stop, stopped};
 
 /// Timeout for the next report from a node.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The settings of an election benchmark.
 #[derive(Clone, Debug)]
@@ -70,10 +70,10 @@ async fn rounds(plan: &Plan, group: &mut Group, times: &mut Times) -> Result<()>
 }
 
 /// A node's report of its current leader.
-struct News {
+struct LeaderReport {
     node: u64,
     at_us: u64,
-    reign: Option<Reign>,
+    leadership: Option<Reign>,
 }
 
 /// The node processes of an election. They are killed on drop.
@@ -83,9 +83,9 @@ struct Group {
     dir: PathBuf,
     running: BTreeMap<u64, Child>,
     /// The last leader reported by each running node.
-    told: BTreeMap<u64, Option<Reign>>,
-    tell: mpsc::Sender<News>,
-    news: mpsc::Receiver<News>,
+    leaders: BTreeMap<u64, Option<Reign>>,
+    sender: mpsc::Sender<LeaderReport>,
+    reports: mpsc::Receiver<LeaderReport>,
 }
 
 impl Group {
@@ -98,15 +98,15 @@ impl Group {
         let arguments = ["elect", "--json", "--peers", &peers, "--algorithm", algorithm];
         let arguments =
             arguments.into_iter().chain(["--timeout-ms", &timeout_ms]).map(str::to_owned);
-        let (tell, news) = mpsc::channel(1_024);
+        let (sender, reports) = mpsc::channel(1_024);
         let mut group = Self {
             program: program.clone(),
             arguments: arguments.collect(),
             dir: std::env::temp_dir().join(name),
             running: BTreeMap::new(),
-            told: BTreeMap::new(),
-            tell,
-            news,
+            leaders: BTreeMap::new(),
+            sender,
+            reports,
         };
         (1..=ports.len() as u64).try_for_each(|node| group.run(node))?;
         Ok(group)
@@ -122,73 +122,73 @@ impl Group {
         command.stdin(Stdio::null()).stdout(Stdio::piped());
         let mut child = Child::spawn(&mut command).map_err(cannot)?;
         let mut lines = child.take_stdout_lines().expect("standard output is piped");
-        let tell = self.tell.clone();
+        let sender = self.sender.clone();
         tokio::spawn(async move {
             while let Ok(Some(line)) = lines.next_line().await {
-                let told: Value = serde_json::from_str(&line).unwrap_or_default();
+                let json: Value = serde_json::from_str(&line).unwrap_or_default();
                 // The line names no leader if there is none.
-                let reign = Reign::deserialize(&told).ok();
-                if let Some(at_us) = told["at_us"].as_u64()
-                    && tell.send(News { node, at_us, reign }).await.is_err()
+                let leadership = Reign::deserialize(&json).ok();
+                if let Some(at_us) = json["at_us"].as_u64()
+                    && sender.send(LeaderReport { node, at_us, leadership }).await.is_err()
                 {
                     return;
                 }
             }
         });
         self.running.insert(node, child);
-        self.told.insert(node, None);
+        self.leaders.insert(node, None);
         Ok(())
     }
 
     /// Receives the next report from a running node.
-    async fn hear(&mut self) -> Result<News> {
+    async fn receive(&mut self) -> Result<LeaderReport> {
         loop {
-            let news = timeout(PATIENCE, self.news.recv()).await.ok().flatten();
-            let news = news.ok_or_else(|| {
+            let report = timeout(TIMEOUT, self.reports.recv()).await.ok().flatten();
+            let report = report.ok_or_else(|| {
                 Error::NotDone("the nodes did not agree on a leader within a minute".into())
             })?;
-            if let Some(told) = self.told.get_mut(&news.node) {
-                *told = news.reign;
-                return Ok(news);
+            if let Some(leader) = self.leaders.get_mut(&report.node) {
+                *leader = report.leadership;
+                return Ok(report);
             }
         }
     }
 
     /// The leader and epoch that all running nodes agree on, if that leader is running.
     fn common(&self) -> Option<Reign> {
-        let first = (*self.told.values().next()?)?;
-        let is_common = self.told.values().all(|told| *told == Some(first));
-        (is_common && self.told.contains_key(&first.leader.0)).then_some(first)
+        let first = (*self.leaders.values().next()?)?;
+        let is_common = self.leaders.values().all(|leader| *leader == Some(first));
+        (is_common && self.leaders.contains_key(&first.leader.0)).then_some(first)
     }
 
     /// Waits until all agree.
     async fn agreed(&mut self) -> Result<Reign> {
         loop {
-            if let Some(reign) = self.common() {
-                return Ok(reign);
+            if let Some(leadership) = self.common() {
+                return Ok(leadership);
             }
-            self.hear().await?;
+            self.receive().await?;
         }
     }
 
     /// Kills the leader, then restarts it. Returns the milliseconds until detection, until a new
     /// leader, and until all nodes knew it.
     async fn replace(&mut self, old: Reign) -> Result<[u64; 3]> {
-        let mut leader = self.running.remove(&old.leader.0).expect("who leads runs");
-        self.told.remove(&old.leader.0);
+        let mut leader = self.running.remove(&old.leader.0).expect("the leader is running");
+        self.leaders.remove(&old.leader.0);
         let killed_us = now_us();
         leader.kill().await.map_err(|error| Error::Processes(error.to_string()))?;
         let (mut missed, mut led) = (None, None);
         let known = loop {
-            let News { node, at_us, reign } = self.hear().await?;
-            if reign != Some(old) {
+            let LeaderReport { node, at_us, leadership } = self.receive().await?;
+            if leadership != Some(old) {
                 missed.get_or_insert(at_us);
             }
             // If several nodes lead in turn, the last one counts.
-            if reign.is_some_and(|reign| reign.leader.0 == node) {
+            if leadership.is_some_and(|leadership| leadership.leader.0 == node) {
                 led = Some(at_us);
             }
-            if self.common().is_some_and(|reign| reign > old) {
+            if self.common().is_some_and(|leadership| leadership > old) {
                 break at_us;
             }
         };

@@ -83,7 +83,7 @@ impl<E: ReplicatedLog, I: Invariants<E> + Default> Calm<E, I> {
         assert_eq!(self.standing().1, commit);
         self.sim.crash(self.leader);
         self.sim.run_for(Duration::from_secs(10));
-        assert_eq!(leader(&self.sim), None, "a vote that is not durable is not told");
+        assert_eq!(leader(&self.sim), None, "a vote must not be sent before it is durable");
     }
 
     /// Clusters of three and five whose syncs all take about as long as an election timeout, or many times longer, elect

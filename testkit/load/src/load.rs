@@ -20,9 +20,9 @@ pub struct Load {
     targets: Vec<usize>,
     written: u64,
     /// The highest index returned to any client.
-    told: Index,
-    /// For each read in flight, the value of `told` at its invocation.
-    asked: BTreeMap<(ClientId, u64), Index>,
+    acknowledged: Index,
+    /// For each read in flight, the value of `acknowledged` at its invocation.
+    reads: BTreeMap<(ClientId, u64), Index>,
     /// Index of the node that the operator calls. `None` if there is no operator.
     operator: Option<usize>,
     /// The lowest priority that the operator assigns.
@@ -36,8 +36,8 @@ impl Load {
         Self {
             targets: (0..clients).collect(),
             written: 0,
-            told: Index::ZERO,
-            asked: BTreeMap::new(),
+            acknowledged: Index::ZERO,
+            reads: BTreeMap::new(),
             operator: None,
             least_priority: 1,
         }
@@ -65,15 +65,15 @@ impl Load {
         let any = |world: &mut World<'_, E>| nodes[world.dice().below(nodes.len() as u64) as usize];
         let to = nodes[*target % nodes.len()];
         if world.dice().chance(200_000) {
-            let heir = any(world);
-            let heir = world.dice().chance(500_000).then_some(heir);
-            world.call(OPERATOR, to, Call::Transfer(heir));
+            let successor = any(world);
+            let successor = world.dice().chance(500_000).then_some(successor);
+            world.call(OPERATOR, to, Call::Transfer(successor));
         } else {
             let count = world.dice().between(1, 3);
             let least = self.least_priority;
-            let wishes =
-                (0..count).map(|_| wish(any(world), world.dice().below(9), least)).collect();
-            world.call(OPERATOR, to, Call::Change(wishes));
+            let changes =
+                (0..count).map(|_| draw_change(any(world), world.dice().below(9), least)).collect();
+            world.call(OPERATOR, to, Call::Change(changes));
         }
         let pause = Duration::from_millis(world.dice().between(1, 200));
         world.wake(OPERATOR, pause);
@@ -124,7 +124,7 @@ impl<E: ReplicatedLog> Workload<E, Replica<Register>> for Load {
         let node = world.nodes()[*target % world.nodes().len()];
         if world.dice().chance(300_000) {
             let read = world.call(client, node, Call::Read(()));
-            self.asked.insert((client, read), self.told);
+            self.reads.insert((client, read), self.acknowledged);
         } else {
             self.written += 1;
             world.call(client, node, Call::Write(Bytes::from(self.written.to_string())));
@@ -148,17 +148,19 @@ impl<E: ReplicatedLog> Workload<E, Replica<Register>> for Load {
                 *target = leader.and_then(known).unwrap_or(*target + 1);
             }
             Answer::Written(Outcome::Done(index)) => {
-                self.told = self.told.max(index);
+                self.acknowledged = self.acknowledged.max(index);
                 world.reached("write acknowledged");
             }
             Answer::Read(Outcome::Done(index)) => {
                 world.reached("read answered");
-                let told = self.asked.get(&(client, call)).copied().unwrap_or_default();
-                if index < told {
-                    let detail = format!("a read gives {index}, and {told} was told before it");
+                let acknowledged = self.reads.get(&(client, call)).copied().unwrap_or_default();
+                if index < acknowledged {
+                    let detail = format!(
+                        "a read gives {index}, after {acknowledged} was returned to a client"
+                    );
                     world.violated(Violation { invariant: "Reads are current", detail });
                 }
-                self.told = self.told.max(index);
+                self.acknowledged = self.acknowledged.max(index);
             }
             Answer::Changed(outcome) => self.operated(world, outcome, "members changed"),
             Answer::Transferred(outcome) => self.operated(world, outcome, "leadership moved"),
@@ -168,7 +170,7 @@ impl<E: ReplicatedLog> Workload<E, Replica<Register>> for Load {
 }
 
 /// Builds a membership change. Adding and promoting are more likely than removing.
-fn wish(node: NodeId, kind: u64, least_priority: u8) -> Change {
+fn draw_change(node: NodeId, kind: u64, least_priority: u8) -> Change {
     match kind {
         0..=2 => {
             let contact = Contact {

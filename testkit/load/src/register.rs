@@ -26,7 +26,8 @@ impl StateMachine for Register {
         (self.0, self.1.clone())
     }
 
-    fn chunks((index, value): &(Index, Bytes)) -> impl Iterator<Item = Bytes> {
+    fn chunks(frozen: &(Index, Bytes)) -> impl Iterator<Item = Bytes> {
+        let (index, value) = frozen;
         [Bytes::copy_from_slice(&index.0.to_le_bytes()), value.clone()].into_iter()
     }
 

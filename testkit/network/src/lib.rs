@@ -3,17 +3,17 @@
 //!
 //! Peers reach each node through a listener of this network, which forwards to the node's real
 //! address. The dialing node is identified from its hello. Each direction between two nodes
-//! therefore has its own `Fate` and `Pace`, whichever node dialed. The network runs on its own
+//! therefore has its own `LinkState` and `LinkSpeed`, whichever node dialed. The network runs on its own
 //! thread, so callers may block.
 //!
 //! ```no_run
-//! use synod_network::{Fate, Network};
+//! use synod_network::{LinkState, Network};
 //!
 //! # fn main() -> std::io::Result<()> {
 //! let network = Network::start()?;
-//! // Node 2 listens on 7202; the others are told to reach it at `peer`.
-//! let peer = network.lead_to(2, "127.0.0.1:7202".parse().expect("an address"))?;
-//! network.isolate(2, &[1, 2, 3], Fate::Vanishes);
+//! // Node 2 listens on 7202; the others are configured to reach it at `peer`.
+//! let peer = network.forward_to(2, "127.0.0.1:7202".parse().expect("an address"))?;
+//! network.isolate(2, &[1, 2, 3], LinkState::Vanishes);
 //! // … the others elect without it …
 //! network.heal();
 //! # Ok(())
@@ -22,6 +22,8 @@
 //!
 //! Only connections between nodes of `synod_runtime` are forwarded. A connection that does not
 //! start with a hello is closed. Datagrams are not supported.
+
+mod deprecated;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -40,9 +42,12 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
+#[allow(deprecated)]
+pub use deprecated::{Fate, Pace, Way};
+
 /// The treatment of bytes sent from one node to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum LinkState {
     /// Bytes are delivered.
     Passes,
     /// Bytes are held until the network heals. TCP connections survive this cut.
@@ -55,14 +60,14 @@ pub enum Fate {
 
 /// The latency and bandwidth of a slow link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Pace {
+pub struct LinkSpeed {
     /// Delay before each chunk is forwarded.
     pub delay: Duration,
     /// Bandwidth, in bytes per second.
     pub bytes_per_second: u64,
 }
 
-impl Pace {
+impl LinkSpeed {
     /// The time needed to forward a chunk of `bytes` bytes.
     fn time(self, bytes: usize) -> Duration {
         self.delay + Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.max(1) as f64)
@@ -70,7 +75,7 @@ impl Pace {
 }
 
 /// A directed link: source node and destination node.
-pub type Way = (usize, usize);
+pub type DirectedLink = (usize, usize);
 
 /// Size of the read buffer of each direction.
 const PIECE_BYTES: usize = 64 << 10;
@@ -86,9 +91,9 @@ pub struct Network {
 #[derive(Debug)]
 struct Shared {
     /// Links without an entry deliver normally.
-    fates: watch::Sender<BTreeMap<Way, Fate>>,
+    states: watch::Sender<BTreeMap<DirectedLink, LinkState>>,
     /// Links without an entry run at full speed.
-    paces: watch::Sender<BTreeMap<Way, Pace>>,
+    speeds: watch::Sender<BTreeMap<DirectedLink, LinkSpeed>>,
 }
 
 impl Network {
@@ -97,8 +102,9 @@ impl Network {
     /// # Errors
     /// If the thread or its event loop cannot be created.
     pub fn start() -> io::Result<Self> {
-        let (fates, paces) = (watch::channel(BTreeMap::new()).0, watch::channel(BTreeMap::new()).0);
-        let shared = Arc::new(Shared { fates, paces });
+        let (states, speeds) =
+            (watch::channel(BTreeMap::new()).0, watch::channel(BTreeMap::new()).0);
+        let shared = Arc::new(Shared { states, speeds });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel();
@@ -112,15 +118,15 @@ impl Network {
     ///
     /// # Errors
     /// If no port is free.
-    pub fn lead_to(&self, node: usize, to: SocketAddr) -> io::Result<SocketAddr> {
-        self.lead(node, SocketAddr::from(([127, 0, 0, 1], 0)), to)
+    pub fn forward_to(&self, node: usize, to: SocketAddr) -> io::Result<SocketAddr> {
+        self.forward(node, SocketAddr::from(([127, 0, 0, 1], 0)), to)
     }
 
     /// Forwards `at` to `node`, which listens at `to`. Returns the address for its peers.
     ///
     /// # Errors
     /// If `at` cannot be bound.
-    pub fn lead(&self, node: usize, at: SocketAddr, to: SocketAddr) -> io::Result<SocketAddr> {
+    pub fn forward(&self, node: usize, at: SocketAddr, to: SocketAddr) -> io::Result<SocketAddr> {
         let listener = TcpListener::bind(at)?;
         let address = listener.local_addr()?;
         listener.set_nonblocking(true)?;
@@ -135,41 +141,41 @@ impl Network {
         Ok(address)
     }
 
-    /// Applies `fate` to these links from now on.
-    pub fn cut(&self, ways: impl IntoIterator<Item = Way>, fate: Fate) {
-        self.shared.fates.send_modify(|fates| {
-            fates.extend(ways.into_iter().map(|way| (way, fate)));
+    /// Applies `state` to these links from now on.
+    pub fn cut(&self, links: impl IntoIterator<Item = DirectedLink>, state: LinkState) {
+        self.shared.states.send_modify(|states| {
+            states.extend(links.into_iter().map(|link| (link, state)));
         });
     }
 
     /// Cuts `node` off from `others`, both ways.
-    pub fn isolate(&self, node: usize, others: &[usize], fate: Fate) {
+    pub fn isolate(&self, node: usize, others: &[usize], state: LinkState) {
         let others = others.iter().filter(|other| **other != node);
-        self.cut(others.flat_map(|other| [(node, *other), (*other, node)]), fate);
+        self.cut(others.flat_map(|other| [(node, *other), (*other, node)]), state);
     }
 
     /// Cuts all links among `nodes` except `links`, which stay open in both directions.
-    pub fn shape(&self, nodes: &[usize], links: &[Way], fate: Fate) {
+    pub fn shape(&self, nodes: &[usize], links: &[DirectedLink], state: LinkState) {
         let is_linked = |a, b| links.contains(&(a, b)) || links.contains(&(b, a));
-        let ways = nodes.iter().flat_map(|a| nodes.iter().map(|b| (*a, *b)));
-        self.cut(ways.filter(|(a, b)| a != b && !is_linked(*a, *b)), fate);
+        let all = nodes.iter().flat_map(|a| nodes.iter().map(|b| (*a, *b)));
+        self.cut(all.filter(|(a, b)| a != b && !is_linked(*a, *b)), state);
     }
 
     /// Slows these links down.
-    pub fn slow(&self, ways: impl IntoIterator<Item = Way>, pace: Pace) {
-        self.shared.paces.send_modify(|paces| {
-            paces.extend(ways.into_iter().map(|way| (way, pace)));
+    pub fn slow(&self, links: impl IntoIterator<Item = DirectedLink>, speed: LinkSpeed) {
+        self.shared.speeds.send_modify(|speeds| {
+            speeds.extend(links.into_iter().map(|link| (link, speed)));
         });
     }
 
     /// Removes all cuts. Slow links stay slow.
     pub fn heal(&self) {
-        self.shared.fates.send_modify(BTreeMap::clear);
+        self.shared.states.send_modify(BTreeMap::clear);
     }
 
     /// Restores full speed on all links.
-    pub fn hurry(&self) {
-        self.shared.paces.send_modify(BTreeMap::clear);
+    pub fn restore_speed(&self) {
+        self.shared.speeds.send_modify(BTreeMap::clear);
     }
 }
 
@@ -185,7 +191,7 @@ impl Drop for Network {
 impl Shared {
     /// Relays a connection to the node `to`, which listens at `at`.
     async fn relay(&self, mut stream: TcpStream, to: usize, at: SocketAddr) -> io::Result<()> {
-        let (from, hello) = introduction(&mut stream).await?;
+        let (from, hello) = read_hello(&mut stream).await?;
         // A handshake needs both directions.
         self.passes((from, to)).await?;
         self.passes((to, from)).await?;
@@ -202,51 +208,63 @@ impl Shared {
     }
 
     /// Waits until the link delivers. Fails if it resets connections.
-    async fn passes(&self, way: Way) -> io::Result<()> {
-        match self.decided(way, |fate| matches!(fate, Fate::Passes | Fate::Breaks)).await {
-            Fate::Breaks => Err(io::ErrorKind::ConnectionReset.into()),
-            Fate::Passes | Fate::Hangs | Fate::Vanishes => Ok(()),
+    async fn passes(&self, link: DirectedLink) -> io::Result<()> {
+        match self
+            .wait_for_state(link, |state| matches!(state, LinkState::Passes | LinkState::Breaks))
+            .await
+        {
+            LinkState::Breaks => Err(io::ErrorKind::ConnectionReset.into()),
+            LinkState::Passes | LinkState::Hangs | LinkState::Vanishes => Ok(()),
         }
     }
 
-    /// Waits until the link's fate satisfies `is_awaited`.
-    async fn decided(&self, way: Way, is_awaited: impl Fn(Fate) -> bool) -> Fate {
-        let fate = |fates: &BTreeMap<Way, Fate>| fates.get(&way).copied().unwrap_or(Fate::Passes);
-        let mut fates = self.fates.subscribe();
-        let fates = fates.wait_for(|fates| is_awaited(fate(fates))).await;
-        fate(&fates.expect("the network lives as long as this task"))
+    /// Waits until the link's state satisfies `is_awaited`.
+    async fn wait_for_state(
+        &self,
+        link: DirectedLink,
+        is_awaited: impl Fn(LinkState) -> bool,
+    ) -> LinkState {
+        let state = |states: &BTreeMap<DirectedLink, LinkState>| {
+            states.get(&link).copied().unwrap_or(LinkState::Passes)
+        };
+        let mut states = self.states.subscribe();
+        let states = states.wait_for(|states| is_awaited(state(states))).await;
+        state(&states.expect("the network outlasts this task"))
     }
 
     /// Forwards one direction of a connection until it closes or fails. `chunk` holds bytes already
     /// read.
     async fn pump(
         &self,
-        way: Way,
+        link: DirectedLink,
         mut chunk: BytesMut,
         mut from: OwnedReadHalf,
         mut to: OwnedWriteHalf,
     ) -> io::Result<()> {
         let moving = async {
-            let mut is_torn = false;
+            let mut has_lost_bytes = false;
             loop {
                 if chunk.is_empty() {
                     chunk.reserve(PIECE_BYTES);
-                    self.decided(way, |fate| fate != Fate::Hangs).await;
+                    self.wait_for_state(link, |state| state != LinkState::Hangs).await;
                     from.read_buf(&mut chunk).await?;
                 }
                 let count = chunk.len();
-                let pace = self.paces.borrow().get(&way).copied();
-                if let Some(pace) = pace {
-                    tokio::time::sleep(pace.time(count)).await;
+                let speed = self.speeds.borrow().get(&link).copied();
+                if let Some(speed) = speed {
+                    tokio::time::sleep(speed.time(count)).await;
                 }
-                match self.decided(way, |fate| fate != Fate::Hangs).await {
-                    Fate::Vanishes => {
-                        is_torn = true;
-                        self.decided(way, |fate| count > 0 || fate != Fate::Vanishes).await;
+                match self.wait_for_state(link, |state| state != LinkState::Hangs).await {
+                    LinkState::Vanishes => {
+                        has_lost_bytes = true;
+                        self.wait_for_state(link, |state| {
+                            count > 0 || state != LinkState::Vanishes
+                        })
+                        .await;
                     }
-                    _ if is_torn => return Err(io::ErrorKind::ConnectionReset.into()),
+                    _ if has_lost_bytes => return Err(io::ErrorKind::ConnectionReset.into()),
                     _ if count == 0 => return to.shutdown().await,
-                    Fate::Passes | Fate::Hangs | Fate::Breaks => {
+                    LinkState::Passes | LinkState::Hangs | LinkState::Breaks => {
                         to.write_all(&chunk).await?;
                     }
                 }
@@ -255,7 +273,7 @@ impl Shared {
         };
         tokio::select! {
             ended = moving => ended,
-            _ = self.decided(way, |fate| fate == Fate::Breaks) => Err(io::ErrorKind::ConnectionReset.into()),
+            _ = self.wait_for_state(link, |state| state == LinkState::Breaks) => Err(io::ErrorKind::ConnectionReset.into()),
         }
     }
 }
@@ -264,7 +282,7 @@ impl Shared {
 type Greeting = (ClusterId, NodeId, NodeId, Incarnation, u8);
 
 /// Reads the hello. Returns the id of the dialing node and all bytes read.
-async fn introduction(stream: &mut TcpStream) -> io::Result<(usize, BytesMut)> {
+async fn read_hello(stream: &mut TcpStream) -> io::Result<(usize, BytesMut)> {
     let mut connection = Framed::new(stream);
     // Parsing a copy leaves the hello in the buffer, so that it is forwarded too.
     let hello = connection.receive(|buffer| frame::read(&mut buffer.clone(), 1 << 10)).await?;

@@ -3,7 +3,7 @@
 //! | trait | defines | used by |
 //! |---|---|---|
 //! | [`Workload`] | the next call of each client | all |
-//! | [`Judged`] | the correct responses, as a [model](synod_check::Model) | simulator, torture |
+//! | [`CheckedWorkload`] | the correct responses, as a [model](synod_check::Model) | simulator, torture |
 //! | [`Live`] | how to make a call over a socket | torture, benchmarks |
 //!
 //! A call is data, so the same call can be generated, recorded and checked for the simulator and
@@ -58,7 +58,7 @@ pub trait Workload: Send + Sync + 'static {
 
     /// Generates the client's next call. Written values are unique, so that responses identify the
     /// writes.
-    fn draw(&self, client: &mut Self::Client, dice: &mut Dice) -> Self::Call;
+    fn draw(&self, client: &mut Self::Client, rng: &mut Dice) -> Self::Call;
 
     /// Updates the client with the outcome of its last call.
     fn ended(&self, client: &mut Self::Client, call: &Self::Call, outcome: &Outcome<Self::Answer>) {
@@ -80,16 +80,16 @@ pub trait Workload: Send + Sync + 'static {
 }
 
 /// The request type of a workload's model.
-pub type Input<W> = <<W as Judged>::Model as Model>::Input;
+pub type Input<W> = <<W as CheckedWorkload>::Model as Model>::Input;
 /// The response type of a workload's model.
-pub type Output<W> = <<W as Judged>::Model as Model>::Output;
+pub type Output<W> = <<W as CheckedWorkload>::Model as Model>::Output;
 /// All calls of all clients, as they were made.
 pub type Calls<W> = Vec<Operation<<W as Workload>::Call, <W as Workload>::Answer>>;
 /// The calls converted to operations of the model.
 pub type History<W> = Vec<Operation<Input<W>, Output<W>>>;
 
 /// A workload whose responses can be checked against a model.
-pub trait Judged: Workload {
+pub trait CheckedWorkload: Workload {
     /// The sequential specification of the service.
     type Model: Default
         + Model<Input: Clone + Display + Serialize + Send, Output: Clone + Display + Serialize + Send>;
@@ -116,6 +116,9 @@ pub trait Judged: Workload {
         Ok(())
     }
 }
+
+#[doc(hidden)]
+pub use CheckedWorkload as Judged;
 
 /// The addresses of a node's services, as `host:port`.
 #[derive(Clone, PartialEq, Eq, Debug)]

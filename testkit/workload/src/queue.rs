@@ -7,13 +7,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use synod_check::Operation;
 use synod_queue::{
-    Answer as Said, Client as Requests, Done, Model, Offer, Push, Response, Step, Take,
+    Answer as QueryAnswer, Client as Requests, Done, Model, Offer, Push, Response, Step, Take,
 };
 use synod_sim::Dice;
 
 use crate::http::Posted;
 use crate::objects::{Object, Objects, proven};
-use crate::{Calls, History, Judged, Outcome, Workload};
+use crate::{Calls, CheckedWorkload, History, Outcome, Workload};
 
 #[cfg(test)]
 mod tests;
@@ -36,7 +36,7 @@ pub struct Tasks {
 /// A request to the queue, as sent over HTTP. `work` names the task where the request does not.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[allow(missing_docs, reason = "`synod_queue` says what each is")]
+#[allow(missing_docs, reason = "`synod_queue` documents the fields")]
 pub enum Call {
     Push(Push),
     Take {
@@ -65,10 +65,10 @@ pub enum Answer {
     /// The response to a request that is written to the log.
     Written(Response),
     /// The response to a request that is not written to the log.
-    Read(Said),
+    Read(QueryAnswer),
 }
 
-const NOTHING_IS_LEFT: Answer = Answer::Read(Said::Size(0, 0));
+const NOTHING_IS_LEFT: Answer = Answer::Read(QueryAnswer::Size(0, 0));
 
 /// The state of one client.
 pub struct Worker {
@@ -122,8 +122,8 @@ impl Workload for Tasks {
         Worker { number, requests, pushed: 0, taken: 0, holds: None, left: None }
     }
 
-    fn draw(&self, client: &mut Worker, dice: &mut Dice) -> Call {
-        let chance = if self.is_steady { 9 } else { dice.below(10) };
+    fn draw(&self, client: &mut Worker, rng: &mut Dice) -> Call {
+        let chance = if self.is_steady { 9 } else { rng.below(10) };
         match &client.holds {
             Some(_) if chance == 0 => {
                 client.holds = None;
@@ -144,7 +144,7 @@ impl Workload for Tasks {
 
     fn ended(&self, client: &mut Worker, call: &Call, outcome: &Outcome<Answer>) {
         match (call, outcome) {
-            (Call::Done { .. }, _) | (_, Outcome::Done(Answer::Read(Said::Stop))) => {
+            (Call::Done { .. }, _) | (_, Outcome::Done(Answer::Read(QueryAnswer::Stop))) => {
                 client.holds = None;
             }
             (_, Outcome::Done(Answer::Written(Response::Offered(offer)))) => {
@@ -187,7 +187,7 @@ impl Object for Model {
     }
 }
 
-impl Judged for Tasks {
+impl CheckedWorkload for Tasks {
     type Model = Objects<Model>;
 
     fn name(&self) -> Option<&'static str> {
@@ -223,7 +223,8 @@ impl Judged for Tasks {
         // An empty queue proves that every task is gone.
         let empty = calls.iter().filter(|call| call.output() == Some(&NOTHING_IS_LEFT));
         if let Some(empty) = empty.max_by_key(|call| call.invoked) {
-            let tasks: BTreeSet<String> = history.iter().map(|it| it.input.key.clone()).collect();
+            let tasks: BTreeSet<String> =
+                history.iter().map(|operation| operation.input.key.clone()).collect();
             history.extend(tasks.iter().map(|task| proven(empty, task, Step::Gone)));
         }
         history
@@ -245,10 +246,10 @@ fn proves(call: &Operation<Call, Answer>) -> Option<(&str, Step)> {
         (Call::Done { done, work }, Some(Answer::Written(Response::Over))) => {
             (work, Step::Over(done.attempt))
         }
-        (Call::Working { attempt, work }, Some(Answer::Read(Said::GoOn))) => {
+        (Call::Working { attempt, work }, Some(Answer::Read(QueryAnswer::GoOn))) => {
             (work, Step::Held(*attempt))
         }
-        (Call::Working { attempt, work }, Some(Answer::Read(Said::Stop))) => {
+        (Call::Working { attempt, work }, Some(Answer::Read(QueryAnswer::Stop))) => {
             (work, Step::Over(*attempt))
         }
         _ => return None,

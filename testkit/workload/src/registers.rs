@@ -22,13 +22,13 @@ fn value(serial: usize, bytes: usize) -> Bytes {
 /// Generates a write to `key` with a unique value of at least `bytes` bytes. A compare-and-swap
 /// expects the value last `seen`.
 pub fn draw_write(
-    dice: &mut Dice,
+    rng: &mut Dice,
     key: Bytes,
     (serial, bytes): (usize, usize),
     seen: Option<Bytes>,
 ) -> Input {
     let value = value(serial, bytes);
-    match dice.below(10) {
+    match rng.below(10) {
         0..4 => Input::Put { key, value },
         4..7 => Input::Append { key, value },
         7 => Input::Delete { key },
@@ -38,19 +38,19 @@ pub fn draw_write(
 
 /// Generates one write of a multi-key transaction: a put, or a compare-and-swap on `expect`.
 pub fn draw_part(
-    dice: &mut Dice,
+    rng: &mut Dice,
     key: Bytes,
     (serial, bytes): (usize, usize),
     expect: Option<Bytes>,
 ) -> Input {
     let value = value(serial, bytes);
-    if dice.chance(500_000) { Input::Put { key, value } } else { Input::Cas { key, expect, value } }
+    if rng.chance(500_000) { Input::Put { key, value } } else { Input::Cas { key, expect, value } }
 }
 
 /// Draws two or three distinct key numbers below `keys`, starting with `first`.
-pub fn draw_keys(dice: &mut Dice, first: u64, keys: u64) -> Vec<u64> {
-    let count = dice.between(2, 3).min(keys);
-    let step = dice.between(1, (keys - 1) / (count - 1));
+pub fn draw_keys(rng: &mut Dice, first: u64, keys: u64) -> Vec<u64> {
+    let count = rng.between(2, 3).min(keys);
+    let step = rng.between(1, (keys - 1) / (count - 1));
     (0..count).map(|place| (first + place * step) % keys).collect()
 }
 
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_says_which_writes_made_it_however_long_it_is() {
+    fn a_value_of_any_length_identifies_its_writes() {
         let whole = [value(7, 0), value(12, 9)].concat();
         assert_eq!(whole, b"[7][0000012]");
         assert_eq!(serials(&whole).collect::<Vec<_>>(), [7, 12]);

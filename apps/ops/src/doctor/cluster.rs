@@ -14,15 +14,15 @@ pub(super) fn members(examined: &Examined) -> Vec<Finding> {
     if survey.members.is_empty() {
         let advice =
             "name members in --cluster; a node with `join = true` waits for `synod members add`";
-        return vec![Finding::problem("no node that answers knows who they are", advice)];
+        return vec![Finding::problem("no responding node knows the members", advice)];
     }
     let mut findings: Vec<_> =
-        survey.members.iter().filter_map(|it| member(examined, it)).collect();
+        survey.members.iter().filter_map(|listed| member(examined, listed)).collect();
     let is_member = |node: &Status| survey.members.iter().any(|member| member.node == node.node);
-    let strangers = statuses(survey).filter(|node| !is_member(node));
-    findings.extend(strangers.map(|node| {
-        let what = format!("node {} runs, and is no member", node.node);
-        Finding::warning(what, "take it in with `synod members add`, or stop it")
+    let non_members = statuses(survey).filter(|node| !is_member(node));
+    findings.extend(non_members.map(|node| {
+        let what = format!("node {} is running but is not a member", node.node);
+        Finding::warning(what, "add it with `synod members add`, or stop it")
     }));
     let voters = survey.members.iter().filter(|member| member.seat != "learner");
     findings.extend(finding::voters(voters.count()));
@@ -35,7 +35,7 @@ fn member(Examined { survey, healths, .. }: &Examined, member: &Member) -> Optio
         let silence = member.http.as_ref().and_then(|address| survey.silent.get_key_value(address));
         let what = match silence {
             Some((address, why)) => format!("node {id} does not answer at {address}: {why}"),
-            None => format!("node {id} cannot be asked: its address for HTTP is not known"),
+            None => format!("node {id} cannot be queried: its HTTP address is unknown"),
         };
         let mut peers = statuses(survey).flat_map(|status| &status.peers);
         let mut healths = healths.iter().filter_map(|(_, health)| health.as_ref().ok());
@@ -46,7 +46,7 @@ fn member(Examined { survey, healths, .. }: &Examined, member: &Member) -> Optio
             }
             true => Finding::warning(
                 what,
-                "others hear it; name its address in --cluster, or open its port",
+                "other nodes are connected to it; name its address in --cluster, or open its port",
             ),
             false => Finding::problem(
                 what,
@@ -56,7 +56,7 @@ fn member(Examined { survey, healths, .. }: &Examined, member: &Member) -> Optio
     };
     if member.incarnation.as_ref().is_some_and(|admitted| *admitted != status.incarnation) {
         let what = format!("node {id} is refused: its directory is not the one that was admitted");
-        return Some(Finding::problem(what, "admit it anew with `synod members replace`"));
+        return Some(Finding::problem(what, "admit it again with `synod members replace`"));
     }
     let lacking = survey.services().into_iter().find(|name| !status.services.contains_key(*name));
     lacking.map(|name| {
@@ -74,7 +74,7 @@ pub(super) fn leaders(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     let advice =
         "a majority must be up and connected; if it is lost for good, `synod restore` a backup";
     let unled = survey.services().into_iter().filter(|name| !is_led(name));
-    unled.map(|name| Finding::problem(format!("nobody leads {name}"), advice)).collect()
+    unled.map(|name| Finding::problem(format!("{name} has no leader"), advice)).collect()
 }
 
 /// Running nodes are connected to each other, and no node runs twice.
@@ -91,10 +91,10 @@ pub(super) fn links(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     let apart = apart.into_iter().map(|(one, other)| {
         let advice = "open the `peer` port between them; if one refuses the other, their logs say why, and one \
                       whose directory was emptied needs `join = true` and `synod members replace`";
-        Finding::problem(format!("nodes {one} and {other} run, and are not connected"), advice)
+        Finding::problem(format!("nodes {one} and {other} are running but not connected"), advice)
     });
     let doubled = doubled.into_iter().map(|node| {
-        let what = format!("two processes are node {node}: its directory was copied");
+        let what = format!("two processes run as node {node}: its directory was copied");
         Finding::problem(what, "stop the copy")
     });
     apart.chain(doubled).collect()
@@ -103,18 +103,20 @@ pub(super) fn links(Examined { survey, .. }: &Examined) -> Vec<Finding> {
 /// Every node answers a read in time. The number of missing entries is no use here, because under
 /// load all nodes lack some.
 pub(super) fn lag(Examined { survey, .. }: &Examined) -> Vec<Finding> {
-    let is_arbiter = |id| survey.members.iter().any(|it| it.node == id && it.seat == "arbiter");
+    let is_arbiter =
+        |id| survey.members.iter().any(|member| member.node == id && member.seat == "arbiter");
     let lag = |status: &Status| {
         // Other checks report a missing leader or a full disk.
         let mut services = status.services.iter();
-        let (name, service) = services.find(|(_, it)| !it.ready && it.leader.is_some())?;
+        let (name, service) =
+            services.find(|(_, service)| !service.ready && service.leader.is_some())?;
         let reason = status.reason.as_ref().filter(|_| status.disk != "low")?;
         let commits = statuses(survey).filter_map(|other| Some(other.services.get(name)?.commit));
         let behind = commits.max()?.saturating_sub(service.applied);
         let what = format!("node {} lacks {behind} entries of {name}: {reason}", status.node);
         Some(Finding::problem(
             what,
-            "ask again soon; if it stays so, look at its disk, network and log",
+            "check again soon; if the lag remains, look at the node's disk, network and log",
         ))
     };
     statuses(survey).filter(|status| !is_arbiter(status.node)).filter_map(lag).collect()
@@ -123,14 +125,16 @@ pub(super) fn lag(Examined { survey, .. }: &Examined) -> Vec<Finding> {
 /// All run one version.
 pub(super) fn versions(Examined { survey, .. }: &Examined) -> Vec<Finding> {
     let versions: BTreeSet<_> = statuses(survey).map(|status| &status.version).collect();
-    let each = statuses(survey).map(|it| format!("node {} runs {}", it.node, it.version));
+    let each =
+        statuses(survey).map(|status| format!("node {} runs {}", status.node, status.version));
     let what = each.collect::<Vec<_>>().join(", ");
     Vec::from_iter((versions.len() > 1).then(|| Finding::warning(what, "finish the upgrade")))
 }
 
 /// If any node has TLS: all require it, no certificate is about to expire, and all know of every revocation.
 pub(super) fn certificates(Examined { survey, .. }: &Examined) -> Vec<Finding> {
-    let Some(most) = statuses(survey).filter_map(|it| Some(it.tls.as_ref()?.revoked)).max() else {
+    let Some(most) = statuses(survey).filter_map(|status| Some(status.tls.as_ref()?.revoked)).max()
+    else {
         return Vec::new();
     };
     let mut findings = Vec::new();
@@ -138,7 +142,10 @@ pub(super) fn certificates(Examined { survey, .. }: &Examined) -> Vec<Finding> {
         if tls.as_ref().is_none_or(|tls| tls.mode != "require") {
             let advice =
                 "once all clients speak TLS, give it a [tls] without accept_plain, and restart it";
-            findings.push(Finding::warning(format!("node {node} lets anybody in"), advice));
+            findings.push(Finding::warning(
+                format!("node {node} accepts connections without TLS"),
+                advice,
+            ));
         }
         let Some(tls) = tls else { continue };
         if let Some(warning) = &tls.warning {

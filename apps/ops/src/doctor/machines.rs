@@ -20,11 +20,11 @@ const MAX_SKEW_MS: i64 = 500;
 
 /// Every node has reported on its machine. The other checks here skip a node that has not.
 pub(super) fn answer(examined: &Examined) -> Vec<Finding> {
-    let untold = |(node, why): &(u64, String)| {
-        let what = format!("node {node} tells nothing of its machine: {why}");
-        Finding::warning(what, "its disk, limits and clock were not looked at")
+    let unreported = |(node, why): &(u64, String)| {
+        let what = format!("node {node} did not report on its machine: {why}");
+        Finding::warning(what, "its disk, limits and clock were not checked")
     };
-    examined.untold.iter().map(untold).collect()
+    examined.unreported.iter().map(unreported).collect()
 }
 
 /// 99 of 100 syncs are quick.
@@ -41,7 +41,7 @@ pub(super) fn sync_time(examined: &Examined) -> Vec<Finding> {
         (percent > 1.0).then(|| {
             let what =
                 format!("node {node}: {percent:.0} % of its syncs took more than {bound_ms:.0} ms");
-            Finding::warning(what, "give it a faster disk, or one that nobody else writes to")
+            Finding::warning(what, "give it a faster disk, or one that no other program writes to")
         })
     };
     examined.hosts.iter().filter_map(slow).collect()
@@ -55,10 +55,10 @@ pub(super) fn free_disk(examined: &Examined) -> Vec<Finding> {
         match examined.survey.node(host.node)?.disk == "low" {
             true => Some(Finding::problem(
                 what + ", and refuses writes",
-                "make room; it goes on by itself",
+                "free disk space; writes resume automatically",
             )),
             false if free < SCARCE_BYTES => {
-                Some(Finding::warning(what, "make room before it refuses writes"))
+                Some(Finding::warning(what, "free disk space before the node refuses writes"))
             }
             false => None,
         }
@@ -90,7 +90,7 @@ pub(super) fn clocks(Examined { hosts, .. }: &Examined) -> Vec<Finding> {
                 format!("the clock of node {fast} is {skew_ms} ms ahead of that of node {slow}");
             Finding::warning(
                 what,
-                "run NTP on both: last-writer-wins and the order of logs go by clocks",
+                "run NTP on both: last-writer-wins and the order of logs depend on clocks",
             )
         })
     });

@@ -1,4 +1,4 @@
-//! Each check is shown a cluster with its fault, which no other check reports.
+//! Each test injects a fault into a healthy cluster. Exactly one check must report it.
 
 use super::*;
 use crate::survey::{Member, Peer, Service, Status, Tls};
@@ -29,11 +29,13 @@ fn healthy() -> Examined {
     examined
 }
 
-fn found(plant: fn(&mut Examined)) -> Vec<String> {
+fn found(inject: fn(&mut Examined)) -> Vec<String> {
     let mut examined = healthy();
-    plant(&mut examined);
+    inject(&mut examined);
     let found = CHECKS.iter().flat_map(|(name, check)| {
-        check(&examined).into_iter().map(move |it| format!("{:?} {name}: {}", it.level, it.what))
+        check(&examined)
+            .into_iter()
+            .map(move |finding| format!("{:?} {name}: {}", finding.level, finding.what))
     });
     found.collect()
 }
@@ -46,35 +48,37 @@ fn third(examined: &mut Examined) -> &mut Status {
 fn faults_of_a_cluster_are_found() {
     assert_eq!(found(|_| ()), [""; 0]);
     assert_eq!(
-        found(|it| it.survey.members[2].incarnation = Some("other".into())),
+        found(|examined| examined.survey.members[2].incarnation = Some("other".into())),
         ["Problem members: node 3 is refused: its directory is not the one that was admitted"]
     );
     assert_eq!(
-        found(|it| third(it).services.retain(|name, _| name == "kv")),
+        found(|examined| third(examined).services.retain(|name, _| name == "kv")),
         ["Warning members: node 3 takes no part in the service queue"]
     );
     assert_eq!(
-        found(|it| it.survey.members.truncate(2)),
+        found(|examined| examined.survey.members.truncate(2)),
         [
-            "Warning members: node 3 runs, and is no member",
+            "Warning members: node 3 is running but is not a member",
             "Warning members: 2 voters survive no more failures than 1"
         ]
     );
     assert_eq!(
-        found(|it| third(it).peers[0].connected = false),
-        ["Problem links: nodes 1 and 3 run, and are not connected"]
+        found(|examined| third(examined).peers[0].connected = false),
+        ["Problem links: nodes 1 and 3 are running but not connected"]
     );
     assert_eq!(
-        found(|it| third(it).peers[1].doubled = true),
-        ["Problem links: two processes are node 2: its directory was copied"]
+        found(|examined| third(examined).peers[1].doubled = true),
+        ["Problem links: two processes run as node 2: its directory was copied"]
     );
-    let lags = |it: &mut Examined| {
-        third(it).reason = Some("catching up".into());
+    let lags = |examined: &mut Examined| {
+        third(examined).reason = Some("catching up".into());
         let service = Service { leader: Some(1), commit: 200, applied: 100, ready: false };
-        third(it).services.insert("kv".into(), service);
+        third(examined).services.insert("kv".into(), service);
     };
     assert_eq!(found(lags), ["Problem lag: node 3 lacks 800 entries of kv: catching up"]);
-    assert!(found(|it| third(it).version = "9".into()).concat().ends_with("node 3 runs 9"));
+    assert!(
+        found(|examined| third(examined).version = "9".into()).concat().ends_with("node 3 runs 9")
+    );
 }
 
 #[test]
@@ -100,17 +104,17 @@ fn faults_of_certificates_are_found() {
         examined.survey.nodes.iter_mut().for_each(|node| node.status.tls = Some(tls.clone()));
         third(examined).tls.as_mut().unwrap()
     }
-    assert_eq!(found(|it| secure(it).revoked = 2), [""; 0]);
+    assert_eq!(found(|examined| secure(examined).revoked = 2), [""; 0]);
     assert_eq!(
-        found(|it| secure(it).mode = "accept".into()),
-        ["Warning certificates: node 3 lets anybody in"]
+        found(|examined| secure(examined).mode = "accept".into()),
+        ["Warning certificates: node 3 accepts connections without TLS"]
     );
     assert_eq!(
-        found(|it| secure(it).warning = Some("soon".into())),
+        found(|examined| secure(examined).warning = Some("soon".into())),
         ["Warning certificates: node 3: soon"]
     );
     assert_eq!(
-        found(|it| secure(it).revoked = 1),
+        found(|examined| secure(examined).revoked = 1),
         ["Problem certificates: node 3 knows of 1 revoked certificates, another of 2"]
     );
 }
@@ -118,23 +122,23 @@ fn faults_of_certificates_are_found() {
 #[test]
 fn faults_of_a_machine_are_found() {
     assert_eq!(
-        found(|it| it.hosts[2].metrics = metrics(30, 1 << 40)),
+        found(|examined| examined.hosts[2].metrics = metrics(30, 1 << 40)),
         ["Warning sync time: node 3: 3 % of its syncs took more than 82 ms"]
     );
     assert_eq!(
-        found(|it| it.hosts[2].metrics = metrics(0, 1 << 29)),
+        found(|examined| examined.hosts[2].metrics = metrics(0, 1 << 29)),
         ["Warning free disk: node 3 has 512.00 MiB free"]
     );
     assert_eq!(
-        found(|it| third(it).disk = "low".into()),
+        found(|examined| third(examined).disk = "low".into()),
         ["Problem free disk: node 3 has 1.00 TiB free, and refuses writes"]
     );
     assert_eq!(
-        found(|it| it.hosts[2].machine.open_files = Some(15_000)),
+        found(|examined| examined.hosts[2].machine.open_files = Some(15_000)),
         ["Warning open files: node 3 has 15000 files open, and may have 16384"]
     );
     assert_eq!(
-        found(|it| it.hosts[2].ahead_ms = (3_000, 3_001)),
+        found(|examined| examined.hosts[2].ahead_ms = (3_000, 3_001)),
         ["Warning clocks: the clock of node 3 is 1000 ms ahead of that of node 1"]
     );
 }

@@ -311,7 +311,7 @@ async fn a_backup_that_is_cut_short_or_has_a_flipped_bit_is_refused_and_changes_
         (good[..middle].to_vec(), "cut short"),
         // Every key is there, and only the last frame is not.
         (good[..end - 26].to_vec(), "cut short"),
-        (flipped(0), "no backup"),
+        (flipped(0), "not a synod backup"),
         (flipped(8), "has format 17"),
         (flipped(40), "damaged from byte 12"),
         (flipped(middle), "damaged"),
@@ -322,7 +322,7 @@ async fn a_backup_that_is_cut_short_or_has_a_flipped_bit_is_refused_and_changes_
         refused(&cluster, "restore bad --dir new/cluster --port 0", 6, why);
     }
     refused(&cluster, "restore good --dir node1 --port 0", 6, "not empty");
-    refused(&cluster, "backup cluster.toml", 6, "is no backup");
+    refused(&cluster, "backup cluster.toml", 6, "is not a backup");
     let port = cluster.clients[0].rsplit(':').next().unwrap().to_owned();
     refused(&cluster, &format!("restore good --dir new/cluster --port {port}"), 7, "--port");
     cluster.kill_all();

@@ -247,7 +247,7 @@ impl Story {
         self.wait_until_replicated().await;
         self.site.destroy(2).await;
         self.site.destroy(3).await;
-        self.site.doctor_finds(&["problem", "nobody leads"]).await;
+        self.site.doctor_finds(&["problem", "has no leader"]).await;
         self.site.stop(1).await;
         self.protected.clear();
 

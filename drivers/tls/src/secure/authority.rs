@@ -2,7 +2,7 @@
 //!
 //! | file | what it is |
 //! |---|---|
-//! | `ca.pem`, `ca.key` | its certificate, which everybody gets; its key, which nobody does |
+//! | `ca.pem`, `ca.key` | the public certificate and the secret key of the authority |
 //! | `revoked.pem` | its revocation list, which every node gets |
 //! | `NAME.pem`, `NAME.key` | the newest certificate of a node or a user |
 //! | `issued/NAME.SERIAL.pem` | every certificate that it has issued, so that old ones can be revoked too |
@@ -29,7 +29,7 @@ use crate::{Certificate, NODE};
 
 /// The authority's certificate.
 pub const CA: &str = "ca.pem";
-/// Its revocation list.
+/// The authority's revocation list.
 pub const REVOKED: &str = "revoked.pem";
 const KEY: &str = "ca.key";
 const ISSUED: &str = "issued";
@@ -60,7 +60,7 @@ pub struct Issued {
     pub is_revoked: bool,
 }
 
-/// An authority, locked for as long as this lives. Errors say what happened to which file.
+/// An authority, whose directory is locked until this value is dropped. Errors name the file.
 pub struct Authority {
     dir: PathBuf,
     issuer: Issuer<'static, KeyPair>,
@@ -82,7 +82,7 @@ impl Authority {
         write(&dir.join(KEY), &key.serialize_pem(), 0o600)?;
         let authority = Self { dir: dir.into(), issuer: Issuer::new(params, key), _lock };
         authority.write_list(Vec::new())?;
-        // Last: a directory with it is complete.
+        // The certificate is written last, because it marks the directory as complete.
         write(&dir.join(CA), &certificate.pem(), 0o644)?;
         Ok(authority)
     }
@@ -103,11 +103,14 @@ impl Authority {
         let key = key.map_err(|error| about(&key_path, error))?;
         let roots: Vec<CertificateDer<'_>> = all(&path, &read(&path)?, "certificate")?;
         let public = key.der_bytes();
-        let own = roots.iter().find(|root| root.windows(public.len()).any(|it| it == public));
+        let own = roots.iter().find(|root| root.windows(public.len()).any(|bytes| bytes == public));
         let own = own.ok_or_else(|| about(&key_path, format!("it is not the key of {CA}")))?;
         let name = describe(&path, own)?.name;
         if !name.starts_with(MADE_HERE) {
-            return Err(about(&path, "another program has made it: issue certificates with that"));
+            return Err(about(
+                &path,
+                "another program created this authority: issue certificates with that program",
+            ));
         }
         let issuer = Issuer::new(own_params(&name, Duration::ZERO)?, key);
         Ok(Self { dir: dir.into(), issuer, _lock })
@@ -122,7 +125,9 @@ impl Authority {
     ) -> Result<Certificate, String> {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte);
         if !(1..=64).contains(&name.len()) || !name.bytes().all(is_plain) || name.starts_with('.') {
-            return Err(format!("{name:?} is no name: use 1 to 64 letters, digits and - _ . @"));
+            return Err(format!(
+                "{name:?} is not a valid name: use 1 to 64 letters, digits and - _ . @"
+            ));
         }
         if ["ca", "revoked"].contains(&name) || name == NODE && matches!(subject, Subject::User) {
             return Err(format!("the name {name:?} is reserved"));
@@ -155,7 +160,7 @@ impl Authority {
         for entry in fs::read_dir(&dir).map_err(|error| about(&dir, error))? {
             let path = entry.map_err(|error| about(&dir, error))?.path();
             let file = path.file_name().unwrap_or_default().to_string_lossy();
-            let Some((name, _)) = file.strip_suffix(".pem").and_then(|it| it.rsplit_once('.'))
+            let Some((name, _)) = file.strip_suffix(".pem").and_then(|stem| stem.rsplit_once('.'))
             else {
                 continue;
             };
@@ -164,7 +169,7 @@ impl Authority {
             let is_revoked = revoked.contains(&certificate.serial);
             issued.push(Issued { name: name.into(), certificate, is_revoked });
         }
-        issued.sort_by_key(|it| (it.name.clone(), it.certificate.expires));
+        issued.sort_by_key(|entry| (entry.name.clone(), entry.certificate.expires));
         Ok(issued)
     }
 
@@ -172,12 +177,15 @@ impl Authority {
     /// their number.
     pub fn revoke(&self, which: &str) -> Result<usize, String> {
         let is_meant =
-            |it: &Issued| it.name == which || hexadecimal(&it.certificate.serial) == which;
+            |entry: &Issued| entry.name == which || hexadecimal(&entry.certificate.serial) == which;
         let meant: Vec<_> = self.issued()?.into_iter().filter(is_meant).collect();
         if meant.is_empty() {
             return Err(format!("no certificate has the name or the serial number {which:?}"));
         }
-        let new = meant.iter().filter(|it| !it.is_revoked).map(|it| it.certificate.serial.clone());
+        let new = meant
+            .iter()
+            .filter(|entry| !entry.is_revoked)
+            .map(|entry| entry.certificate.serial.clone());
         self.write_list(self.revoked()?.into_iter().chain(new).collect())?;
         Ok(meant.len())
     }
@@ -248,7 +256,7 @@ fn random() -> Result<[u8; 12], String> {
 }
 
 fn failed(error: impl std::fmt::Display) -> String {
-    format!("no certificate can be made: {error}")
+    format!("cannot create a certificate: {error}")
 }
 
 /// Locks the directory. Two concurrent commands would otherwise lose each other's revocations.

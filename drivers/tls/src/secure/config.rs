@@ -150,7 +150,8 @@ impl Configs {
             (false, _) => None,
         };
         let client = trust.client(if is_node { Arc::new(AnyNode(servers)) } else { servers }, own);
-        let first_to_expire = certificates.into_iter().min_by_key(|it| it.expires);
+        let first_to_expire =
+            certificates.into_iter().min_by_key(|certificate| certificate.expires);
         Ok(Self {
             client,
             server,
@@ -171,7 +172,9 @@ impl Configs {
 fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     // The cheapest of the three, on processors that know AES.
-    provider.cipher_suites.sort_by_key(|it| it.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    provider
+        .cipher_suites
+        .sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
     Arc::new(provider)
 }
 
@@ -203,7 +206,8 @@ impl Trust {
 
     /// Checks that other nodes would accept this chain, both as client and as server.
     fn check_node(&self, chain: &[CertificateDer<'_>]) -> Result<(), String> {
-        let name = der::certificate(&chain[0]).map(|it| it.name).unwrap_or_default();
+        let name =
+            der::certificate(&chain[0]).map(|certificate| certificate.name).unwrap_or_default();
         if name != NODE {
             return Err(format!(
                 "its common name is {name:?}, and that of a node must be {NODE:?}"
@@ -272,7 +276,7 @@ impl ServerCertVerifier for AnyNode {
             )) => {}
             Err(error) => return Err(error),
         }
-        match der::certificate(own).is_some_and(|it| it.is_node()) {
+        match der::certificate(own).is_some_and(|certificate| certificate.is_node()) {
             true => Ok(ServerCertVerified::assertion()),
             false => Err(CertificateError::ApplicationVerificationFailure.into()),
         }

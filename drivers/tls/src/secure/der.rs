@@ -49,12 +49,13 @@ pub(super) fn certificate(bytes: &[u8]) -> Option<Certificate> {
         let mut parts = values(attribute).map(|(_, part)| part);
         (parts.next()? == COMMON_NAME).then(|| parts.next())?
     });
+    let (tag, not_after) = values(validity).nth(1)?;
     // A certificate with two names gets none, since the authority may have checked only the other.
     let name = names.next().filter(|_| names.next().is_none()).unwrap_or_default();
     Some(Certificate {
         name: String::from_utf8_lossy(name).into(),
         serial: serial.into(),
-        expires: time(values(validity).nth(1)?)?,
+        expires: time(tag, not_after)?,
     })
 }
 
@@ -67,7 +68,7 @@ pub(super) fn revoked(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     values(entries.map_or(&[], |(_, entries)| entries)).map(serial).collect()
 }
 
-fn time((tag, text): (u8, &[u8])) -> Option<SystemTime> {
+fn time(tag: u8, text: &[u8]) -> Option<SystemTime> {
     let text = str::from_utf8(text).ok()?;
     let century = match tag {
         UTC_TIME if text < "50" => "20",

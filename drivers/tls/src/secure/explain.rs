@@ -1,4 +1,4 @@
-//! Turns handshake failures into messages that say what to check.
+//! Turns handshake failures into messages that name the likely cause.
 
 use std::io::{self, ErrorKind};
 
@@ -28,10 +28,14 @@ pub(super) fn verdict(error: io::Error) -> io::Error {
 pub(super) fn words(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(error) => format!("its certificate {}", certificate(error)),
-        Error::AlertReceived(alert) => format!("it refuses {}", alerted(*alert)),
-        Error::InvalidMessage(_) => "it speaks no TLS: has its file a [tls]?".into(),
+        Error::AlertReceived(alert) => format!("the peer refuses {}", alerted(*alert)),
+        Error::InvalidMessage(_) => {
+            "the peer does not use TLS: does its configuration have a [tls] section?".into()
+        }
         Error::PeerIncompatible(why) => {
-            format!("it does not speak TLS 1.3 as it is spoken here ({why:?})")
+            format!(
+                "the peer's TLS version or settings are incompatible; TLS 1.3 is required ({why:?})"
+            )
         }
         error => format!("TLS has failed: {error}"),
     }
@@ -50,14 +54,14 @@ fn certificate(error: &CertificateError) -> String {
         CertificateError::NotValidForNameContext { expected, presented } => {
             let hosts = presented
                 .iter()
-                .map(|it| it.split(['(', ')']).nth(1).unwrap_or(it).trim_matches('"'));
+                .map(|name| name.split(['(', ')']).nth(1).unwrap_or(name).trim_matches('"'));
             let hosts: Vec<_> = hosts.map(|host| host.escape_default().to_string()).collect();
             format!("is not for {}, but for [{}]", expected.to_str(), hosts.join(", "))
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "is not for this use: a client's needs clientAuth, a node's serverAuth too".into()
         }
-        CertificateError::ApplicationVerificationFailure => "is not that of a node".into(),
+        CertificateError::ApplicationVerificationFailure => "is not a node's certificate".into(),
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
             format!("is signed with SHA-1 or with an unsupported key; {KEY_TYPES}")

@@ -1,4 +1,4 @@
-//! One connection over TLS: its handshake, and reads and writes in as few system calls as a plain one makes.
+//! A TLS connection: the handshake, and I/O with as few system calls as a plain connection needs.
 
 use std::io::{self, Cursor, ErrorKind, IoSlice, Read, Write};
 use std::pin::Pin;
@@ -12,7 +12,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::{Tls, der, explain};
 use crate::stream::Duplex;
-use crate::{Certificate, Refused, farewell};
+use crate::{Certificate, Refused, send_and_close};
 
 /// Bytes read from the socket at a time. By itself rustls reads 4 KiB.
 const READ_BYTES: usize = 64 << 10;
@@ -36,7 +36,7 @@ impl Tls {
         match TlsAcceptor::from(config).accept(socket).into_fallible().await {
             Ok(stream) => Ok(self.session(stream.into(), checked)),
             Err((error, mut socket)) => {
-                farewell(&mut socket, &[]).await;
+                send_and_close(&mut socket, &[]).await;
                 let error = explain::refusal(error);
                 // Clients that ask several servers at a time hang up on the slower ones.
                 Err(match error.kind() {

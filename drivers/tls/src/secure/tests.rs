@@ -52,7 +52,10 @@ fn client(files: Files) -> Connector {
 }
 
 /// Connects and exchanges a byte. Returns both streams, or both error messages.
-async fn meet(client: &Connector, server: Option<&Tls>) -> Result<(Stream, Stream), [String; 2]> {
+async fn handshake(
+    client: &Connector,
+    server: Option<&Tls>,
+) -> Result<(Stream, Stream), [String; 2]> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let dial = async {
@@ -74,7 +77,7 @@ async fn meet(client: &Connector, server: Option<&Tls>) -> Result<(Stream, Strea
 }
 
 #[tokio::test]
-async fn both_sides_say_what_is_wrong() {
+async fn both_sides_report_why_a_handshake_failed() {
     let (ours, theirs) = (Cluster::new(), Cluster::new());
     ours.issue_node("elsewhere", "db.example", YEAR);
     ours.authority.issue("old", Subject::User, Duration::ZERO).unwrap();
@@ -88,7 +91,7 @@ async fn both_sides_say_what_is_wrong() {
     tokio::time::sleep(Duration::from_millis(5_100)).await;
     let (ann, one) = (client(ours.files("ann")), ours.node("one"));
     let foreign = Files { own: theirs.files("ann").own, ..ours.files("ann") };
-    for (client, server, said, heard) in [
+    for (client, server, client_error, server_error) in [
         (
             &ann,
             Some(&ours.node("elsewhere")),
@@ -108,7 +111,7 @@ async fn both_sides_say_what_is_wrong() {
             "this side, which is revoked",
         ),
         (&ann, Some(&aging), "its certificate has expired", "this side, which has expired"),
-        (&ann, None, "it speaks no TLS", "has no [tls]"),
+        (&ann, None, "the peer does not use TLS", "has no [tls]"),
         (
             &client(ours.files("old")),
             Some(&one),
@@ -128,11 +131,11 @@ async fn both_sides_say_what_is_wrong() {
             "is from another authority",
         ),
     ] {
-        let [here, there] = meet(client, server).await.unwrap_err();
-        assert!(here.contains(said) && there.contains(heard), "{here}; {there}");
+        let [here, there] = handshake(client, server).await.unwrap_err();
+        assert!(here.contains(client_error) && there.contains(server_error), "{here}; {there}");
     }
-    let [_, there] = meet(&Connector::default(), Some(&one)).await.unwrap_err();
-    assert!(there.contains("speaks no TLS, which is required"), "{there}");
+    let [_, there] = handshake(&Connector::default(), Some(&one)).await.unwrap_err();
+    assert!(there.contains("does not use TLS, which is required"), "{there}");
 }
 
 #[tokio::test]
@@ -144,14 +147,14 @@ async fn a_node_takes_any_node_of_its_cluster_by_whatever_name_and_no_other() {
     theirs.issue_node("elsewhere", "db.example", YEAR);
     ours.authority.revoke("stolen").unwrap();
     let one = Connector::new(ours.node("one"));
-    let (here, there) = meet(&one, Some(&ours.node("elsewhere"))).await.unwrap();
+    let (here, there) = handshake(&one, Some(&ours.node("elsewhere"))).await.unwrap();
     assert!(here.certificate().unwrap().is_node() && there.certificate().unwrap().is_node());
-    // That the host does not matter must not hide what else is wrong.
+    // Ignoring the host name must not hide other faults of a certificate.
     for (other, why) in
         [(ours.node("stolen"), "revoked"), (theirs.node("elsewhere"), "another authority")]
     {
-        let [said, _] = meet(&one, Some(&other)).await.unwrap_err();
-        assert!(said.contains(why), "{said}");
+        let [client_error, _] = handshake(&one, Some(&other)).await.unwrap_err();
+        assert!(client_error.contains(why), "{client_error}");
     }
 }
 
@@ -159,17 +162,17 @@ async fn a_node_takes_any_node_of_its_cluster_by_whatever_name_and_no_other() {
 async fn new_files_are_used_at_once_and_a_revocation_ends_what_is_open() {
     let cluster = Cluster::new();
     let (ann, one) = (client(cluster.files("ann")), cluster.node("one"));
-    let (mut here, mut there) = meet(&ann, Some(&one)).await.unwrap();
+    let (mut here, mut there) = handshake(&ann, Some(&one)).await.unwrap();
     assert_eq!(there.certificate().unwrap().name, "ann");
     assert!(one.refresh().is_none() && one.first_to_expire().warning().is_none());
 
     std::fs::copy(cluster.path("ann.key"), cluster.path("one.key")).unwrap();
     assert!(one.refresh().unwrap().unwrap_err().to_string().contains("is not the key of"));
-    meet(&ann, Some(&one)).await.expect("the old files stay in use");
+    handshake(&ann, Some(&one)).await.expect("the old files stay in use");
 
     cluster.issue_node("one", "127.0.0.1", YEAR / 36);
     one.refresh().unwrap().unwrap();
-    let (renewed, _) = meet(&ann, Some(&one)).await.unwrap();
+    let (renewed, _) = handshake(&ann, Some(&one)).await.unwrap();
     assert!(renewed.certificate().unwrap().warning().unwrap().ends_with("expires in 10 days"));
     here.write_all(b"1").await.unwrap();
     assert_eq!(there.read_u8().await.unwrap(), b'1');
@@ -184,7 +187,7 @@ async fn new_files_are_used_at_once_and_a_revocation_ends_what_is_open() {
 async fn what_a_write_leaves_behind_goes_out_while_the_writer_reads_and_a_thread_misses_nothing() {
     let cluster = Cluster::new();
     let (mut here, mut there) =
-        meet(&client(cluster.files("ann")), Some(&cluster.node("one"))).await.unwrap();
+        handshake(&client(cluster.files("ann")), Some(&cluster.node("one"))).await.unwrap();
     let mut sent = Vec::new();
     // Until neither the socket nor the stream takes any more.
     loop {

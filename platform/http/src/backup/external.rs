@@ -27,9 +27,9 @@ pub struct ExternalData {
     pub connect: fn(nodes: &[String], timeout: Duration) -> Box<dyn Transfer>,
 }
 
-/// One backup or one restore of a service's data.
+/// A single backup or restore of a service's data.
 pub trait Transfer {
-    /// Copies everything that can be read, and tells `sink` what cannot. Fails if the whole service
+    /// Copies everything that can be read, and reports the rest to `sink`. Fails if the whole service
     /// is unavailable.
     fn save<'a>(&'a self, sink: &'a mut dyn Sink) -> Step<'a>;
 

@@ -65,7 +65,7 @@ pub struct Manifest {
 /// A service in a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Held {
-    /// Its name.
+    /// The service's name.
     pub name: String,
     /// The last entry of its log that the state holds.
     pub index: u64,
@@ -78,7 +78,7 @@ pub struct Held {
 /// A service whose data lies outside its log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LeftOut {
-    /// Its name.
+    /// The service's name.
     pub name: String,
     /// Advice on how to save it instead.
     pub instead: String,
@@ -127,7 +127,7 @@ impl Encoder {
         self.frame(MISSING, 0, &serde_json::to_vec(missing).expect("three strings are JSON"))
     }
 
-    /// Its last bytes.
+    /// Returns the last bytes of the backup.
     #[must_use]
     pub fn end(mut self) -> Vec<u8> {
         self.frame(END, 0, &self.0.finish().to_le_bytes())
@@ -162,14 +162,18 @@ pub enum Flaw {
 impl fmt::Display for Flaw {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Foreign => write!(f, "it is no backup of synod (is it compressed or encrypted?)"),
+            Self::Foreign => {
+                write!(f, "the file is not a synod backup (is it compressed or encrypted?)")
+            }
             Self::Version(found) => write!(
                 f,
-                "it has format {found}, and this version reads format {VERSION}: it is damaged, or a newer \
+                "the backup has format {found}, and this version reads format {VERSION}: it is damaged, or a newer \
                  version wrote it"
             ),
-            Self::Damaged(at, why) => write!(f, "it is damaged from byte {at} on: {why}"),
-            Self::CutShort(size) => write!(f, "it is cut short: its {size} bytes lack the end"),
+            Self::Damaged(at, why) => write!(f, "the backup is damaged from byte {at} on: {why}"),
+            Self::CutShort(size) => {
+                write!(f, "the backup is cut short: its {size} bytes lack the end")
+            }
         }
     }
 }
@@ -224,7 +228,10 @@ impl Decoder {
         while self.begin()? && !self.buffer.is_empty() {
             let at = self.size - self.buffer.len() as u64;
             if self.has_ended {
-                return Err(Flaw::Damaged(at, "there are bytes after its end".into()));
+                return Err(Flaw::Damaged(
+                    at,
+                    "there are bytes after the end of the backup".into(),
+                ));
             }
             let max = if self.manifest.is_some() { MAX_CHUNK_BYTES } else { MAX_MANIFEST_BYTES };
             let frame = frame::read(&mut self.buffer, max);
@@ -295,14 +302,14 @@ impl Manifest {
     fn read(json: &[u8]) -> Result<Self, String> {
         let read: Self = serde_json::from_slice(json).map_err(|error| error.to_string())?;
         let held = read.services.iter().map(|held| &held.name).chain(&read.copied);
-        let others = read.left_out.iter().flat_map(|it| [&it.name, &it.instead]);
+        let others = read.left_out.iter().flat_map(|service| [&service.name, &service.instead]);
         let texts = held.chain(others).chain([&read.cluster, &read.version, &read.engine]);
-        // These are printed, and a terminal obeys some characters.
+        // The texts are printed, and control characters would affect the terminal.
         let is_plain = !texts.flat_map(|text| text.chars()).any(char::is_control);
         let is_possible = is_plain
             && read.taken_ms <= MAX_TIME_MS
             && read.services.iter().all(|held| held.index.max(held.epoch) < MAX_INDEX);
-        if is_possible { Ok(read) } else { Err("no node writes such a manifest".into()) }
+        if is_possible { Ok(read) } else { Err("the manifest is invalid".into()) }
     }
 }
 
@@ -344,12 +351,12 @@ mod tests {
     #[test]
     fn every_flipped_bit_and_every_cut_is_refused() {
         let good = frames().concat();
-        for place in 0..good.len() {
-            assert_eq!(read(&good[..place], 64), Err(Flaw::CutShort(place as u64)));
+        for index in 0..good.len() {
+            assert_eq!(read(&good[..index], 64), Err(Flaw::CutShort(index as u64)));
             for bit in 0..8 {
                 let mut bad = good.clone();
-                bad[place] ^= 1 << bit;
-                assert!(read(&bad, 64).is_err(), "bit {bit} of byte {place} went unnoticed");
+                bad[index] ^= 1 << bit;
+                assert!(read(&bad, 64).is_err(), "bit {bit} of byte {index} went unnoticed");
             }
         }
     }
@@ -360,7 +367,7 @@ mod tests {
         let orders: [&[usize]; 4] =
             [&[0, 1, 3, 4], &[0, 1, 1, 2, 3, 4], &[0, 2, 1, 3, 4], &[0, 1, 2, 3, 4, 4]];
         for order in orders {
-            let bytes: Vec<u8> = order.iter().flat_map(|place| frames[*place].clone()).collect();
+            let bytes: Vec<u8> = order.iter().flat_map(|index| frames[*index].clone()).collect();
             assert!(matches!(read(&bytes, 64), Err(Flaw::Damaged(..))), "{order:?}");
         }
     }

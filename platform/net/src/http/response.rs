@@ -16,7 +16,7 @@ use super::client::{TIMED_OUT, describe};
 use crate::{Error, Framed, Outcome};
 
 /// In a node's error message, follows the reason if the request had no effect. It is meant for
-/// users of curl. [`Response::into_error`] keeps only the reason, because [`Outcome`] says the rest.
+/// users of curl. [`Response::into_error`] keeps only the reason, because [`Outcome`] covers the rest.
 pub const UNCHANGED: &str = "; nothing was changed";
 
 /// Maximum size of an error response that is searched for a message.

@@ -21,14 +21,14 @@ pub struct CertsArgs {
     #[arg(long, global = true)]
     pub(crate) json: bool,
     #[command(subcommand)]
-    what: What,
+    action: Action,
 }
 
 #[derive(Subcommand, Debug)]
-enum What {
-    /// Make the authority: ca.pem for everybody, revoked.pem for the nodes, ca.key for nobody
+enum Action {
+    /// Create the authority: ca.pem for nodes and clients, revoked.pem for nodes, and the secret ca.key
     Init {
-        /// For how long
+        /// The period of validity
         #[arg(long, default_value = "10years", value_parser = parse_duration)]
         valid: Duration,
     },
@@ -39,64 +39,63 @@ enum What {
         /// Every name and address by which clients reach it
         #[arg(required = true)]
         hosts: Vec<String>,
-        /// For how long
+        /// The period of validity
         #[arg(long, default_value = "1year", value_parser = parse_duration)]
         valid: Duration,
     },
-    /// Issue or renew the certificate of a user: USER.pem and USER.key. That of root may do everything
+    /// Issue or renew the certificate of a user: USER.pem and USER.key. The user root may do everything
     Client {
         /// The user that the certificate authenticates
         user: String,
-        /// For how long
+        /// The period of validity
         #[arg(long, default_value = "1year", value_parser = parse_duration)]
         valid: Duration,
     },
     /// Add certificates to revoked.pem, which every node must then get
     Revoke {
-        /// A name, for all that were issued under it so far; or the serial number of one
+        /// A name, to revoke all certificates issued under it so far; or a serial number
         which: String,
     },
-    /// Print all that were issued, and when each expires
+    /// List the issued certificates and their expiry dates
     List,
 }
 
-pub(crate) fn run(CertsArgs { dir, json, what }: &CertsArgs) -> Result<()> {
+pub(crate) fn run(CertsArgs { dir, json, action }: &CertsArgs) -> Result<()> {
     let open = || Authority::open(dir).map_err(Failure::usage);
     let issue = |name: &str, subject, valid| {
         let certificate = open()?.issue(name, subject, valid).map_err(Failure::usage)?;
         let [cert, key] = ["pem", "key"].map(|ending| dir.join(format!("{name}.{ending}")));
         let expires = format_rfc3339_seconds(certificate.expires).to_string();
-        let words =
-            format!("wrote {} and {}, valid until {expires}", cert.display(), key.display());
-        Ok::<_, Failure>((json!({ "cert": cert, "key": key, "expires": expires }), words))
+        let text = format!("wrote {} and {}, valid until {expires}", cert.display(), key.display());
+        Ok::<_, Failure>((json!({ "cert": cert, "key": key, "expires": expires }), text))
     };
-    let (value, words) = match what {
-        What::Init { valid } => {
+    let (value, text) = match action {
+        Action::Init { valid } => {
             Authority::create(dir, *valid).map_err(Failure::usage)?;
-            let words = format!(
-                "made an authority in {}; whoever has its ca.key can be anybody",
+            let text = format!(
+                "made an authority in {}; keep ca.key secret, because it can issue a certificate for any user",
                 dir.display()
             );
-            (json!({ "ca": dir.join(CA) }), words)
+            (json!({ "ca": dir.join(CA) }), text)
         }
-        What::Node { name, hosts, valid } => issue(name, Subject::Node(hosts), *valid)?,
-        What::Client { user, valid } => issue(user, Subject::User, *valid)?,
-        What::Revoke { which } => {
+        Action::Node { name, hosts, valid } => issue(name, Subject::Node(hosts), *valid)?,
+        Action::Client { user, valid } => issue(user, Subject::User, *valid)?,
+        Action::Revoke { which } => {
             let (count, list) = (open()?.revoke(which).map_err(Failure::usage)?, dir.join(REVOKED));
-            let words = format!(
+            let text = format!(
                 "revoked {count}; it takes effect at each node that has the new {}",
                 list.display()
             );
-            (json!({ "revoked": count, "list": list }), words)
+            (json!({ "revoked": count, "list": list }), text)
         }
-        What::List => {
+        Action::List => {
             return open()?.issued().map(|issued| list(&issued, *json)).map_err(Failure::usage);
         }
     };
     if *json {
         tell(&value);
     } else {
-        say!("{words}");
+        say!("{text}");
     }
     Ok(())
 }
@@ -108,7 +107,7 @@ fn list(issued: &[Issued], json: bool) {
             hexadecimal(&certificate.serial),
             format_rfc3339_seconds(certificate.expires).to_string(),
         );
-        let whom = if certificate.is_node() { "node" } else { "user" };
+        let owner = if certificate.is_node() { "node" } else { "user" };
         let state = match certificate.warning() {
             _ if *is_revoked => "revoked",
             Some(_) if certificate.expires < SystemTime::now() => "expired",
@@ -117,10 +116,10 @@ fn list(issued: &[Issued], json: bool) {
         };
         if json {
             tell(
-                &json!({ "name": name, "for": whom, "serial": serial, "expires": expires, "state": state }),
+                &json!({ "name": name, "for": owner, "serial": serial, "expires": expires, "state": state }),
             );
         }
-        table.add_row([name, whom, &serial, &expires, state]);
+        table.add_row([name, owner, &serial, &expires, state]);
     }
     if !json {
         say!("{table}");

@@ -19,19 +19,19 @@ const YEAR: Duration = Duration::from_secs(365 * 86_400);
 /// Secures the cluster in `dir` if `is_asked`, or if it has users, as after a restore from a secure
 /// cluster. Creates the cluster first if there is none. `cluster.toml` is changed last, so that the
 /// next call finishes an interrupted one.
-pub fn secure(dir: &Path, wish: &Wish, is_asked: bool) -> Result<()> {
+pub fn secure(dir: &Path, options: &Wish, is_asked: bool) -> Result<()> {
     let file = dir.join(CLUSTER_FILE);
     let there = Cluster::read(&file).ok();
     let has_users = |cluster: &Cluster| {
         Node::read(&node_file(dir, cluster.nodes[0].id)).is_ok_and(|node| node.has_users())
     };
     let is_wanted = is_asked
-        || wish.services.iter().any(|it| it == AUTH)
+        || options.services.iter().any(|service| service == AUTH)
         || there.as_ref().is_some_and(has_users);
     if !is_wanted || there.is_some_and(|cluster| cluster.tls.is_some()) {
         return Ok(());
     }
-    let (cluster, _hold) = prepare(dir, wish)?;
+    let (cluster, _hold) = prepare(dir, options)?;
     let (certs, failed) = (dir.join(CERTS), |why: String| Failure::new(Exit::Data, why));
     let authority = match certs.join(CA).exists() {
         true => Authority::open(&certs),

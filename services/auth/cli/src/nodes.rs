@@ -29,7 +29,7 @@ const MIN_ATTEMPT_TIME: Duration = Duration::from_millis(400);
 
 /// Options that select the cluster and the identity to act as.
 #[derive(Args, Debug)]
-pub(crate) struct At {
+pub(crate) struct AccessArgs {
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
     /// Act as the node of this configuration, which may do everything; needs read access to its key
@@ -40,11 +40,11 @@ pub(crate) struct At {
 /// An HTTP client for the nodes of a cluster.
 pub(crate) struct Nodes {
     addresses: Vec<String>,
-    patience: Duration,
+    timeout: Duration,
     pub(crate) json: bool,
 }
 
-impl At {
+impl AccessArgs {
     pub(crate) fn nodes(&self) -> Result<Nodes> {
         let members = match &self.as_node {
             Some(file) => {
@@ -52,32 +52,31 @@ impl At {
                 node.connector()?.install();
                 Ok(node.nodes)
             }
-            None => self
-                .cluster
-                .target()
-                .map(|target| target.cluster.map(|it| it.nodes).ok_or(target.addresses))?,
+            None => self.cluster.target().map(|target| {
+                target.cluster.map(|cluster| cluster.nodes).ok_or(target.addresses)
+            })?,
         };
         let addresses = members.map_or_else(
             |typed| typed,
-            |nodes| nodes.into_iter().filter_map(|it| it.http).collect(),
+            |nodes| nodes.into_iter().filter_map(|node| node.http).collect(),
         );
         if Connector::current().tls().is_none() {
-            let what = "only a cluster with TLS has users, and nothing here says that this is one: use `synod up \
+            let what = "only a cluster with TLS has users, and no TLS settings were found: use `synod up \
                         --secure`, a cluster.toml with [tls], or SYNOD_CA; nothing was changed";
             return Err(Failure::usage(what));
         }
         if addresses.is_empty() {
             return Err(Failure::usage("no [[node]] has an address for http; nothing was changed"));
         }
-        let patience =
+        let timeout =
             Duration::from_millis(self.cluster.timeout_ms.unwrap_or(10_000).min(u32::MAX.into()));
-        Ok(Nodes { addresses, patience, json: self.cluster.json })
+        Ok(Nodes { addresses, timeout, json: self.cluster.json })
     }
 }
 
 impl Nodes {
     /// Makes a change and prints a confirmation.
-    pub(crate) async fn tell_change(&self, command: &Command) -> Result<()> {
+    pub(crate) async fn change_and_print(&self, command: &Command) -> Result<()> {
         self.change(command).await?;
         if self.json {
             tell(&json!({ "done": command.to_string() }));
@@ -92,7 +91,7 @@ impl Nodes {
         let response: Response = self.ask("change", &json!(command).to_string()).await?;
         response
             .map_err(|why| Failure::new(Exit::NotDone, format!("{why}; nothing was changed")))?;
-        let timeout = self.patience.min(2 * CONNECT_TIMEOUT);
+        let timeout = self.timeout.min(2 * CONNECT_TIMEOUT);
         let mut confirmations = JoinSet::new();
         for address in self.addresses.clone() {
             confirmations.spawn(async move { post(&address, "me", "", timeout).await });
@@ -113,7 +112,7 @@ impl Nodes {
     /// Tries the nodes in turn, until one answers or may have changed something. A request with an
     /// empty `body` is a read.
     pub(crate) async fn ask<T: DeserializeOwned>(&self, route: &str, body: &str) -> Result<T> {
-        let deadline = Instant::now() + self.patience;
+        let deadline = Instant::now() + self.timeout;
         let attempt = |address: String| async move {
             let timeout = deadline.saturating_duration_since(Instant::now());
             let result = post(&address, route, body, timeout).await;
@@ -124,7 +123,7 @@ impl Nodes {
                 _ => error,
             })
         };
-        let last_start = self.patience - MIN_ATTEMPT_TIME.min(self.patience / 2);
+        let last_start = self.timeout - MIN_ATTEMPT_TIME.min(self.timeout / 2);
         let nodes = Failover::new(self.addresses.clone());
         let response = nodes.run(Retry::within(last_start, RETRY_PAUSE), attempt).await;
         let response = response.map_err(|error| match error.outcome {

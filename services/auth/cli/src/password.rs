@@ -10,18 +10,18 @@ use synod_cli::note;
 use synod_guard::secrets::keep;
 use synod_tls::Credential;
 
-const MIN_LETTERS: usize = 8;
+const MIN_CHARS: usize = 8;
 const MAX_BYTES: usize = 1_024;
 
 /// Reads a password and returns its hash. The password itself is never sent.
 pub(crate) fn read() -> Result<Password> {
     let wrong = |why: &dyn std::fmt::Display| Failure::usage(format!("{why}; nothing was changed"));
-    let password = if io::stdin().is_terminal() { unseen() } else { line() };
+    let password = if io::stdin().is_terminal() { read_without_echo() } else { line() };
     let password =
         password.map_err(|error| wrong(&format!("cannot read the password: {error}")))?;
-    if password.chars().count() < MIN_LETTERS || password.len() > MAX_BYTES {
+    if password.chars().count() < MIN_CHARS || password.len() > MAX_BYTES {
         return Err(wrong(&format!(
-            "a password has at least {MIN_LETTERS} letters, and at most {MAX_BYTES} bytes"
+            "a password has at least {MIN_CHARS} characters, and at most {MAX_BYTES} bytes"
         )));
     }
     Ok(keep(&password))
@@ -33,16 +33,16 @@ fn line() -> io::Result<String> {
     Ok(Credential::trimmed(&line).into())
 }
 
-fn unseen() -> io::Result<String> {
+fn read_without_echo() -> io::Result<String> {
     let before = tcgetattr(io::stdin())?;
     let mut hidden = before.clone();
     hidden.local_modes.remove(LocalModes::ECHO);
     tcsetattr(io::stdin(), OptionalActions::Now, &hidden)?;
-    let [first, second] = ["new password:", "once more:"].map(|question| {
+    let [first, second] = ["new password:", "repeat the password:"].map(|question| {
         note!("{question}");
         line()
     });
     tcsetattr(io::stdin(), OptionalActions::Now, &before)?;
     let first = first?;
-    if first == second? { Ok(first) } else { Err(io::Error::other("the two differ")) }
+    if first == second? { Ok(first) } else { Err(io::Error::other("the two passwords differ")) }
 }

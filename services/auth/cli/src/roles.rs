@@ -7,24 +7,24 @@ use synod_cli::exit::Result;
 use synod_cli::output::{table, tell};
 use synod_cli::say;
 
-use crate::nodes::At;
+use crate::nodes::AccessArgs;
 
 /// The arguments of `synod roles`.
 #[derive(Args, Debug)]
 pub struct RolesArgs {
     #[command(flatten)]
-    pub(crate) at: At,
+    pub(crate) at: AccessArgs,
     #[command(subcommand)]
-    what: What,
+    action: Action,
 }
 
 #[derive(Subcommand, Debug)]
-enum What {
+enum Action {
     /// Print the roles, and what each may do
     List,
-    /// Let a role do something; makes the role if there is none
+    /// Grant a permission to a role; creates the role if necessary
     Grant(Right),
-    /// Take away what was granted in the same words
+    /// Revoke a permission, given exactly as it was granted
     Revoke(Right),
     /// Remove a role, also from its users
     Remove {
@@ -42,7 +42,7 @@ struct Right {
     kinds: Kinds,
     /// kv, queue, store, fs, tasks, cluster (members, metrics, doctor), auth (users and roles); '*' for all, and backups
     service: String,
-    /// Only names that begin so: keys of kv, KEYSPACE/KEY of the store, a directory of fs
+    /// Limit the permission to names with this prefix: keys of kv, KEYSPACE/KEY of the store, a directory of fs
     prefix: Option<String>,
 }
 
@@ -71,17 +71,17 @@ impl Right {
     }
 }
 
-pub(crate) async fn run(RolesArgs { at, what }: RolesArgs) -> Result<()> {
+pub(crate) async fn run(RolesArgs { at, action }: RolesArgs) -> Result<()> {
     let nodes = at.nodes()?;
-    let command = match what {
-        What::List => {
+    let command = match action {
+        Action::List => {
             return nodes.ask("list", "").await.map(|listing| list(&listing, nodes.json));
         }
-        What::Grant(right) => Command::Grant(right.role.clone(), right.permissions()),
-        What::Revoke(right) => Command::Revoke(right.role.clone(), right.permissions()),
-        What::Remove { role } => Command::RemoveRole(role),
+        Action::Grant(right) => Command::Grant(right.role.clone(), right.permissions()),
+        Action::Revoke(right) => Command::Revoke(right.role.clone(), right.permissions()),
+        Action::Remove { role } => Command::RemoveRole(role),
     };
-    nodes.tell_change(&command).await
+    nodes.change_and_print(&command).await
 }
 
 fn list(Listing { roles, .. }: &Listing, json: bool) {

@@ -13,7 +13,7 @@ use synod_cli::{note, say};
 use synod_guard::secrets::{digest_of, random, token};
 use synod_io::clock;
 
-use crate::nodes::{At, Nodes};
+use crate::nodes::{AccessArgs, Nodes};
 use crate::password;
 
 /// A century: every time that is shown has four digits in its year.
@@ -23,18 +23,18 @@ const MAX_VALID_S: u64 = 100 * 365 * 86_400;
 #[derive(Args, Debug)]
 pub struct UsersArgs {
     #[command(flatten)]
-    pub(crate) at: At,
+    pub(crate) at: AccessArgs,
     #[command(subcommand)]
-    what: What,
+    action: Action,
 }
 
 #[derive(Subcommand, Debug)]
-enum What {
+enum Action {
     /// Print the users, with their roles and tokens
     List,
-    /// Print who this command is, and what it may do
+    /// Print the current user and their permissions
     Me,
-    /// Add a user, who may then show a certificate of that name
+    /// Add a user, who can then log in with a certificate of that name
     Add {
         /// Letters, digits and - _ . @
         user: String,
@@ -47,7 +47,7 @@ enum What {
     },
     /// Remove a user, with password and tokens
     Remove { user: String },
-    /// Set a user's password, from the terminal or standard input; who is connected by the old one is denied. Users
+    /// Set a user's password, from the terminal or standard input; connections that use the old one are denied. Users
     /// who log in with their password may change it themselves
     Password {
         user: String,
@@ -59,12 +59,12 @@ enum What {
     Grant { user: String, role: String },
     /// Take a role from a user
     Revoke { user: String, role: String },
-    /// Make a token that stands for a user, and print it, this once
+    /// Create a token for a user; it is printed only once
     Token {
         user: String,
         /// The token's name, such as where it is used
         name: String,
-        /// For how long, such as 90days [default: until it is revoked]
+        /// The period of validity, such as 90days [default: until it is revoked]
         #[arg(long, value_parser = parse_duration)]
         valid: Option<Duration>,
     },
@@ -72,29 +72,29 @@ enum What {
     RevokeToken { user: String, name: String },
 }
 
-pub(crate) async fn run(UsersArgs { at, what }: UsersArgs) -> Result<()> {
+pub(crate) async fn run(UsersArgs { at, action }: UsersArgs) -> Result<()> {
     let nodes = at.nodes()?;
-    let command = match what {
-        What::List => {
+    let command = match action {
+        Action::List => {
             return nodes.ask("list", "").await.map(|listing| list(&listing, nodes.json));
         }
-        What::Me => return me(&nodes).await,
-        What::Token { user, name, valid } => return add_token(&nodes, user, name, valid).await,
-        What::Add { user, roles, password } => Command::AddUser {
+        Action::Me => return me(&nodes).await,
+        Action::Token { user, name, valid } => return add_token(&nodes, user, name, valid).await,
+        Action::Add { user, roles, password } => Command::AddUser {
             user,
             roles,
             password: password.then(password::read).transpose()?,
             key: random(),
         },
-        What::Remove { user } => Command::RemoveUser(user),
-        What::Password { user, none } => {
+        Action::Remove { user } => Command::RemoveUser(user),
+        Action::Password { user, none } => {
             Command::SetPassword(user, (!none).then(password::read).transpose()?)
         }
-        What::Grant { user, role } => Command::GrantRole(user, role),
-        What::Revoke { user, role } => Command::RevokeRole(user, role),
-        What::RevokeToken { user, name } => Command::RemoveToken(user, name),
+        Action::Grant { user, role } => Command::GrantRole(user, role),
+        Action::Revoke { user, role } => Command::RevokeRole(user, role),
+        Action::RevokeToken { user, name } => Command::RemoveToken(user, name),
     };
-    nodes.tell_change(&command).await
+    nodes.change_and_print(&command).await
 }
 
 async fn add_token(
@@ -112,7 +112,7 @@ async fn add_token(
         tell(&json!({ "token": token, "expires_s": expires_s }));
     } else {
         say!("{token}");
-        note!("keep it: it cannot be shown again");
+        note!("save the token: it cannot be shown again");
     }
     Ok(())
 }

@@ -43,7 +43,7 @@ impl FromStr for Kind {
         let all = [Self::Read, Self::Write, Self::Watch, Self::Admin];
         all.into_iter()
             .find(|kind| kind.name() == text)
-            .ok_or("there are read, write, watch and admin")
+            .ok_or("the kinds of permission are read, write, watch and admin")
     }
 }
 

@@ -93,7 +93,9 @@ impl Rights {
         let expires_s = match proof {
             Proof::Certificate => None,
             Proof::Password(password) => (user.password == Some(*password)).then_some(None)?,
-            Proof::Token(digest) => user.tokens.values().find(|it| it.digest == *digest)?.expires_s,
+            Proof::Token(digest) => {
+                user.tokens.values().find(|token| token.digest == *digest)?.expires_s
+            }
         };
         let granted = user.roles.iter().filter_map(|role| self.roles.get(role)).flatten().cloned();
         let permissions = (name == ROOT).then(Permission::everything).into_iter().chain(granted);
@@ -124,7 +126,7 @@ impl Rights {
                 Ok(())
             }
             Command::SetPassword(user, password) => {
-                self.user(&user).map(|it| it.password = password)
+                self.user(&user).map(|account| account.password = password)
             }
             Command::GrantRole(user, role) => {
                 self.role(&role)?;
@@ -165,8 +167,10 @@ impl Rights {
             Command::Revoke(role, permissions) => {
                 let granted = self.role(&role)?;
                 // A mistyped prefix must fail, or the right would only seem to be revoked.
-                let revoke = |it: Permission| {
-                    require(granted.remove(&it), || format!("role {role:?} was not granted {it}"))
+                let revoke = |permission: Permission| {
+                    require(granted.remove(&permission), || {
+                        format!("role {role:?} was not granted {permission}")
+                    })
                 };
                 permissions.into_iter().try_for_each(revoke)
             }
@@ -231,11 +235,12 @@ impl StateMachine for Rights {
     }
 
     fn read(&self, (): &()) -> Listing {
-        let token = |it: &Token| ListedToken { name: it.name.clone(), expires_s: it.expires_s };
-        let user = |it: &User| ListedUser {
-            roles: it.roles.iter().cloned().collect(),
-            has_password: it.password.is_some(),
-            tokens: it.tokens.values().map(token).collect(),
+        let token =
+            |token: &Token| ListedToken { name: token.name.clone(), expires_s: token.expires_s };
+        let user = |account: &User| ListedUser {
+            roles: account.roles.iter().cloned().collect(),
+            has_password: account.password.is_some(),
+            tokens: account.tokens.values().map(token).collect(),
         };
         Listing {
             users: self.users.iter().map(|(name, it)| (name.clone(), user(it))).collect(),
@@ -266,7 +271,9 @@ impl StateMachine for Rights {
         for chunk in chunks {
             match synod_codec::decode(&chunk).map_err(|error| RestoreError(error.to_string()))? {
                 Row::User(name, user) => {
-                    rights.bearers.extend(user.tokens.values().map(|it| (it.digest, name.clone())));
+                    rights
+                        .bearers
+                        .extend(user.tokens.values().map(|token| (token.digest, name.clone())));
                     rights.users.insert(name, user);
                 }
                 Row::Role(name, permissions) => drop(rights.roles.insert(name, permissions)),

@@ -49,9 +49,9 @@ fn a_range_is_covered_exactly_if_all_names_in_it_begin_with_the_prefix() {
     let words = |letters: &[u8], length: usize| {
         let mut words = vec![Vec::new()];
         for _ in 0..length {
-            let longer = words
-                .iter()
-                .flat_map(|word| letters.iter().map(move |it| [&word[..], &[*it]].concat()));
+            let longer = words.iter().flat_map(|word| {
+                letters.iter().map(move |letter| [&word[..], &[*letter]].concat())
+            });
             words = longer.chain([Vec::new()]).collect();
         }
         words
@@ -61,14 +61,15 @@ fn a_range_is_covered_exactly_if_all_names_in_it_begin_with_the_prefix() {
         let permission = reads(&String::from_utf8(prefix.clone()).unwrap());
         for start in &bounds {
             for end in
-                bounds.iter().filter(|end| *end > start).map(|it| Some(&it[..])).chain([None])
+                bounds.iter().filter(|end| *end > start).map(|end| Some(&end[..])).chain([None])
             {
-                let mut within =
-                    names.iter().filter(|it| *it >= start && end.is_none_or(|end| &it[..] < end));
+                let mut within = names
+                    .iter()
+                    .filter(|name| *name >= start && end.is_none_or(|end| &name[..] < end));
                 let is_covered = permission.covers(Kind::Read.on("kv", Names::Range(start, end)));
                 assert_eq!(
                     is_covered,
-                    within.all(|it| it.starts_with(&prefix)),
+                    within.all(|name| name.starts_with(&prefix)),
                     "{prefix:?} {start:?} {end:?}"
                 );
             }

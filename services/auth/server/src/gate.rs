@@ -19,18 +19,18 @@ use tokio::task::spawn_blocking;
 use crate::secrets::{digest_of, is_password, random};
 
 /// Maximum number of cached passwords: one for each possible user.
-const MAX_KNOWN: usize = 10_000;
+const MAX_CACHED: usize = 10_000;
 /// Number of wrong passwords that are recognised.
 const MAX_WRONG: usize = 256;
 
 pub(crate) struct Guard {
     rights: watch::Receiver<Option<Rights>>,
-    known: Arc<Known>,
-    turn: Arc<Semaphore>,
+    cache: Arc<VerdictCache>,
+    permit: Arc<Semaphore>,
 }
 
 /// The verdicts of earlier checks.
-struct Known {
+struct VerdictCache {
     /// The hash key, private to this process.
     key: Key,
     tags: Mutex<BTreeMap<String, (Password, Tag)>>,
@@ -38,80 +38,81 @@ struct Known {
     wrong: Mutex<VecDeque<Tag>>,
 }
 
-impl Known {
+impl VerdictCache {
     fn tags(&self) -> MutexGuard<'_, BTreeMap<String, (Password, Tag)>> {
         lock(&self.tags)
     }
 
-    fn has(&self, user: &str, kept: Password, password: &str) -> bool {
-        let known = self.tags().get(user).copied();
-        known.is_some_and(|(of, tag)| {
-            of == kept && hmac::verify(&self.key, password.as_bytes(), tag.as_ref()).is_ok()
+    fn has(&self, user: &str, stored: Password, password: &str) -> bool {
+        let entry = self.tags().get(user).copied();
+        entry.is_some_and(|(of, tag)| {
+            of == stored && hmac::verify(&self.key, password.as_bytes(), tag.as_ref()).is_ok()
         })
     }
 
-    /// The verdict on this attempt, if it was made before. `kept` is `None` for a user without a password.
-    fn verdict(&self, user: &str, kept: Option<Password>, password: &str) -> Option<bool> {
-        if kept.is_some_and(|kept| self.has(user, kept, password)) {
+    /// The verdict on this attempt, if it was made before. `stored` is `None` for a user without a password.
+    fn verdict(&self, user: &str, stored: Option<Password>, password: &str) -> Option<bool> {
+        if stored.is_some_and(|stored| self.has(user, stored, password)) {
             return Some(true);
         }
-        let attempt = self.attempt(user, kept, password);
+        let attempt = self.attempt(user, stored, password);
         let wrong = lock(&self.wrong);
         wrong.iter().any(|tag| tag.as_ref() == attempt.as_ref()).then_some(false)
     }
 
     /// Makes the slow check, and remembers its verdict.
-    fn check(&self, user: &str, kept: Option<Password>, password: &str) -> bool {
+    fn check(&self, user: &str, stored: Option<Password>, password: &str) -> bool {
         // The check takes equally long for an unknown user, so its timing does not reveal which
         // users exist.
-        let against = kept.unwrap_or_else(|| Password::Argon2id { salt: random(), hash: random() });
+        let against =
+            stored.unwrap_or_else(|| Password::Argon2id { salt: random(), hash: random() });
         let is_right = is_password(against, password);
         if is_right {
             self.add(user.into(), against, password);
         } else {
             let mut wrong = lock(&self.wrong);
             wrong.truncate(MAX_WRONG - 1);
-            wrong.push_front(self.attempt(user, kept, password));
+            wrong.push_front(self.attempt(user, stored, password));
         }
         is_right
     }
 
-    fn attempt(&self, user: &str, kept: Option<Password>, password: &str) -> Tag {
-        hmac::sign(&self.key, format!("{:?}", (user, kept, password)).as_bytes())
+    fn attempt(&self, user: &str, stored: Option<Password>, password: &str) -> Tag {
+        hmac::sign(&self.key, format!("{:?}", (user, stored, password)).as_bytes())
     }
 
-    fn add(&self, user: String, kept: Password, password: &str) {
+    fn add(&self, user: String, stored: Password, password: &str) {
         let mut tags = self.tags();
-        if tags.len() >= MAX_KNOWN {
+        if tags.len() >= MAX_CACHED {
             tags.pop_first();
         }
-        tags.insert(user, (kept, hmac::sign(&self.key, password.as_bytes())));
+        tags.insert(user, (stored, hmac::sign(&self.key, password.as_bytes())));
     }
 }
 
 impl Guard {
     pub(crate) fn new(rights: watch::Receiver<Option<Rights>>) -> Self {
         let key = Key::new(HMAC_SHA256, &random::<32>());
-        let known = Known { key, tags: Mutex::default(), wrong: Mutex::default() };
-        Self { rights, known: Arc::new(known), turn: Arc::new(Semaphore::new(1)) }
+        let cache = VerdictCache { key, tags: Mutex::default(), wrong: Mutex::default() };
+        Self { rights, cache: Arc::new(cache), permit: Arc::new(Semaphore::new(1)) }
     }
 
     async fn password(&self, user: String, password: String) -> Option<(String, Proof)> {
-        let kept = self.rights.borrow().as_ref()?.password(&user);
-        let is_right = if let Some(is_right) = self.known.verdict(&user, kept, &password) {
+        let stored = self.rights.borrow().as_ref()?.password(&user);
+        let is_right = if let Some(is_right) = self.cache.verdict(&user, stored, &password) {
             is_right
         } else {
-            let (turn, known, user) =
-                (self.turn.clone().acquire_owned().await, self.known.clone(), user.clone());
+            let (permit, cache, user) =
+                (self.permit.clone().acquire_owned().await, self.cache.clone(), user.clone());
             // The check continues if the caller times out, so that the next attempt is fast.
             let check = spawn_blocking(move || {
-                let _turn = turn;
-                let verdict = known.verdict(&user, kept, &password);
-                verdict.unwrap_or_else(|| known.check(&user, kept, &password))
+                let _permit = permit;
+                let verdict = cache.verdict(&user, stored, &password);
+                verdict.unwrap_or_else(|| cache.check(&user, stored, &password))
             });
             check.await.ok()?
         };
-        Some((user, Proof::Password(kept.filter(|_| is_right)?)))
+        Some((user, Proof::Password(stored.filter(|_| is_right)?)))
     }
 
     fn token(&self, token: &str) -> Option<(String, Proof)> {
@@ -157,7 +158,7 @@ mod tests {
         let verify = |user| guard.verify(Credential::password(user, "a guess"));
         for user in [ROOT, "nobody"] {
             assert!(verify(user).await.is_none());
-            let _busy = guard.turn.acquire().await.unwrap();
+            let _busy = guard.permit.acquire().await.unwrap();
             let again = verify(user).as_mut().poll(&mut Context::from_waker(Waker::noop()));
             assert_eq!(again, Poll::Ready(None));
         }

@@ -24,7 +24,7 @@ pub(crate) fn check(permissions: &[Permission], services: Option<&[&str]>) -> Re
         if service == "fs" && !prefix.is_empty() && !prefix.starts_with('/') {
             return Err("a prefix of fs begins with /".into());
         }
-        // `read,write,watch` is a common way to say "all but admin", so one kind that applies is enough.
+        // `read,write,watch` is a common way to write "all but admin", so one kind that applies is enough.
         let mut same = permissions.iter().filter(|other| other.service == service);
         if !same.any(|other| applies(other.kind, service)) {
             return Err(format!("no request to {service} needs {}", kind.name()));

@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use serde_json::json;
 use synod_auth::{AUTH, Command, Kind, Names, Rights};
-use synod_node::{Caller, Calls, Hosted, Needs, Small, refuse};
+use synod_node::{Caller, Calls, Hosted, JsonService, Needs, refuse};
 use synod_runtime::{Handle, Oneshot, Outcome};
 use synod_tls::Credential;
 use tokio::sync::watch;
@@ -25,8 +25,8 @@ use crate::{Published, grants};
 /// More than the longest command that makes sense.
 const MAX_BYTES: usize = 256 << 10;
 /// Pause between attempts to catch up.
-const AGAIN: Duration = Duration::from_millis(50);
-const PATIENCE: Duration = Duration::from_secs(2);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The names of the program's services, if they are known.
 type Services = Option<Arc<[&'static str]>>;
@@ -52,7 +52,7 @@ pub fn shown_for(
 fn routes(group: Group, rights: watch::Receiver<Option<Rights>>, services: Services) -> Hosted {
     tokio::spawn(open(group.clone()));
     let calls = Calls::new(group.clone());
-    let service = Small::new(AUTH, group.clone(), ())
+    let service = JsonService::new(AUTH, group.clone(), ())
         .route(
             "/change",
             calls.write(|command: Command| command).layer(from_fn_with_state(services, change)),
@@ -67,7 +67,7 @@ fn routes(group: Group, rights: watch::Receiver<Option<Rights>>, services: Servi
 
 /// Whether this node has now applied all that was committed before. Its rights are open from then on.
 async fn catch_up(group: &Group) -> bool {
-    matches!(timeout(PATIENCE, group.query(())).await, Ok(Outcome::Done(_)))
+    matches!(timeout(CATCH_UP_TIMEOUT, group.query(())).await, Ok(Outcome::Done(_)))
         && group.look(Published::open).await.is_some()
 }
 
@@ -76,11 +76,11 @@ async fn open(group: Group) {
     let mut leader = group.leader_changes();
     // A node that joined a cluster without users waits here for good.
     while group.status().log.leader.is_none() {
-        drop(timeout(PATIENCE, leader.changed()).await);
-        sleep(AGAIN).await;
+        drop(timeout(CATCH_UP_TIMEOUT, leader.changed()).await);
+        sleep(RETRY_PAUSE).await;
     }
     while !catch_up(&group).await {
-        sleep(AGAIN).await;
+        sleep(RETRY_PAUSE).await;
     }
 }
 
@@ -100,15 +100,16 @@ async fn me(State(group): State<Group>, Extension(mut caller): Extension<Caller>
 /// password that was set with one would outlast its expiry or revocation.
 fn changes_own_password(caller: &Caller, headers: &HeaderMap, command: &Command) -> bool {
     let Command::SetPassword(user, Some(_)) = command else { return false };
-    let shown = headers.get(AUTHORIZATION).and_then(|it| Credential::from_header(it.as_bytes()));
+    let shown =
+        headers.get(AUTHORIZATION).and_then(|value| Credential::from_header(value.as_bytes()));
     caller.is_restricted()
-        && caller.counts()
+        && caller.is_valid()
         && caller.name() == Some(user)
         && matches!(shown, Some(Credential::Password(..)))
 }
 
 /// Checks a change, and leaves a line in the audit log of the node that was asked. The leader knows only that a node
-/// hands it on.
+/// forwarded it.
 async fn change(
     State(services): State<Services>,
     Extension(mut caller): Extension<Caller>,
@@ -125,7 +126,9 @@ async fn change(
     // The password may have been reset while the body arrived.
     caller.refresh();
     let command = serde_json::from_slice::<Command>(&body).ok();
-    if !command.as_ref().is_some_and(|it| changes_own_password(&caller, &head.headers, it))
+    if !command
+        .as_ref()
+        .is_some_and(|command| changes_own_password(&caller, &head.headers, command))
         && let Err(denial) = caller.may(Kind::Admin.on(AUTH, Names::All))
     {
         return denial.into_response();
@@ -136,8 +139,8 @@ async fn change(
         let refusal = format!("{}\n", json!({ "Err": why }));
         return ([(CONTENT_TYPE, "application/json")], refusal).into_response();
     }
-    let is_handed_on = caller.is_trusted_as_node() && head.headers.contains_key("synod-forwarded");
-    let command = command.filter(|_| !is_handed_on);
+    let is_forwarded = caller.is_trusted_as_node() && head.headers.contains_key("synod-forwarded");
+    let command = command.filter(|_| !is_forwarded);
     let request = Request::from_parts(head, Body::from(body));
     let Some(command) = command else { return next.run(request).await };
     // A separate task writes the audit line even if the caller disconnects.
@@ -153,7 +156,7 @@ async fn change(
         tracing::warn!(target: "audit", user, %address, "{outcome}: {command}");
         Response::from_parts(head, body.into())
     });
-    change
-        .await
-        .unwrap_or_else(|_| refuse(StatusCode::GATEWAY_TIMEOUT, "it may or may not take effect"))
+    change.await.unwrap_or_else(|_| {
+        refuse(StatusCode::GATEWAY_TIMEOUT, "the change may or may not take effect")
+    })
 }

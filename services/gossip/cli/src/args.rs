@@ -37,14 +37,14 @@ pub(crate) enum Command {
     },
     /// Withdraw a fact about the local member
     Unset {
-        /// Which fact
+        /// The key of the fact
         key: String,
         #[command(flatten)]
         at: Local,
     },
     /// Print a fact of every live member that has it; exit code 1 if none has
     Get {
-        /// Which fact
+        /// The key of the fact
         key: String,
         /// Print only the value, of this member
         #[arg(long, value_name = "NAME")]
@@ -76,10 +76,10 @@ pub(crate) struct JoinArgs {
     /// For gossip (UDP) and for the other commands (TCP, loopback only); 0 takes a free one
     #[arg(long, env = "SYNOD_GOSSIP_PORT", default_value_t = PORT)]
     pub(crate) port: u16,
-    /// The address to gossip on. Whoever can reach it can join: use a network that you trust
+    /// The address to gossip on. Any process that can reach it can join: use a network that you trust
     #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
     pub(crate) bind: IpAddr,
-    /// Where others reach this member, if not at --bind and --port
+    /// The address at which other members reach this one, if not --bind and --port
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) advertise: Option<SocketAddr>,
     /// A fact to start with; may be repeated

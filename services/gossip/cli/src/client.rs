@@ -9,7 +9,7 @@ use synod_cli::output::{tell, write_bytes};
 use synod_cli::say;
 use synod_mesh::{Member, check_fact};
 
-use crate::control::{PATIENCE, Reply, Request, line};
+use crate::control::{Reply, Request, TIMEOUT, line};
 use crate::{failure, show};
 
 /// Room for a member with the most and largest facts, every byte escaped.
@@ -71,8 +71,8 @@ pub(crate) fn get(port: u16, key: &str, of: Option<&str>, json: bool) -> Result<
 /// Sends a request, and yields the members of the answer.
 fn ask(port: u16, request: &Request) -> Result<impl Iterator<Item = Result<Member>> + use<>> {
     let connect = || {
-        let mut stream = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), PATIENCE)?;
-        stream.set_read_timeout(Some(PATIENCE).filter(|_| !matches!(request, Request::Watch)))?;
+        let mut stream = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), TIMEOUT)?;
+        stream.set_read_timeout(Some(TIMEOUT).filter(|_| !matches!(request, Request::Watch)))?;
         stream.write_all(&line(request))?;
         Ok(BufReader::new(stream))
     };
@@ -96,7 +96,9 @@ fn ask(port: u16, request: &Request) -> Result<impl Iterator<Item = Result<Membe
             Some(Reply::Refused(why)) => Some(Err(Failure::new(Exit::NotDone, why))),
             None => Some(Err(Failure::new(
                 exit,
-                format!("the process on port {port} stopped answering, or is no member; {outcome}"),
+                format!(
+                    "the process on port {port} stopped answering, or is not a member; {outcome}"
+                ),
             ))),
         }
     }))

@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
 /// Timeout on either side for an expected line.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 /// Room for the largest fact with every byte escaped.
 const MAX_REQUEST_BYTES: u64 = 8192;
 const MAX_CONNECTIONS: usize = 256;
@@ -60,7 +60,7 @@ pub(crate) async fn serve(listener: TcpListener, mesh: Mesh) {
 async fn answer(stream: &mut TcpStream, mesh: &Mesh) -> io::Result<()> {
     let (reader, mut writer) = stream.split();
     let (mut reader, mut request) = (BufReader::new(reader.take(MAX_REQUEST_BYTES)), String::new());
-    tokio::time::timeout(PATIENCE, reader.read_line(&mut request)).await??;
+    tokio::time::timeout(TIMEOUT, reader.read_line(&mut request)).await??;
     match serde_json::from_str(&request)? {
         Request::Publish { key, value: Some(value) } => {
             mesh.set(key, value).await.map_err(io::Error::other)

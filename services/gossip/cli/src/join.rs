@@ -70,8 +70,8 @@ async fn start(
     Ok((Mesh::join(config).await?, listener))
 }
 
-async fn warn_if_alone(mesh: Mesh, patience: Duration) {
-    tokio::time::sleep(patience).await;
+async fn warn_if_alone(mesh: Mesh, delay: Duration) {
+    tokio::time::sleep(delay).await;
     if mesh.members().await.is_ok_and(|members| members.len() == 1) {
         tracing::warn!(
             "no seed has answered yet; still trying. Check their addresses, --group, and that UDP passes"

@@ -48,7 +48,7 @@ async fn thirty_members_that_join_in_a_chain_learn_each_others_facts() {
 }
 
 #[tokio::test]
-async fn a_member_that_restarts_elsewhere_withdraws_the_facts_of_its_earlier_life() {
+async fn a_member_that_restarts_elsewhere_withdraws_the_facts_of_its_earlier_run() {
     let a = join("a", &[]).await;
     let b = join("b", &[&a]).await;
     b.set("old", "1").await.unwrap();

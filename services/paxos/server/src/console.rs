@@ -31,7 +31,7 @@ const CONSOLE: u8 = 2;
 const MAX_BYTES: usize = 64 << 10;
 
 /// Timeout for connecting, and for sending or receiving a request.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A request to a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -69,7 +69,7 @@ pub struct Status {
     pub words: String,
 }
 
-/// One end of a console connection.
+/// Either end of a console connection.
 pub struct Conversation(Framed<TcpStream>);
 
 impl Conversation {
@@ -82,41 +82,41 @@ impl Conversation {
     /// # Errors
     /// If the node cannot be reached in time.
     pub async fn ask(address: SocketAddr, question: &Question) -> io::Result<Self> {
-        let stream = timeout(PATIENCE, TcpStream::connect(address)).await??;
+        let stream = timeout(TIMEOUT, TcpStream::connect(address)).await??;
         let mut conversation = Self::on(stream);
-        conversation.say(&VERSION).await?;
-        conversation.say(question).await?;
+        conversation.send(&VERSION).await?;
+        conversation.send(question).await?;
         Ok(conversation)
     }
 
     /// Reads the client's request. The inner error is a message to send back to the client.
     pub(crate) async fn question(&mut self) -> io::Result<Result<Question, String>> {
-        let gone = || io::Error::from(io::ErrorKind::UnexpectedEof);
-        let version: u32 = timeout(PATIENCE, self.word()).await??.ok_or_else(gone)?;
+        let closed = || io::Error::from(io::ErrorKind::UnexpectedEof);
+        let version: u32 = timeout(TIMEOUT, self.next_message()).await??.ok_or_else(closed)?;
         if version != VERSION {
             let why = format!("this node speaks version {VERSION} of the console, not {version}");
             return Ok(Err(why));
         }
-        timeout(PATIENCE, self.word()).await??.ok_or_else(gone).map(Ok)
+        timeout(TIMEOUT, self.next_message()).await??.ok_or_else(closed).map(Ok)
     }
 
     /// Sends a message. Fails with a timeout if the peer does not read.
-    pub(crate) async fn say<T: Serialize>(&mut self, word: &T) -> io::Result<()> {
+    pub(crate) async fn send<T: Serialize>(&mut self, message: &T) -> io::Result<()> {
         let mut bytes = Vec::new();
-        frame::write(CONSOLE, 0, &mut bytes, |out| synod_codec::encode(word, out));
-        timeout(PATIENCE, self.0.send(&bytes)).await?
+        frame::write(CONSOLE, 0, &mut bytes, |out| synod_codec::encode(message, out));
+        timeout(TIMEOUT, self.0.send(&bytes)).await?
     }
 
     /// Receives the next answer; `None` once the node has closed the connection.
     ///
     /// # Errors
     /// If the connection breaks, or the peer does not speak this protocol.
-    pub async fn hear(&mut self) -> io::Result<Option<Answer>> {
-        self.word().await
+    pub async fn receive(&mut self) -> io::Result<Option<Answer>> {
+        self.next_message().await
     }
 
     /// Receives the next message; `None` once the peer has closed the connection.
-    async fn word<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {
+    async fn next_message<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {
         let bad = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
         let frame = match self.0.receive(|buffer| frame::read(buffer, MAX_BYTES)).await {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
@@ -129,7 +129,7 @@ impl Conversation {
     }
 
     /// Waits for the client to disconnect. A client sends nothing after its request.
-    pub(crate) async fn gone(&mut self) {
+    pub(crate) async fn closed(&mut self) {
         // Any result of the read ends the connection.
         self.0.stream_mut().read_u8().await.ok();
     }
@@ -155,20 +155,20 @@ pub async fn ask_any(
     nodes: impl IntoIterator<Item = (NodeId, SocketAddr)>,
     question: &Question,
 ) -> Result<(NodeId, Conversation), Unreachable> {
-    let mut whys = Vec::new();
+    let mut errors = Vec::new();
     for (node, address) in nodes {
         match Conversation::ask(address, question).await {
             Ok(conversation) => return Ok((node, conversation)),
-            Err(error) => whys.push(format!("node {} at {address}: {error}", node.0)),
+            Err(error) => errors.push(format!("node {} at {address}: {error}", node.0)),
         }
     }
-    Err(Unreachable(whys))
+    Err(Unreachable(errors))
 }
 
 /// Queries the status of the node at `address`. Returns `None` if it does not answer in time.
 pub async fn status(address: SocketAddr) -> Option<Status> {
     let mut conversation = Conversation::ask(address, &Question::Status).await.ok()?;
-    match timeout(PATIENCE, conversation.hear()).await.ok()?.ok()?? {
+    match timeout(TIMEOUT, conversation.receive()).await.ok()?.ok()?? {
         Answer::Status(status) => Some(status),
         Answer::Seen(_) | Answer::Chosen(_) | Answer::Refused(_) => None,
     }

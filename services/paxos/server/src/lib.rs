@@ -11,10 +11,10 @@
 //! // One node of three; each keeps what it has promised in a directory of its own.
 //! let (node, _seen) = Node::start(&Config::new(1, peers.clone(), "decree/node1")).await?;
 //!
-//! // Anybody asks any node. Whatever is proposed once a value is chosen, the answer is that value.
+//! // A client may ask any node. Once a value is chosen, every proposal returns that value.
 //! let question = Question::Propose(Value("red".into()));
 //! let (_, mut conversation) = ask_any(peers.addresses, &question).await?;
-//! while let Some(answer) = conversation.hear().await? {
+//! while let Some(answer) = conversation.receive().await? {
 //!     if let Answer::Chosen(value) = answer {
 //!         println!("{value}");
 //!         break;
@@ -29,12 +29,13 @@
 //! nodes decide only once, so each data directory belongs to one decision.
 //!
 //! Read on: `node`, [`console`] (the protocol for CLI commands), [`seen`] (the events that a node
-//! reports), `onlooker`.
+//! reports), `observer`.
 
 mod config;
 pub mod console;
+mod deprecated;
 mod node;
-mod onlooker;
+mod observer;
 pub mod seen;
 
 pub use config::{Config, Error, Way};

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 
 use crate::config::{Config, Error, group};
 use crate::console::{Answer, Conversation, Question, Status};
-use crate::onlooker::{Audience, Onlooker};
+use crate::observer::{Observer, Subscribers};
 use crate::seen::{Seen, What};
 
 /// Maximum number of concurrent console connections. Further clients wait.
@@ -40,11 +40,11 @@ impl Node {
         let console = console.map_err(|error| Error::Listen { address, error })?;
         let peers = config.peers.addresses.clone();
         let alone = solo::Config::new(node, group(&engine), &config.dir, address, peers);
-        let audience = Arc::new(Audience::default());
-        let seen = audience.listen();
-        let onlooker = Onlooker::new(config.id, audience.clone());
-        let running = Arc::new(solo::start::<Paxos, _>(&alone, |_| engine, onlooker)?);
-        let serving = tokio::spawn(serve(console, running.clone(), audience));
+        let subscribers = Arc::new(Subscribers::default());
+        let seen = subscribers.listen();
+        let observer = Observer::new(config.id, subscribers.clone());
+        let running = Arc::new(solo::start::<Paxos, _>(&alone, |_| engine, observer)?);
+        let serving = tokio::spawn(serve(console, running.clone(), subscribers));
         Ok((Self { running, serving }, seen))
     }
 
@@ -66,32 +66,36 @@ impl Drop for Node {
 }
 
 /// Accepts and serves console connections.
-async fn serve(console: TcpListener, node: Arc<Running>, audience: Arc<Audience>) {
+async fn serve(console: TcpListener, node: Arc<Running>, subscribers: Arc<Subscribers>) {
     synod_net::serve(console, MAX_CONVERSATIONS, |stream| {
-        let (node, audience) = (node.clone(), audience.clone());
+        let (node, subscribers) = (node.clone(), subscribers.clone());
         // An error only means that the client is gone.
-        async move { converse(stream, &node, &audience).await }
+        async move { serve_client(stream, &node, &subscribers).await }
     })
     .await;
 }
 
-async fn converse(stream: TcpStream, node: &Running, audience: &Audience) -> std::io::Result<()> {
+async fn serve_client(
+    stream: TcpStream,
+    node: &Running,
+    subscribers: &Subscribers,
+) -> std::io::Result<()> {
     let mut conversation = Conversation::on(stream);
     match conversation.question().await? {
-        Ok(Question::Propose(value)) => propose(conversation, node, audience, value).await,
+        Ok(Question::Propose(value)) => propose(conversation, node, subscribers, value).await,
         Ok(Question::Status) => {
-            let answer = match audience.view() {
+            let answer = match subscribers.view() {
                 Some(view) => Answer::Status(Status {
                     words: view.to_string(),
                     chosen: view.chosen,
                     promised: view.promised,
                     accepted: view.accepted,
                 }),
-                None => Answer::Refused("the node starts; ask again".into()),
+                None => Answer::Refused("the node is starting; try again".into()),
             };
-            conversation.say(&answer).await
+            conversation.send(&answer).await
         }
-        Err(why) => conversation.say(&Answer::Refused(why)).await,
+        Err(why) => conversation.send(&Answer::Refused(why)).await,
     }
 }
 
@@ -99,21 +103,21 @@ async fn converse(stream: TcpStream, node: &Running, audience: &Audience) -> std
 async fn propose(
     mut conversation: Conversation,
     node: &Running,
-    audience: &Audience,
+    subscribers: &Subscribers,
     value: Value,
 ) -> std::io::Result<()> {
-    let token = audience.token();
-    let mut listener = audience.listen();
+    let token = subscribers.token();
+    let mut listener = subscribers.listen();
     if let Err(busy) = node.request(token, Request::Propose(value)) {
-        return conversation.say(&Answer::Refused(busy.to_string())).await;
+        return conversation.send(&Answer::Refused(busy.to_string())).await;
     }
     let answer = loop {
         let seen = tokio::select! {
             seen = listener.recv() => seen,
-            () = conversation.gone() => break None,
+            () = conversation.closed() => break None,
         };
         let Some(seen) = seen else {
-            break Some(Answer::Refused("the node saw more than could be told; ask again".into()));
+            break Some(Answer::Refused("the client fell too far behind the node's events; the value may still be chosen; try again".into()));
         };
         let last = match &seen.what {
             What::Chosen { value, own } if own.contains(&token.0) => {
@@ -124,13 +128,13 @@ async fn propose(
             }
             _ => None,
         };
-        conversation.say(&Answer::Seen(seen)).await?;
+        conversation.send(&Answer::Seen(seen)).await?;
         if last.is_some() {
             break last;
         }
     };
     match answer {
-        Some(answer) => conversation.say(&answer).await,
+        Some(answer) => conversation.send(&answer).await,
         // The client is gone, but the value may still be chosen. If the node is too busy to take
         // the cancellation, the request stays pending, which is harmless.
         None => {

@@ -22,7 +22,7 @@ pub struct Seen {
 
 /// The kinds of events.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "fields say what they are")]
+#[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum What {
     /// The node received a message, possibly from itself.
     Heard { from: u64, message: Message },
@@ -198,15 +198,15 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_when_who_and_in_which_phase() {
+    fn a_line_shows_the_time_the_nodes_and_the_phase() {
         let ballot = Ballot { round: 2, proposer: NodeId(1) };
-        let said = seen(What::Said { to: vec![2, 3], message: Message::Prepare { ballot } });
-        let plain = anstream::adapter::strip_str(&said.line(1_000)).to_string();
+        let sent = seen(What::Said { to: vec![2, 3], message: Message::Prepare { ballot } });
+        let plain = anstream::adapter::strip_str(&sent.line(1_000)).to_string();
         assert_eq!(plain, "      2.5 ms  1a     n1 → n2, n3: Prepare 2.n1");
         let own = seen(What::Heard { from: 1, message: Message::Ask });
         assert!(own.line(0).contains("n1 to itself: Ask"));
-        assert!(own.is_question() && !said.is_question());
-        let json = said.json();
+        assert!(own.is_question() && !sent.is_question());
+        let json = sent.json();
         assert_eq!((&json["message"], &json["to"]), (&"prepare".into(), &json!([2, 3])));
         assert_eq!(json["ballot"], json!({ "round": 2, "proposer": 1 }));
     }

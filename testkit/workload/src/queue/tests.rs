@@ -38,7 +38,7 @@ fn done(second: u64, attempt: u64, response: Response) -> Recorded {
     at(second, Call::Done { done, work: work() }, Answer::Written(response))
 }
 
-fn working(second: u64, attempt: u64, answer: Said) -> Recorded {
+fn working(second: u64, attempt: u64, answer: QueryAnswer) -> Recorded {
     at(second, Call::Working { attempt, work: work() }, Answer::Read(answer))
 }
 
@@ -66,15 +66,15 @@ fn a_task_that_is_lost_or_done_twice_is_found() {
 
 #[test]
 fn a_worker_in_time_keeps_its_task() {
-    for (is_sound, told) in [
+    for (is_sound, later_calls) in [
         (true, vec![take(6, 2)]),
         (false, vec![take(4, 2)]),
         (false, vec![done(4, 1, Response::Over)]),
-        (true, vec![working(4, 1, Said::GoOn), take(8, 2)]),
-        (false, vec![working(4, 1, Said::GoOn), take(6, 2)]),
-        (false, vec![working(4, 1, Said::Stop)]),
+        (true, vec![working(4, 1, QueryAnswer::GoOn), take(8, 2)]),
+        (false, vec![working(4, 1, QueryAnswer::GoOn), take(6, 2)]),
+        (false, vec![working(4, 1, QueryAnswer::Stop)]),
     ] {
-        let calls = [vec![push(1), take(2, 1)], told].concat();
+        let calls = [vec![push(1), take(2, 1)], later_calls].concat();
         assert_eq!(is_legal(&tasks(), &calls), is_sound, "{calls:?}");
         let no_clock_is_trusted = Tasks { relied_on: Duration::ZERO, ..tasks() };
         assert!(is_legal(&no_clock_is_trusted, &calls), "{calls:?}");
@@ -94,7 +94,9 @@ fn calls_are_what_nodes_read_and_answers_what_they_write() {
     let body = serde_json::json!({ "done": { "client": 1, "number": 1, "attempt": 4 } });
     assert_eq!(serde_json::to_value(input).unwrap(), body);
     assert_eq!(serde_json::to_value(Call::Size).unwrap(), "size");
-    for answer in [Answer::Written(Response::Over), Answer::Read(Said::GoOn), NOTHING_IS_LEFT] {
+    for answer in
+        [Answer::Written(Response::Over), Answer::Read(QueryAnswer::GoOn), NOTHING_IS_LEFT]
+    {
         let written = match &answer {
             Answer::Written(response) => serde_json::to_string(response),
             Answer::Read(answer) => serde_json::to_string(answer),

@@ -49,7 +49,7 @@ async fn certificates_that_do_not_count_are_refused_in_words_on_both_sides() {
             "SYNOD_CERT",
             "certs/ann.pem",
             "there is no such user",
-            "denied: the certificate is that of \"ann\"",
+            "denied: the certificate is for \"ann\"",
         ),
         ("SYNOD_TOKEN", "synod_0", "the token is unknown", "denied: the token is unknown"),
     ] {
@@ -71,7 +71,7 @@ async fn certificates_that_do_not_count_are_refused_in_words_on_both_sides() {
         let nobody = [("SYNOD_CA", "certs/ca.pem"), ("SYNOD_CLUSTER", address)];
         assert_denied(
             &secure.with(&nobody, words, ""),
-            "no certificate, password or token was shown",
+            "no certificate, password or token was presented",
         );
         assert_denied(
             &secure.with(&[("SYNOD_CLUSTER", address)], words, ""),
@@ -79,7 +79,7 @@ async fn certificates_that_do_not_count_are_refused_in_words_on_both_sides() {
         );
     }
     secure.logs(1, "which is for another host").await;
-    secure.logs(1, "it speaks no TLS, which is required here").await;
+    secure.logs(1, "the peer does not use TLS, which is required here").await;
 
     secure.done("certs node any 127.0.0.1 --valid 250h");
     let is_warned =
@@ -127,8 +127,8 @@ async fn a_secure_client_at_a_plain_node_is_told_so() {
     assert_denied(&secure.synod("users list"), "only a cluster with TLS has users");
     assert_denied(&secure.with(&[("SYNOD_TOKEN", "synod_0")], "kv get k", ""), "need TLS");
     secure.tell_clients();
-    COMMANDS.iter().for_each(|words| assert_denied(&secure.synod(words), "it speaks no TLS"));
-    secure.logs(1, "it speaks TLS, and this node's file has no [tls]").await;
+    COMMANDS.iter().for_each(|words| assert_denied(&secure.synod(words), "the peer does not use TLS"));
+    secure.logs(1, "the peer uses TLS, and this node's file has no [tls]").await;
 }
 
 #[tokio::test]
@@ -145,7 +145,7 @@ async fn a_peer_must_show_the_certificate_of_a_node() {
     secure.0.run_all();
     secure.logs(1, "it requires TLS and the certificate of a node").await;
     secure.logs(2, "is from another authority").await;
-    secure.logs(3, "refused a peer: it speaks no TLS").await;
+    secure.logs(3, "refused a peer: the peer does not use TLS").await;
     let peer = std::fs::read_to_string(secure.0.config(3)).unwrap();
     let peer = peer.rsplit_once("peer = \"").unwrap().1.split('"').next().unwrap();
     // Root is only a client, so the peer port refuses it before it has sent anything.
@@ -193,11 +193,11 @@ async fn passwords_and_tokens_count_until_they_are_taken_away_and_leave_lines() 
         secure.with(&[], "users password ann --as-node node1.toml", "second secret").code,
         Some(0)
     );
-    assert!(write(0).await.unwrap_err().contains("counts no more"));
+    assert!(write(0).await.unwrap_err().contains("is no longer valid"));
     assert_eq!(secure.http(&by_password, "GET /status", "").await.0, 401);
     assert_eq!(write(1).await, Ok(()));
     secure.done("users revoke-token ann ci");
-    assert!(write(1).await.unwrap_err().contains("counts no more"));
+    assert!(write(1).await.unwrap_err().contains("is no longer valid"));
     let over = secure
         .stranger()
         .with(Credential::Token(secure.done("users token ann over --valid 0s").trim().into()));

@@ -77,9 +77,9 @@ impl Node {
             Some((name, key, _)) if name == self.config.name && key == RUN_KEY => {
                 self.publish_run();
             }
-            Some((name, key, heard)) if name == self.config.name => {
+            Some((name, key, received)) if name == self.config.name => {
                 let truth = self.config.facts.get(&key).map(String::as_str);
-                if truth != heard {
+                if truth != received {
                     self.step_replica(self.write(name, &key, truth));
                 }
             }

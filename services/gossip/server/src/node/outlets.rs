@@ -1,4 +1,4 @@
-//! One step of an engine that has neither records nor tasks.
+//! Runs a step of an engine that has neither records nor tasks.
 
 use std::convert::Infallible;
 

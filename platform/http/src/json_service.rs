@@ -1,4 +1,4 @@
-//! A service whose clients speak JSON over HTTP, and nothing else.
+//! A service whose only API is JSON over HTTP.
 
 use std::sync::{Arc, Mutex};
 
@@ -10,27 +10,37 @@ use synod_engine::NodeId;
 use synod_io::sync::lock;
 use synod_runtime::{Handle, NodeStatus, Oneshot, Outcome};
 
-use crate::readiness::Question;
+use crate::readiness::ReadinessProbe;
 use crate::{Gate, Needs, Service};
 
 /// A service with only a JSON API. [`Calls`](crate::Calls) builds its routes.
-pub struct Small<S: StateMachine> {
+pub struct JsonService<S: StateMachine> {
     name: &'static str,
     handle: Handle<S, Oneshot<S>>,
     query: S::Query,
-    show: fn(&S) -> Value,
-    shown: Arc<Mutex<Map<String, Value>>>,
+    summarize: fn(&S) -> Value,
+    summary: Arc<Mutex<Map<String, Value>>>,
     routes: Router,
     streams: Router,
     needs: Vec<(&'static str, Needs)>,
     gate: Option<Arc<dyn Gate>>,
 }
 
-impl<S: StateMachine> Small<S> {
-    /// The service behind `handle`. The node is asked `query` to find out whether it keeps up, whatever the answer.
+impl<S: StateMachine> JsonService<S> {
+    /// Creates the service behind `handle`. `query` is the readiness probe; its answer is ignored.
     pub fn new(name: &'static str, handle: Handle<S, Oneshot<S>>, query: S::Query) -> Self {
-        let (shown, routes, streams, needs, gate) = Default::default();
-        Self { name, handle, query, show: |_| Value::Null, shown, routes, streams, needs, gate }
+        let (summary, routes, streams, needs, gate) = Default::default();
+        Self {
+            name,
+            handle,
+            query,
+            summarize: |_| Value::Null,
+            summary,
+            routes,
+            streams,
+            needs,
+            gate,
+        }
     }
 
     /// Adds a route. `/push` is served as `/NAME/push`.
@@ -60,12 +70,12 @@ impl<S: StateMachine> Small<S> {
 
     /// Sets the function that summarizes the state for `/status`. It must return an object.
     #[must_use]
-    pub fn shows(self, show: fn(&S) -> Value) -> Self {
-        Self { show, ..self }
+    pub fn shows(self, summarize: fn(&S) -> Value) -> Self {
+        Self { summarize, ..self }
     }
 }
 
-impl<S> Service for Small<S>
+impl<S> Service for JsonService<S>
 where
     S: StateMachine + 'static,
     S::Query: Clone + Send + Sync,
@@ -84,21 +94,21 @@ where
         self.handle.twins()
     }
 
-    fn ask(&self, question: Question) {
+    fn ask(&self, probe: ReadinessProbe) {
         let (handle, query) = (self.handle.clone(), self.query.clone());
-        let (show, shown) = (self.show, self.shown.clone());
+        let (summarize, summary) = (self.summarize, self.summary.clone());
         tokio::spawn(async move {
             if let Outcome::Done(_) = handle.query(query).await {
-                if let Some(Value::Object(state)) = handle.look(show).await {
-                    *lock(&shown) = state;
+                if let Some(Value::Object(state)) = handle.look(summarize).await {
+                    *lock(&summary) = state;
                 }
-                question.answered();
+                probe.answered();
             }
         });
     }
 
     fn state(&self) -> Map<String, Value> {
-        lock(&self.shown).clone()
+        lock(&self.summary).clone()
     }
 
     fn routes(&self) -> Router {

@@ -14,22 +14,22 @@ use tokio::sync::mpsc;
 use crate::seen::{Seen, What};
 
 /// Maximum number of events queued for a listener. A listener that falls further behind is dropped.
-const BEHIND: usize = 4_096;
+const MAX_QUEUED_EVENTS: usize = 4_096;
 
 /// A node's listeners and its latest state.
 #[derive(Default)]
-pub(crate) struct Audience {
+pub(crate) struct Subscribers {
     listeners: Mutex<Vec<mpsc::Sender<Seen>>>,
     view: Mutex<Option<View>>,
     tokens: AtomicU64,
 }
 
-impl Audience {
+impl Subscribers {
     /// Subscribes to all events from now on.
     pub(crate) fn listen(&self) -> mpsc::Receiver<Seen> {
-        let (tell, told) = mpsc::channel(BEHIND);
-        lock(&self.listeners).push(tell);
-        told
+        let (sender, receiver) = mpsc::channel(MAX_QUEUED_EVENTS);
+        lock(&self.listeners).push(sender);
+        receiver
     }
 
     /// Allocates a unique request token.
@@ -43,42 +43,42 @@ impl Audience {
     }
 
     /// Sends an event to all listeners, and drops those that are closed or too far behind.
-    fn tell(&self, seen: &Seen) {
+    fn publish(&self, seen: &Seen) {
         lock(&self.listeners).retain(|listener| listener.try_send(seen.clone()).is_ok());
     }
 }
 
 /// Collects the engine's activity and publishes it to the listeners.
-pub(crate) struct Onlooker {
+pub(crate) struct Observer {
     node: u64,
-    audience: Arc<Audience>,
+    subscribers: Arc<Subscribers>,
     /// Events collected since the node last settled.
-    fresh: Vec<What>,
-    gives_way: bool,
+    pending: Vec<What>,
+    is_backing_off: bool,
 }
 
-impl Onlooker {
-    pub(crate) fn new(node: u64, audience: Arc<Audience>) -> Self {
-        Self { node, audience, fresh: Vec::new(), gives_way: false }
+impl Observer {
+    pub(crate) fn new(node: u64, subscribers: Arc<Subscribers>) -> Self {
+        Self { node, subscribers, pending: Vec::new(), is_backing_off: false }
     }
 
     /// Records an event, with the delay, when the proposer begins to back off.
-    fn look(&mut self, now: Instant, view: &View, host: &Host<Paxos>) {
-        let gives_way = view.attempt == Some(Attempt::Delayed);
-        let before = std::mem::replace(&mut self.gives_way, gives_way);
-        if gives_way
+    fn record_backoff(&mut self, now: Instant, view: &View, host: &Host<Paxos>) {
+        let is_backing_off = view.attempt == Some(Attempt::Delayed);
+        let before = std::mem::replace(&mut self.is_backing_off, is_backing_off);
+        if is_backing_off
             && !before
             && let Some(end) = host.due(Timer::Retry)
         {
             let for_us = u64::try_from(end.since(now).as_micros()).unwrap_or(u64::MAX);
-            self.fresh.push(What::GivesWay { for_us });
+            self.pending.push(What::GivesWay { for_us });
         }
     }
 }
 
-impl User<Paxos> for Onlooker {
+impl User<Paxos> for Observer {
     fn told(&mut self, event: Event) {
-        self.fresh.push(match event {
+        self.pending.push(match event {
             Event::Chosen { value, own } => {
                 What::Chosen { value, own: own.into_iter().map(|token| token.0).collect() }
             }
@@ -94,7 +94,7 @@ impl User<Paxos> for Onlooker {
                 What::Heard { from: from.0, message: message.clone() }
             }
             Sight::Said { to, message } => {
-                if let Some(What::Said { to: others, message: same }) = self.fresh.last_mut()
+                if let Some(What::Said { to: others, message: same }) = self.pending.last_mut()
                     && same == message
                 {
                     return others.push(to.0);
@@ -103,17 +103,17 @@ impl User<Paxos> for Onlooker {
             }
             Sight::Persisted(record) => What::Wrote(record.clone()),
         };
-        self.fresh.push(what);
+        self.pending.push(what);
     }
 
     fn settled(&mut self, now: Instant, host: &Host<Paxos>) {
         let view = host.engine().view();
-        self.look(now, &view, host);
-        *lock(&self.audience.view) = Some(view);
+        self.record_backoff(now, &view, host);
+        *lock(&self.subscribers.view) = Some(view);
         // The wall-clock time is only for display.
         let at_us = clock::now_us();
-        for what in self.fresh.drain(..) {
-            self.audience.tell(&Seen { at_us, node: self.node, what });
+        for what in self.pending.drain(..) {
+            self.subscribers.publish(&Seen { at_us, node: self.node, what });
         }
     }
 }

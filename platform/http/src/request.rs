@@ -1,4 +1,4 @@
-//! One request to a service over HTTP, and its bounds.
+//! The context and the limits of an HTTP request to a service.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,30 +18,31 @@ use serde_json::json;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{sleep, timeout};
 
-use crate::admission::Line;
+use crate::admission::ConnectionAuth;
 use crate::http::HttpServer;
-use crate::places::Place;
+use crate::slots::ConnectionSlot;
 
 /// The context of a request. Routes receive it as an `Extension`.
 #[derive(Clone)]
-pub struct Visit {
+pub struct RequestContext {
     pub(crate) server: HttpServer,
-    place: Arc<Place>,
-    pub(crate) line: Arc<Line>,
+    slot: Arc<ConnectionSlot>,
+    pub(crate) auth: Arc<ConnectionAuth>,
     /// The original URI, including the service's name.
     pub(crate) uri: Uri,
 }
 
-impl Visit {
+impl RequestContext {
     pub(crate) fn new<B>(
         server: &HttpServer,
-        (place, line): (&Arc<Place>, &Arc<Line>),
+        slot: &Arc<ConnectionSlot>,
+        auth: &Arc<ConnectionAuth>,
         request: &axum::http::Request<B>,
     ) -> Self {
         Self {
             server: server.clone(),
-            place: place.clone(),
-            line: line.clone(),
+            slot: slot.clone(),
+            auth: auth.clone(),
             uri: request.uri().clone(),
         }
     }
@@ -52,7 +53,7 @@ impl Visit {
     }
 }
 
-/// An answer that says what is wrong, as JSON.
+/// Builds an error response with the body `{"error": why}`.
 pub fn refuse(code: StatusCode, why: impl std::fmt::Display) -> Response {
     let why = json!({ "error": why.to_string() }).to_string() + "\n";
     let mut response = (code, [(CONTENT_TYPE, "application/json")], why).into_response();
@@ -62,51 +63,55 @@ pub fn refuse(code: StatusCode, why: impl std::fmt::Display) -> Response {
     response
 }
 
-/// Lets a request through to its service, within the bounds of the server.
-pub(crate) async fn within(
-    Extension(visit): Extension<Visit>,
+/// Middleware that refuses cross-site requests, limits the requests in flight, and ends them when
+/// the node stops.
+pub(crate) async fn limit_requests(
+    Extension(context): Extension<RequestContext>,
     request: Request,
     next: Next,
 ) -> Response {
-    let common = visit.server.common.clone();
-    if is_of_another_site(request.headers()) {
-        let why = "a page of another site asks, which may not; nothing was changed";
+    let common = context.server.common.clone();
+    if is_cross_site(request.headers()) {
+        let why = "requests from a page of another site are not allowed; nothing was changed";
         return refuse(StatusCode::FORBIDDEN, why);
     }
     let Ok(permit) = common.requests.clone().try_acquire_owned() else {
-        common.places.refused.inc();
-        let why = "too many requests are under way (max_http_connections); nothing was changed; try again";
+        common.slots.refused.inc();
+        let why = "too many requests are in flight (max_http_connections); nothing was changed; try again";
         return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
     };
-    visit.place.rests(false);
-    let under_way = UnderWay { place: visit.place.clone(), _permit: permit };
+    context.slot.set_idle(false);
+    let in_flight = InFlight { slot: context.slot.clone(), _permit: permit };
     let cut_off = async {
-        visit.stopping().await;
+        context.stopping().await;
         sleep(Duration::from_millis(common.limits.drain_ms)).await;
     };
     let response = tokio::select! {
         response = next.run(request) => response,
         () = cut_off => {
-            refuse(StatusCode::GATEWAY_TIMEOUT, "the node stops; it may or may not take effect")
+            refuse(StatusCode::GATEWAY_TIMEOUT, "the node is stopping; the request may or may not take effect")
         }
     };
-    response.map(|body| Body::new(Answer { body, _under_way: under_way }))
+    response.map(|body| Body::new(TrackedBody { body, _in_flight: in_flight }))
 }
 
-/// Gives up a request that its service does not answer in time.
-pub(crate) async fn in_time(
-    Extension(visit): Extension<Visit>,
+/// Middleware that applies the request timeout.
+pub(crate) async fn apply_timeout(
+    Extension(context): Extension<RequestContext>,
     request: Request,
     next: Next,
 ) -> Response {
-    let patience = Duration::from_millis(visit.server.common.limits.request_timeout_ms);
-    timeout(patience, next.run(request)).await.unwrap_or_else(|_| {
-        refuse(StatusCode::GATEWAY_TIMEOUT, "no answer in time; it may or may not take effect")
+    let limit = Duration::from_millis(context.server.common.limits.request_timeout_ms);
+    timeout(limit, next.run(request)).await.unwrap_or_else(|_| {
+        refuse(
+            StatusCode::GATEWAY_TIMEOUT,
+            "no answer in time; the request may or may not take effect",
+        )
     })
 }
 
 /// Whether this is a cross-site request, which any page open in the user's browser could send.
-fn is_of_another_site(headers: &HeaderMap) -> bool {
+fn is_cross_site(headers: &HeaderMap) -> bool {
     let text = |name: HeaderName| headers.get(name).map(HeaderValue::to_str);
     match (text(ORIGIN), text(HOST)) {
         (None, _) => false,
@@ -117,25 +122,25 @@ fn is_of_another_site(headers: &HeaderMap) -> bool {
     }
 }
 
-/// The connection does not rest, and one request more is under way, until the answer is sent.
-struct UnderWay {
-    place: Arc<Place>,
+/// Keeps the connection busy, and the request counted, until the response is sent.
+struct InFlight {
+    slot: Arc<ConnectionSlot>,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlight {
     fn drop(&mut self) {
-        self.place.rests(true);
+        self.slot.set_idle(true);
     }
 }
 
 /// A response body that keeps its request in flight until it is sent.
-struct Answer {
+struct TrackedBody {
     body: Body,
-    _under_way: UnderWay,
+    _in_flight: InFlight,
 }
 
-impl HttpBody for Answer {
+impl HttpBody for TrackedBody {
     type Data = Bytes;
     type Error = axum::Error;
 

@@ -1,0 +1,264 @@
+//! Connection slots (`ConnectionSlots`), which limit the concurrent connections of one protocol.
+//!
+//! When all are taken, a new connection evicts the longest idle one, whose client reconnects when
+//! needed. The protocol defines what counts as idle ([`ConnectionSlot::set_idle`]).
+//!
+//! Next: [`accept`](crate::accept()), which admits clients.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use prometheus_client::metrics::counter::Counter;
+use synod_io::sync::lock;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+/// Maximum number of connections that wait for a slot or are being refused. Further ones are closed
+/// silently.
+const MAX_OVERFLOW: usize = 256;
+
+/// Interval at which a waiting connection looks for an idle one.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// The idle-since value of a busy connection.
+const BUSY: u64 = u64::MAX;
+
+/// Bounds on the connections of one protocol.
+#[derive(Clone, Copy, Debug)]
+pub struct SlotLimits {
+    /// Maximum number of concurrent connections.
+    pub max: u32,
+    /// Minimum idle time before a connection can be evicted, in milliseconds.
+    pub min_rest_ms: u64,
+    /// Time that a new connection waits for an eviction, in milliseconds.
+    pub patience_ms: u64,
+    /// Silence after which a host's connections are closed, in milliseconds. The host is probed
+    /// three times meanwhile. The system also applies it to a client that does not read, so the
+    /// HTTP server allows more time for downloads.
+    pub silence_ms: u64,
+}
+
+/// The connection slots of one protocol.
+#[derive(Debug)]
+pub struct ConnectionSlots {
+    pub(crate) limits: SlotLimits,
+    free: Arc<Semaphore>,
+    /// Limits the connections that wait for a slot or are being refused.
+    pub(crate) overflow: Arc<Semaphore>,
+    /// Connections that were refused.
+    pub refused: Counter,
+    occupants: Mutex<BTreeMap<u64, Arc<Occupant>>>,
+    /// The number of connections that wait for a slot.
+    waiting: AtomicUsize,
+    next_id: AtomicU64,
+    began: Instant,
+}
+
+/// The slot of a connection. Dropping it frees the slot.
+#[derive(Debug)]
+pub struct ConnectionSlot {
+    slots: Arc<ConnectionSlots>,
+    id: u64,
+    occupant: Arc<Occupant>,
+    _permit: OwnedSemaphorePermit,
+}
+
+#[derive(Debug)]
+struct Occupant {
+    /// The start of the idle period, in milliseconds since `ConnectionSlots::began`.
+    idle_since: AtomicU64,
+    is_evicted: AtomicBool,
+    evicted: Notify,
+}
+
+impl ConnectionSlots {
+    /// Creates the slots, all free.
+    #[must_use]
+    pub fn new(limits: SlotLimits) -> Arc<Self> {
+        Arc::new(Self {
+            limits,
+            free: Arc::new(Semaphore::new(limits.max as usize)),
+            overflow: Arc::new(Semaphore::new(MAX_OVERFLOW)),
+            refused: Counter::default(),
+            occupants: Mutex::default(),
+            waiting: AtomicUsize::new(0),
+            next_id: AtomicU64::new(0),
+            began: Instant::now(),
+        })
+    }
+
+    /// Takes a free slot, if any.
+    pub(crate) fn free(self: &Arc<Self>) -> Option<ConnectionSlot> {
+        self.free.clone().try_acquire_owned().ok().map(|permit| self.occupy(permit))
+    }
+
+    /// Evicts an idle connection and takes its slot, in arrival order. `None` if none is idle or
+    /// will be soon.
+    pub(crate) async fn take_over(self: &Arc<Self>) -> Option<ConnectionSlot> {
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        let permit = self.wait_for_eviction().await;
+        self.waiting.fetch_sub(1, Ordering::Relaxed);
+        permit.map(|permit| self.occupy(permit))
+    }
+
+    async fn wait_for_eviction(&self) -> Option<OwnedSemaphorePermit> {
+        let until = self.now() + self.limits.patience_ms;
+        let mut left = pin!(self.free.clone().acquire_owned());
+        while self.evict_if_needed(self.now(), until, self.waiting.load(Ordering::Relaxed)) {
+            if let Ok(permit) = timeout(RETRY_PAUSE, left.as_mut()).await {
+                return permit.ok();
+            }
+        }
+        None
+    }
+
+    /// Whether all slots are taken and none can be evicted.
+    #[must_use]
+    pub fn are_full(&self) -> bool {
+        let before = self.now().saturating_sub(self.limits.min_rest_ms);
+        let is_evictable =
+            |occupant: &Arc<Occupant>| occupant.idle_since.load(Ordering::Relaxed) <= before;
+        self.free.available_permits() == 0 && !self.lock().values().any(is_evictable)
+    }
+
+    /// Waits until all slots are free.
+    pub async fn all_free(&self) {
+        drop(self.free.acquire_many(self.limits.max).await);
+    }
+
+    fn occupy(self: &Arc<Self>, permit: OwnedSemaphorePermit) -> ConnectionSlot {
+        let occupant = Arc::new(Occupant {
+            idle_since: AtomicU64::new(BUSY),
+            is_evicted: AtomicBool::new(false),
+            evicted: Notify::new(),
+        });
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        self.lock().insert(id, occupant.clone());
+        ConnectionSlot { slots: self.clone(), id, occupant, _permit: permit }
+    }
+
+    /// Asks the longest idle connection to close, if more are waiting than closing. Returns whether
+    /// a slot may become free by `until`.
+    fn evict_if_needed(&self, now: u64, until: u64, waiting: usize) -> bool {
+        let occupants = self.lock();
+        let (leaving, others): (Vec<_>, Vec<_>) =
+            occupants.values().partition(|occupant| occupant.is_evicted.load(Ordering::Relaxed));
+        let evictable_at = |occupant: &&&Arc<Occupant>| {
+            occupant.idle_since.load(Ordering::Relaxed).saturating_add(self.limits.min_rest_ms)
+        };
+        let longest = others.iter().min_by_key(evictable_at);
+        if let Some(occupant) = longest.filter(|occupant| evictable_at(occupant) <= now)
+            && leaving.len() < waiting
+        {
+            occupant.is_evicted.store(true, Ordering::Relaxed);
+            occupant.evicted.notify_one();
+            return true;
+        }
+        now < until
+            && (!leaving.is_empty()
+                || longest.is_some_and(|occupant| evictable_at(&occupant) <= until))
+    }
+
+    fn now(&self) -> u64 {
+        self.began.elapsed().as_millis() as u64
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Occupant>>> {
+        lock(&self.occupants)
+    }
+}
+
+impl ConnectionSlot {
+    /// Marks the connection as idle or busy.
+    pub fn set_idle(&self, is_idle: bool) {
+        let since = &self.occupant.idle_since;
+        match (is_idle, since.load(Ordering::Relaxed)) {
+            (true, BUSY) => since.store(self.slots.now(), Ordering::Relaxed),
+            (true, _) | (false, BUSY) => {}
+            (false, _) => since.store(BUSY, Ordering::Relaxed),
+        }
+    }
+
+    /// Whether the connection is idle.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.occupant.idle_since.load(Ordering::Relaxed) != BUSY
+    }
+
+    pub(crate) fn silence_ms(&self) -> u64 {
+        self.slots.limits.silence_ms
+    }
+
+    /// Waits until another connection needs the slot.
+    pub async fn evicted(&self) {
+        self.occupant.evicted.notified().await;
+    }
+}
+
+impl Drop for ConnectionSlot {
+    fn drop(&mut self) {
+        self.slots.lock().remove(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn slots(max: u32) -> Arc<ConnectionSlots> {
+        ConnectionSlots::new(SlotLimits {
+            max,
+            min_rest_ms: 10_000,
+            patience_ms: 1_000,
+            silence_ms: 15_000,
+        })
+    }
+
+    #[test]
+    fn one_connection_is_evicted_per_waiter_longest_idle_first() {
+        let slots = slots(4);
+        let [busy, first, second, recent] = [(); 4].map(|()| slots.free().expect("four are free"));
+        assert!(slots.free().is_none());
+        let set_idle_since =
+            |slot: &ConnectionSlot, at| slot.occupant.idle_since.store(at, Ordering::Relaxed);
+        set_idle_since(&first, 10);
+        set_idle_since(&second, 20);
+        set_idle_since(&recent, 9_000);
+        let evicted_flags = || {
+            [&busy, &first, &second, &recent]
+                .map(|slot| slot.occupant.is_evicted.load(Ordering::Relaxed))
+        };
+        let ask = |now, waiting| slots.evict_if_needed(now, now + 1_000, waiting);
+        assert!(!ask(9_000, 1), "no connection will have been idle for long enough");
+        assert!(ask(9_500, 1), "one connection will soon have been idle for long enough");
+        assert_eq!(evicted_flags(), [false; 4]);
+        assert!(ask(10_100, 1) && ask(10_100, 1));
+        assert_eq!(evicted_flags(), [false, true, false, false]);
+        assert!(ask(10_100, 2) && ask(10_100, 3));
+        assert_eq!(
+            evicted_flags(),
+            [false, true, true, false],
+            "one is busy, the other was active recently"
+        );
+        drop((first, second));
+        assert!(!ask(10_100, 1));
+    }
+
+    #[test]
+    fn idle_time_starts_when_a_connection_was_last_busy() {
+        let slots = slots(1);
+        let slot = slots.free().expect("it is free");
+        let since = || slot.occupant.idle_since.load(Ordering::Relaxed);
+        assert!(!slot.is_idle());
+        slot.set_idle(true);
+        let first = since();
+        assert!(slot.is_idle());
+        slot.set_idle(true);
+        assert_eq!(since(), first);
+        slot.set_idle(false);
+        assert!(!slot.is_idle());
+    }
+}
