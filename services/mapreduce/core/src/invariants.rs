@@ -26,14 +26,14 @@ impl<R: Rules> Invariants<Node<R>> for Safety {
         for effect in step.effects {
             match effect {
                 Effect::Persist(fact) => sometimes.reached(match fact {
-                    Fact::Begun if tasks.epoch() > 1 => "another coordinator went on",
-                    Fact::Begun => "a coordinator began",
-                    Fact::Done { .. } => "a task was done",
-                    Fact::Lost(_) => "a map was lost",
-                    Fact::Failed(..) => "a task failed",
-                    Fact::Ended(End::Done) => "a job was done",
-                    Fact::Ended(End::Failed(..)) => "a job failed",
-                    Fact::Ended(End::Cancelled) => "a job was cancelled",
+                    Fact::Begun if tasks.epoch() > 1 => "coordinator restarted",
+                    Fact::Begun => "coordinator started",
+                    Fact::Done { .. } => "task finished",
+                    Fact::Lost(_) => "map output lost",
+                    Fact::Failed(..) => "task failed",
+                    Fact::Ended(End::Done) => "job finished",
+                    Fact::Ended(End::Failed(..)) => "job failed",
+                    Fact::Ended(End::Cancelled) => "job cancelled",
                 }),
                 Effect::Send { message: Message::Order(_, Order::Run(work)), .. } => {
                     let maps = tasks.len(Phase::Map);
@@ -48,7 +48,7 @@ impl<R: Rules> Invariants<Node<R>> for Safety {
                     if result.is_some_and(|(source, _)| source.attempt != *attempt)
                         && self.refused.insert(*attempt)
                     {
-                        sometimes.reached("a copy was not needed");
+                        sometimes.reached("duplicate attempt dropped");
                     }
                 }
                 _ => {}

@@ -26,11 +26,11 @@
 //! 1. A task has at most one result at a time. A map's result changes only after it was lost, a
 //!    reduce's never ([`invariants`]).
 //! 2. A reduce begins only when every map has a result ([`invariants`]).
-//! 3. A finished job has each record of its input once in its output (`tests/simulation.rs`). If
+//! 3. A finished job has each record of its input once in its output (`synod-mapreduce-sim`). If
 //!    map outputs [are lost with their worker](Storage::Own), this requires deterministic map
 //!    functions, as in the paper.
 //! 4. Counters count each task once, however often it ran: they are summed from the results.
-//! 5. A job ends if its workers stay alive (`tests/simulation.rs`).
+//! 5. A job ends if its workers stay alive (`synod-mapreduce-sim`).
 //!
 //! # Not implemented
 //!

@@ -29,7 +29,7 @@
 //! 2. **One output.** All replicas that send the output with a given number send the same output.
 //! 3. **Exactly once.** The guest consumes each input, and the relay delivers each output, once and
 //!    in order.
-//! 4. **One past.** No clock of the guest runs backwards.
+//! 4. **Monotonic clocks.** No clock of the guest runs backwards.
 //!
 //! [`Checks`] verifies the first two at every step; clients can observe the others. [`Rules`] names
 //! the safety rules behind them.

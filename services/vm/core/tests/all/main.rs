@@ -1,9 +1,6 @@
-//! All tests of the virtual machine's logic, as one program.
+//! Tests of the virtual machine's logic, as one program. Its simulations are in `synod-vm-sim`.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-mod guest;
-mod machine;
-mod simulation;
-mod stories;
+mod heartbeats;
 mod world;

@@ -6,7 +6,9 @@ use synod_vm::{
     Outbound, Served, Setup, Step, StreamId, Time, WINDOW_BYTES, World,
 };
 
-use crate::guest::word;
+fn word(bytes: &[u8], at: u64) -> u64 {
+    u64::from_le_bytes(*bytes[at as usize..].first_chunk().unwrap())
+}
 
 /// A live guest with the file "f" in the folder at descriptor 3, and a listener at 4.
 struct Live {

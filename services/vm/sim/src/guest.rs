@@ -1,11 +1,11 @@
-//! A guest written by hand, which makes real calls to a real world: a server for two clients, whose every answer
-//! depends on all that happened before.
+//! A guest written in Rust, which calls the production WASI code. It is a server for two clients,
+//! and each of its answers depends on all earlier ones.
 
 use synod_vm::{Dialect, Ending, Errno, Function, Need, Setup, Step, World};
 
 pub(crate) const CLIENTS: u64 = 2;
 
-/// The answer lies at address 0, in words of eight bytes.
+/// The offsets of an answer's 64-bit fields. The guest builds its answer at address 0.
 pub(crate) mod answer {
     pub(crate) const COUNT: u64 = 0;
     pub(crate) const REQUEST: u64 = 8;
@@ -33,7 +33,7 @@ enum Next {
     Random,
     Send,
     Finish,
-    Nothing,
+    Exited,
 }
 
 #[derive(Clone)]
@@ -45,7 +45,7 @@ pub(crate) struct Guest {
 }
 
 pub(crate) fn word(bytes: &[u8], at: u64) -> u64 {
-    u64::from_le_bytes(*bytes[at as usize..].first_chunk().unwrap())
+    u64::from_le_bytes(*bytes[at as usize..].first_chunk().expect("the word is in bounds"))
 }
 
 impl Guest {
@@ -55,7 +55,8 @@ impl Guest {
         let mut guest = Self { world, memory: vec![0; 512], next: Next::Accept(CLIENTS), answers };
         guest.put(READ_VECTOR, answer::REQUEST | 1 << 32);
         guest.put(WRITE_VECTOR, answer::BYTES << 32);
-        // To read from each client, with its descriptor as user data; and 30 ms on the monotonic clock.
+        // Subscribe to reads from each client, with its descriptor as user data, and to a timeout
+        // of 30 ms on the monotonic clock.
         for (at, fd) in [(SUBSCRIPTIONS, LISTENER + 1), (SUBSCRIPTIONS + 48, LISTENER + 2)] {
             [fd, 1, fd]
                 .into_iter()
@@ -71,7 +72,7 @@ impl Guest {
         self.memory[at as usize..][..8].copy_from_slice(&word.to_le_bytes());
     }
 
-    /// Runs until it needs an entry; `None` once it has ended.
+    /// Runs until the guest needs a log entry. Returns `None` once it has ended.
     pub(crate) fn run(&mut self) -> Option<Need> {
         loop {
             let fd = word(&self.memory, EVENTS);
@@ -85,10 +86,10 @@ impl Guest {
                 Next::Send => (Function::SockSend, &[fd, WRITE_VECTOR, 1, 0, RESULT]),
                 Next::Finish => {
                     let need = self.world.finish(&Ending::Exited(0), &self.memory).err();
-                    self.next = if need.is_some() { Next::Finish } else { Next::Nothing };
+                    self.next = if need.is_some() { Next::Finish } else { Next::Exited };
                     return need;
                 }
-                Next::Nothing => return None,
+                Next::Exited => return None,
             };
             match self.world.call(Dialect::Preview1, function, args, &mut self.memory) {
                 Step::Need(need) => return Some(need),

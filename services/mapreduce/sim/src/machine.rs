@@ -1,0 +1,130 @@
+//! A simulated node, which runs the tasks that its engine starts.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use synod_engine::{Input, NodeId, TaskId, Token, Without};
+use synod_jobs::{Attempt, Counters, Event, Failure, Node, Output, Phase, Request, Storage, Work};
+use synod_sim::{App, Caller};
+
+type Context<'a> = synod_sim::Desk<'a, Node<Without>, Machine>;
+
+/// An input record: the number of the map that reads it, and its index in that map's input.
+pub(crate) type Record = (u32, u64);
+
+pub(crate) const RECORDS_PER_MAP: u64 = 7;
+/// The counter to which every task adds the number of its records.
+pub(crate) const COUNTER: &str = "records";
+
+/// The behaviour of the job's tasks, and the outputs of all attempts.
+pub(crate) struct Job {
+    pub(crate) reduces: u32,
+    pub(crate) storage: Storage,
+    /// Share of attempts that fail, in parts per million.
+    pub(crate) fail_ppm: u32,
+    /// Share of attempts that take 50 times as long, in parts per million.
+    pub(crate) slow_ppm: u32,
+    /// The node that made each map output, and the output's partitions.
+    pub(crate) map_outputs: BTreeMap<Attempt, (NodeId, Vec<Vec<Record>>)>,
+    pub(crate) reduce_outputs: BTreeMap<Attempt, Vec<Record>>,
+}
+
+/// A simulated node. Its map outputs are lost when it crashes, unless storage is shared.
+pub(crate) struct Machine {
+    node: NodeId,
+    job: Rc<RefCell<Job>>,
+    /// The running attempts, by task id.
+    running: BTreeMap<u64, Work>,
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        let mut job = self.job.borrow_mut();
+        if job.storage == Storage::Own {
+            job.map_outputs.retain(|_, (node, _)| *node != self.node);
+        }
+    }
+}
+
+impl Job {
+    fn map(&mut self, context: &mut Context<'_>, attempt: Attempt) -> Output {
+        // With shared storage, maps need not be deterministic: each attempt partitions differently.
+        let is_deterministic = self.storage == Storage::Own;
+        let reduces = u64::from(self.reduces);
+        let mut partitions = vec![Vec::new(); self.reduces as usize];
+        for index in 0..RECORDS_PER_MAP {
+            let shift = if is_deterministic { 0 } else { context.dice().below(reduces) };
+            partitions[((index + shift) % reduces) as usize].push((attempt.task.number, index));
+        }
+        let output = output(&partitions);
+        self.map_outputs.insert(attempt, (context.node(), partitions));
+        output
+    }
+
+    fn reduce(&mut self, work: &Work) -> Result<Output, Failure> {
+        let mut records = Vec::new();
+        for source in &*work.sources {
+            let stored = self.map_outputs.get(&source.attempt);
+            let (_, partitions) = stored.ok_or(Failure::Missing(source.attempt))?;
+            records.extend(&partitions[work.attempt.task.number as usize]);
+        }
+        let output = output(std::slice::from_ref(&records));
+        self.reduce_outputs.insert(work.attempt, records);
+        Ok(output)
+    }
+}
+
+fn output(partitions: &[Vec<Record>]) -> Output {
+    let sizes: Vec<_> = partitions.iter().map(|partition| partition.len() as u64).collect();
+    let counters = Counters::from([(COUNTER.to_owned(), sizes.iter().sum())]);
+    Output { sizes, counters }
+}
+
+impl App<Node<Without>> for Machine {
+    type Config = Rc<RefCell<Job>>;
+    type Call = ();
+    type Answer = ();
+
+    fn start(job: &Self::Config, context: &mut Context<'_>) -> Self {
+        Self { node: context.node(), job: job.clone(), running: BTreeMap::new() }
+    }
+
+    fn event(&mut self, _: &mut Context<'_>, _: Event) {}
+
+    fn task(&mut self, context: &mut Context<'_>, id: TaskId, work: Work) {
+        let random = context.dice();
+        let usual_ms = random.between(1, 2_000);
+        let is_slow = random.chance(self.job.borrow().slow_ppm);
+        let duration = Duration::from_millis(if is_slow { usual_ms * 50 } else { usual_ms });
+        let reports_progress = random.chance(500_000);
+        if reports_progress {
+            for tenths in 1..10 {
+                let request = Request::Progress(tenths * 100_000);
+                let input = Input::Request { token: Token(0), request };
+                context.submit_after(duration * tenths / 10, input);
+            }
+        }
+        self.running.insert(id.0, work);
+        context.alarm(duration, id.0);
+    }
+
+    fn abort(&mut self, _: &mut Context<'_>, id: TaskId) {
+        self.running.remove(&id.0);
+    }
+
+    /// Finishes an attempt. All of its work is done at this moment.
+    fn alarm(&mut self, context: &mut Context<'_>, id: u64) {
+        let Some(work) = self.running.remove(&id) else { return };
+        let mut job = self.job.borrow_mut();
+        let output = match work.attempt.task.phase {
+            _ if context.dice().chance(job.fail_ppm) => Err(Failure::Task("injected".into())),
+            Phase::Map => Ok(job.map(context, work.attempt)),
+            Phase::Reduce => job.reduce(&work),
+        };
+        context.submit(Input::TaskDone { id: TaskId(id), output });
+    }
+
+    fn call(&mut self, _: &mut Context<'_>, _: Caller, (): ()) {}
+}

@@ -1,0 +1,74 @@
+//! Many seeds: jobs are correct under all faults, and each removed rule is found.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use synod_engine::Without;
+use synod_mapreduce_sim::{MIXES, POINTS, RULES, TRANSPORTS, run};
+use synod_sim::{Chance, Decisions, Kind, Mix, Plan, Run, Swarm};
+
+/// The plan of a seed as in `synod swarm`, which takes mixes and transports in turn.
+fn plan(seed: u64) -> Plan {
+    let turn = seed as usize % (MIXES.len() * TRANSPORTS.len());
+    let (mix, transport) = (&MIXES[turn / TRANSPORTS.len()], TRANSPORTS[turn % TRANSPORTS.len()]);
+    Plan { seed, mix: mix.clone(), transport, ..Plan::default() }
+}
+
+fn run_sound(plan: Plan) -> Run {
+    run(plan, Without::default())
+}
+
+#[test]
+fn a_seed_or_its_recorded_draws_give_the_same_trace_again() {
+    for seed in 0..20 {
+        let plan = Plan { trace: true, ..plan(seed) };
+        let drawn = run_sound(plan.clone());
+        let recorded = run_sound(Plan { chance: Chance::Recorded, ..plan.clone() });
+        let decisions = recorded.decisions.clone().unwrap();
+        let replayed = run_sound(Plan { seed: u64::MAX, ..plan }.replaying(decisions));
+        for again in [recorded, replayed] {
+            assert!(again.report == drawn.report && again.trace == drawn.trace, "seed {seed}");
+        }
+    }
+}
+
+/// Shrinking tries such runs: a log without draws gives the shortest delays and no random faults.
+#[test]
+fn a_run_without_draws_ends_and_is_sound() {
+    for seed in 0..10 {
+        let plan = Plan { give_up_after: 1_000_000, ..plan(seed) };
+        let report = run_sound(plan.replaying(Decisions { seed, ..Decisions::default() })).report;
+        assert!(report.verdict.is_sound(), "{report}");
+    }
+}
+
+#[test]
+fn no_record_is_lost_or_duplicated_and_every_point_is_reached() {
+    let summary = Swarm::new(0..1_000).run(|seed| run_sound(plan(seed)).report);
+    assert_eq!(summary.worst(), Kind::Ok, "{summary}");
+    assert_eq!(summary.missed(POINTS), [""; 0], "{summary}");
+}
+
+#[test]
+fn each_removed_rule_is_found() {
+    for rule in RULES {
+        let without = Without::named(RULES, &[rule]).unwrap();
+        let mut reports = (0..20_000).map(|seed| run(plan(seed), without).report);
+        let failure = reports.find(|report| !report.verdict.is_sound());
+        let failure = failure.unwrap_or_else(|| panic!("no run fails without {rule}"));
+        println!("without {rule}: {failure}");
+        assert!(run_sound(plan(failure.seed)).report.verdict.is_sound());
+    }
+}
+
+#[test]
+fn the_number_of_events_bounds_the_faults_and_sizes_the_job() {
+    let swarm = |max_events| {
+        let plan = |seed| Plan { mix: Mix::CRASHY, max_events, ..plan(seed) };
+        let summary = Swarm::new(0..10).run(|seed| run_sound(plan(seed)).report);
+        assert_eq!(summary.worst(), Kind::Ok, "{summary}");
+        summary
+    };
+    let [short, usual, long] = [1, 20_000, 100_000].map(swarm);
+    assert!(short.counts.crashes == 0 && usual.counts.crashes > 0);
+    assert!(long.events > 2 * usual.events);
+}

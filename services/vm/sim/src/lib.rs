@@ -1,0 +1,19 @@
+//! Simulation of the virtual machine: the production relay, replicas and WASI calls, with a guest
+//! that is written in Rust and needs no WebAssembly engine.
+//!
+//! | part | role |
+//! |---|---|
+//! | [`run`] | the run of one seed: a replica crashes, and a second fault follows |
+//! | [`Cluster`] | a relay and five replicas, also for scripted tests |
+//! | `machine` | a simulated node: the guest's host, the arbiter, and the clients that check answers |
+//! | `guest` | the guest, a server whose every answer depends on all earlier ones |
+
+mod cluster;
+mod guest;
+mod machine;
+mod trial;
+
+pub use cluster::{CONFIG, Cluster, Side};
+pub use machine::Environment;
+pub use synod_vm::{MEANINGS, RULES};
+pub use trial::{MIXES, POINTS, TRANSPORTS, run};

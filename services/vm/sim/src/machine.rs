@@ -1,0 +1,279 @@
+//! The application on each simulated node. A replica has the guest, its buffer and its stored log.
+//! The relay has the clients, which check their answers.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use synod_engine::{Input, NodeId, TaskId, Token, Without};
+use synod_sim::{App, Caller};
+use synod_vm::{
+    Buffer, Done, Ending, Entry, Event, Inbound, Notice, Order, Outbound, Request, Served,
+    StreamId, Task, Time, Vm,
+};
+
+use crate::guest::{CLIENTS, Guest, answer, word};
+
+type Context<'a> = synod_sim::Desk<'a, Vm<Without>, Machine>;
+
+/// The state outside the engines, which all nodes and the test share.
+#[derive(Default)]
+pub struct Environment {
+    /// The time per log entry of each replica that is slower than usual.
+    pub slow: BTreeMap<NodeId, Duration>,
+    /// Whether all claims fail.
+    pub is_arbiter_down: bool,
+    /// The notices that the relay has received.
+    pub notices: Vec<Notice>,
+    /// The largest unreplayed log that any backup has held.
+    pub max_unread_bytes: usize,
+    /// Number of answers that all clients have received.
+    pub answers: u64,
+    /// Whether the relay has seen the guest exit.
+    pub has_ended: bool,
+    pub(crate) has_relay_crashed: bool,
+    pub(crate) rules: Without,
+    pub(crate) takes_snapshots: bool,
+    requests_per_client: u64,
+    /// The arbiter's state: the winner of each epoch.
+    winners: BTreeMap<u64, NodeId>,
+    guests: BTreeMap<NodeId, Guest>,
+    started: BTreeSet<NodeId>,
+}
+
+impl Environment {
+    /// An environment whose replicas run without `rules`.
+    #[must_use]
+    pub fn new(rules: Without, requests_per_client: u64) -> Self {
+        Self { rules, requests_per_client, ..Self::default() }
+    }
+
+    /// Number of log entries that the guest of a replica has consumed.
+    pub(crate) fn entries(&self, replica: NodeId) -> u64 {
+        self.guests.get(&replica).map_or(0, |guest| guest.world.position().entries)
+    }
+}
+
+/// The application of one simulated node.
+pub struct Machine {
+    environment: Rc<RefCell<Environment>>,
+    buffer: Buffer<Without>,
+    /// The stored log, by number.
+    log: BTreeMap<u64, Entry>,
+    unread_bytes: usize,
+    /// This host's clock readings at the start of the run.
+    clocks: Time,
+    /// The tag of the guest's current alarm. Alarms with other tags are obsolete.
+    alarm_tag: u64,
+    /// Whether that alarm fires as soon as the guest can run, so that no other needs to be set.
+    is_runnable: bool,
+    /// Number of answers that each client has received.
+    answered: [u64; CLIENTS as usize],
+    last_answer: Vec<u8>,
+}
+
+fn request(context: &mut Context<'_>, request: Request) {
+    context.request(Token(0), request);
+}
+
+fn random_delay(context: &mut Context<'_>, below_us: u64) -> Duration {
+    Duration::from_micros(context.dice().below(below_us))
+}
+
+fn stream(client: u64) -> StreamId {
+    StreamId(StreamId::FIRST_CONNECTION.0 + client)
+}
+
+impl Machine {
+    fn wake(&mut self, context: &mut Context<'_>, after: Option<Duration>) {
+        if !self.is_runnable {
+            let slow = self.environment.borrow().slow.get(&context.node()).copied();
+            self.alarm_tag += 1;
+            self.is_runnable = after.is_none();
+            let after = after.or(slow).unwrap_or_else(|| random_delay(context, 600));
+            context.alarm(after, self.alarm_tag);
+        }
+    }
+
+    /// Lets the guest consume one entry.
+    fn run(&mut self, context: &mut Context<'_>) {
+        let mut environment = self.environment.borrow_mut();
+        let Some(guest) = environment.guests.get_mut(&context.node()) else { return };
+        let now_ns = context.now().as_nanos() as u64;
+        let host = Time {
+            wall_ns: self.clocks.wall_ns + now_ns,
+            monotonic_ns: self.clocks.monotonic_ns + now_ns,
+        };
+        let random = |bytes: &mut [u8]| bytes.copy_from_slice(&context.dice().bits().to_le_bytes());
+        let served =
+            guest.run().map(|need| self.buffer.serve(&mut guest.world, need, host, random));
+        self.buffer.collect(&mut guest.world);
+        drop(environment);
+        match served {
+            Some(Err(divergence)) => return context.violated("replay", divergence.to_string()),
+            Some(Ok(Served::Entry)) => self.wake(context, None),
+            Some(Ok(Served::Wait(Some(time)))) => self.wake(context, Some(time)),
+            Some(Ok(Served::Wait(None))) | None => {}
+        }
+        let is_delayed = served == Some(Ok(Served::Entry)) && context.dice().chance(400_000);
+        if !is_delayed && let Some(progress) = self.buffer.take() {
+            let first = progress.position.entries - progress.entries.len() as u64;
+            self.log.extend((first..).zip(progress.entries.iter().cloned()));
+            let read: usize = progress.entries.iter().map(Entry::size_bytes).sum();
+            self.unread_bytes = self.unread_bytes.saturating_sub(read);
+            request(context, Request::Ran(progress));
+        }
+    }
+
+    fn check_answer(&mut self, context: &mut Context<'_>, client: u64, new: &[u8]) {
+        let (old, answered) = (&self.last_answer, &mut self.answered[client as usize]);
+        let follows = word(new, answer::COUNT) == word(old, answer::COUNT) + 1
+            && word(new, answer::PREVIOUS_TOKEN) == word(old, answer::TOKEN)
+            && word(new, answer::REQUEST) == *answered % 256;
+        if !follows {
+            context.violated("exactly once", format!("client {client} gets {new:?} after {old:?}"));
+        } else if [answer::MONOTONIC, answer::WALL].iter().any(|at| word(new, *at) < word(old, *at))
+        {
+            context
+                .violated("monotonic clocks", format!("a clock went back from {old:?} to {new:?}"));
+        }
+        *answered += 1;
+        self.last_answer = new.to_vec();
+        self.environment.borrow_mut().answers += 1;
+        if *answered < self.environment.borrow().requests_per_client {
+            let delay = random_delay(context, 20_000);
+            context.alarm(delay, client);
+        }
+    }
+
+    fn boot(&mut self, context: &mut Context<'_>, primary: Option<NodeId>) -> Done {
+        let mut environment = self.environment.borrow_mut();
+        let guest = match primary.filter(|_| environment.takes_snapshots) {
+            Some(primary) => environment.guests[&primary].clone(),
+            None => Guest::new(CLIENTS * environment.requests_per_client),
+        };
+        let position = guest.world.position();
+        if position.outputs > 0 {
+            context.reached("backup from a snapshot");
+        }
+        environment.guests.insert(context.node(), guest);
+        Done::Booted(position)
+    }
+
+    /// Asks the simulated arbiter, which loses some requests and some answers.
+    fn claim(&self, context: &mut Context<'_>, epoch: u64) -> Done {
+        let mut environment = self.environment.borrow_mut();
+        if environment.is_arbiter_down || context.dice().chance(100_000) {
+            return Done::Claimed(Err("no answer".into()));
+        }
+        let winner = *environment.winners.entry(epoch).or_insert(context.node());
+        if winner != context.node() {
+            context.reached("test-and-set lost");
+        }
+        Done::Claimed(if context.dice().chance(100_000) {
+            Err("answer lost".into())
+        } else {
+            Ok(winner)
+        })
+    }
+}
+
+impl App<Vm<Without>> for Machine {
+    type Config = Rc<RefCell<Environment>>;
+    type Call = ();
+    type Answer = ();
+
+    fn start(environment: &Self::Config, context: &mut Context<'_>) -> Self {
+        let is_restart = !environment.borrow_mut().started.insert(context.node());
+        match (context.node() == Vm::RELAY, is_restart) {
+            (true, false) => {
+                for client in 0..CLIENTS {
+                    request(context, Request::Input(Inbound::Connected(stream(client), 0)));
+                    context.alarm(Duration::ZERO, client);
+                }
+            }
+            (true, true) => environment.borrow_mut().has_relay_crashed = true,
+            (false, true) => request(context, Request::Halt("a replica never restarts".into())),
+            (false, false) => {}
+        }
+        let [wall_ns, monotonic_ns] =
+            [(); 2].map(|()| context.dice().between(1 << 40, (1 << 40) + 2_000_000_000));
+        Self {
+            environment: environment.clone(),
+            buffer: Buffer::new(environment.borrow().rules),
+            log: BTreeMap::new(),
+            unread_bytes: 0,
+            clocks: Time { wall_ns, monotonic_ns },
+            alarm_tag: 0,
+            is_runnable: false,
+            answered: [0; CLIENTS as usize],
+            last_answer: vec![0; answer::BYTES as usize],
+        }
+    }
+
+    fn event(&mut self, context: &mut Context<'_>, event: Event) {
+        match event {
+            // The clients' connections ended with the first relay.
+            Event::Output(_) if self.environment.borrow().has_relay_crashed => {}
+            Event::Order(order) => {
+                match &order {
+                    Order::Replay(entries) => {
+                        self.unread_bytes += entries.iter().map(Entry::size_bytes).sum::<usize>();
+                        let max = &mut self.environment.borrow_mut().max_unread_bytes;
+                        *max = self.unread_bytes.max(*max);
+                    }
+                    Order::Pause(true) if !self.log.is_empty() => context.reached("primary slowed"),
+                    Order::Pause(_) | Order::GoLive | Order::Deliver(_) => {}
+                }
+                self.buffer.order(order);
+                self.wake(context, None);
+            }
+            Event::Output(Outbound::Data(id, data)) if id >= StreamId::FIRST_CONNECTION => {
+                self.check_answer(context, id.0 - StreamId::FIRST_CONNECTION.0, &data);
+            }
+            Event::Output(Outbound::Exit(outcome)) => {
+                let mut environment = self.environment.borrow_mut();
+                let is_complete = environment.answers == CLIENTS * environment.requests_per_client;
+                if !is_complete || environment.has_ended || outcome.ending != Ending::Exited(0) {
+                    context.violated(
+                        "exactly once",
+                        format!("{outcome:?} after {} answers", environment.answers),
+                    );
+                }
+                environment.has_ended = true;
+            }
+            Event::Notice(_, notice) => self.environment.borrow_mut().notices.push(notice),
+            Event::Output(_) | Event::Retired(_) | Event::Lost | Event::Halted(_) => {}
+        }
+    }
+
+    fn task(&mut self, context: &mut Context<'_>, id: TaskId, task: Task) {
+        let output = match task {
+            Task::Boot(primary) => self.boot(context, primary),
+            Task::Claim(epoch) => self.claim(context, epoch),
+            Task::Read(first) => {
+                context.reached("stored log read");
+                assert!(self.log.contains_key(&first), "the stored log lacks entry {first}");
+                Done::Read(
+                    first,
+                    self.log.range(first..first + 8).map(|(_, entry)| entry.clone()).collect(),
+                )
+            }
+        };
+        let after = random_delay(context, 3_000);
+        context.submit_after(after, Input::TaskDone { id, output });
+    }
+
+    fn call(&mut self, _: &mut Context<'_>, _: Caller, (): ()) {}
+
+    fn alarm(&mut self, context: &mut Context<'_>, tag: u64) {
+        if context.node() == Vm::RELAY {
+            let data = vec![self.answered[tag as usize] as u8];
+            request(context, Request::Input(Inbound::Data(stream(tag), data.into())));
+        } else if tag == self.alarm_tag {
+            self.is_runnable = false;
+            self.run(context);
+        }
+    }
+}

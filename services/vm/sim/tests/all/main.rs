@@ -1,0 +1,6 @@
+//! All simulations of the virtual machine, as one program.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod scenarios;
+mod swarm;
