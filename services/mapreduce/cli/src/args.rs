@@ -8,28 +8,28 @@ use synod_mapreduce::{Code, Items, Order, Spec};
 
 use super::hadoop::HadoopArgs;
 
-/// What every job may be told.
+/// The options that all jobs share.
 #[derive(Args, Debug)]
 pub struct Common {
     /// Files, folders, patterns or `synod://HOST:PORT/PATH`: plain, gzip, zstd, bzip2, xz or lz4. May be given more than once
     #[arg(long, short, value_name = "FILE|FOLDER|PATTERN", num_args = 1..)]
     input: Vec<PathBuf>,
-    /// A folder for the result, which must not exist yet; else it is printed
+    /// A new folder for the result. By default the result is printed
     #[arg(long, short)]
     output: Option<PathBuf>,
-    /// How many reduce tasks, and so files in the output; by default one for each worker
+    /// Number of reduce tasks, and so of output files; by default one per worker
     #[arg(long, alias = "reducers", value_name = "N")]
     reduces: Option<u32>,
-    /// How many processes work at a time; by default one for each core
+    /// Number of worker processes; by default one per core
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_024))]
     workers: Option<u32>,
-    /// Memory for sorting, of all workers together, `512M` for one; by default 128M for each
+    /// Total memory for sorting, such as `512M`; by default 128M per worker
     #[arg(long, value_name = "SIZE", value_parser = size)]
     memory: Option<u64>,
     /// Large files are cut into pieces of this size
     #[arg(long, value_name = "SIZE", value_parser = size, default_value = "32M")]
     split: u64,
-    /// Print JSON, for programs; needs --output
+    /// Print JSON; needs --output
     #[arg(long, requires = "output")]
     json: bool,
 }
@@ -41,13 +41,13 @@ pub struct RunArgs {
     built_in: Option<BuiltIn>,
     #[command(flatten)]
     common: Common,
-    /// The program that gets the lines of the input, and prints lines: a key, a tab, a value
+    /// The map program. It reads input lines, and prints lines of a key, a tab and a value
     #[arg(long, alias = "mapper", value_name = "COMMAND")]
     map: Option<String>,
-    /// The program that gets those lines sorted by key; without it, they are the result
+    /// The reduce program. It reads the map's lines sorted by key; without it, those lines are the result
     #[arg(long, alias = "reducer", value_name = "COMMAND")]
     reduce: Option<String>,
-    /// A program that makes fewer lines of what a map printed, before it is written
+    /// A program that combines a map task's sorted lines into fewer before they are written
     #[arg(long, alias = "combiner", value_name = "COMMAND")]
     combine: Option<String>,
     /// Give each file to one map task: decompressed, and otherwise unchanged
@@ -56,25 +56,25 @@ pub struct RunArgs {
     /// The job fails when one task has failed this often
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
     max_attempts: u32,
-    /// Leave out up to so many records of a task that make its program fail
+    /// Skip up to this many records per task that make the program fail
     #[arg(long, value_name = "N", default_value_t = 0)]
     skip_bad_records: u64,
-    /// Do not do slow tasks twice
+    /// Do not start backup attempts of slow tasks
     #[arg(long)]
     no_backups: bool,
-    /// It is right if the maps print nothing
+    /// Accept a job whose maps print nothing
     #[arg(long)]
     allow_empty: bool,
-    /// Add this to the environment of the programs
+    /// Set an environment variable for the programs
     #[arg(long, alias = "cmdenv", value_name = "NAME=VALUE")]
     env: Vec<String>,
-    /// How many fields of a line that a map prints are its key
+    /// Number of leading fields in a map's output line that form its key
     #[arg(long, value_name = "N")]
     key_fields: Option<u32>,
-    /// How many of them decide which reduce gets it
+    /// Number of key fields that select the reduce task
     #[arg(long, value_name = "N")]
     partition_fields: Option<u32>,
-    /// What is between the fields, if not a tab
+    /// The field separator; by default a tab
     #[arg(long, value_name = "CHARACTER", value_parser = byte)]
     separator: Option<u8>,
     #[command(flatten)]
@@ -83,25 +83,25 @@ pub struct RunArgs {
 
 #[derive(Subcommand, Debug)]
 pub enum BuiltIn {
-    /// How often each word occurs, or each field, line or match
+    /// Count the occurrences of each word, field, line or match
     Count(ItemArgs),
-    /// The words, fields, lines or matches that occur most often
+    /// Find the most frequent words, fields, lines or matches
     Top {
-        /// How many
+        /// Number of items to print
         #[arg(short = 'n', long = "most", default_value_t = 10)]
         most: usize,
         #[command(flatten)]
         items: ItemArgs,
     },
-    /// All lines in order; the files of the output follow each other
+    /// Sort all lines; the output files continue each other in order
     Sort(SortArgs),
-    /// The lines in which a pattern is found
+    /// Print the lines that match a pattern
     Grep {
         /// A regular expression
         pattern: String,
-        /// Where to look, as with --input
+        /// The input, as with --input
         inputs: Vec<PathBuf>,
-        /// The lines in which it is not found
+        /// Print the lines that do not match
         #[arg(long, short = 'v')]
         invert: bool,
         #[command(flatten)]
@@ -111,18 +111,18 @@ pub enum BuiltIn {
 
 #[derive(Args, Debug)]
 pub struct ItemArgs {
-    /// What to read, as with --input
+    /// The input, as with --input
     inputs: Vec<PathBuf>,
-    /// Count one field of each line, from 1 on
+    /// Count this field of each line; the first is 1
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     field: Option<u32>,
-    /// What is between fields, if not white space
+    /// The field separator; by default white space
     #[arg(long, value_name = "CHARACTER", requires = "field", value_parser = byte)]
     separator: Option<u8>,
     /// Count whole lines
     #[arg(long, conflicts_with = "field")]
     lines: bool,
-    /// Count what matches a regular expression, or its first group
+    /// Count the matches of a regular expression, or of its first group
     #[arg(long = "match", value_name = "PATTERN", conflicts_with_all = ["field", "lines"])]
     matches: Option<String>,
     #[command(flatten)]
@@ -131,21 +131,21 @@ pub struct ItemArgs {
 
 #[derive(Args, Debug)]
 pub struct SortArgs {
-    /// What to read, as with --input
+    /// The input, as with --input
     inputs: Vec<PathBuf>,
-    /// By this field, from 1 on, then by the whole line
+    /// Sort by this field (the first is 1), then by the whole line
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     field: Option<u32>,
-    /// What is between fields, if not white space
+    /// The field separator; by default white space
     #[arg(long, value_name = "CHARACTER", requires = "field", value_parser = byte)]
     separator: Option<u8>,
-    /// By number
+    /// Sort numerically
     #[arg(long, short = 'n')]
     numeric: bool,
-    /// The last first
+    /// Sort in descending order
     #[arg(long, short)]
     reverse: bool,
-    /// Of equal lines only one
+    /// Keep only one of equal lines
     #[arg(long, short)]
     unique: bool,
     #[command(flatten)]
@@ -170,8 +170,8 @@ impl RunArgs {
         }
         self.hadoop.check()?;
         let Some(map) = self.map else {
-            let what = "--map says which program gets the input (or one of `count`, `top`, `sort`, \
-                        `grep`); nothing was changed";
+            let what = "--map is missing; name a map program, or use `count`, `top`, `sort` or \
+                        `grep`; nothing was changed";
             return Err(Failure::usage(what));
         };
         let has_no_reduce_phase = self.reduce.as_deref() == Some("NONE");
@@ -265,6 +265,6 @@ fn byte(text: &str) -> std::result::Result<u8, String> {
     match text.as_bytes() {
         [byte] => Ok(*byte),
         b"\\t" => Ok(b'\t'),
-        _ => Err("one character of ASCII, or \\t".into()),
+        _ => Err("expected one ASCII character, or \\t".into()),
     }
 }

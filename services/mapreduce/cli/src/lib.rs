@@ -24,46 +24,46 @@ pub enum Job {
     BuiltIn(BuiltIn),
     /// Show all jobs
     List {
-        /// Print JSON, for programs
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// Show how a job is, or how it ended
+    /// Show a job's progress or result
     Status {
-        /// Its number; else the last one
+        /// The job's number; by default the latest job
         id: Option<String>,
-        /// Print JSON, for programs
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
     /// Print what the tasks of a job printed on standard error
     Logs {
-        /// Its number; else the last one
+        /// The job's number; by default the latest job
         id: Option<String>,
-        /// Only of this task, `map-3` for one
+        /// Show only this task, such as `map-3`
         task: Option<String>,
     },
-    /// End a job, and give back the room that it takes
+    /// Cancel a job and free its disk space
     Cancel {
-        /// Its number; else the last one
+        /// The job's number; by default the latest job
         id: Option<String>,
     },
-    /// Go on with a job that was interrupted or has failed; what is done is kept
+    /// Continue an interrupted or failed job; finished tasks are kept
     Resume {
-        /// Its number; else the last one
+        /// The job's number; by default the latest job
         id: Option<String>,
-        /// Print JSON, for programs
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// Repeat one task alone, and print what it puts out
+    /// Run one task again by itself, and print its output
     Try {
-        /// The number of its job
+        /// The job's number
         id: String,
-        /// Which task, `map-3` for one
+        /// The task, such as `map-3`
         task: String,
     },
-    /// Work for a job: `run` starts this one
+    /// Run as a worker; started by `run`
     #[command(hide = true)]
     Worker,
 }
@@ -72,8 +72,8 @@ pub enum Job {
 pub fn run(job: Job) -> Result<Exit> {
     let jobs = Jobs::default();
     match job {
-        Job::Run(args) => start(args.spec()?),
-        Job::BuiltIn(what) => start(what.spec()?),
+        Job::Run(args) => args.spec().and_then(|(spec, json)| start(spec, json)),
+        Job::BuiltIn(job) => job.spec().and_then(|(spec, json)| start(spec, json)),
         Job::List { json } => show::list(&jobs, json),
         Job::Status { id, json } => show::status(&jobs.find(id.as_deref()).map_err(failure)?, json),
         Job::Logs { id, task } => {
@@ -82,7 +82,7 @@ pub fn run(job: Job) -> Result<Exit> {
         Job::Cancel { id } => {
             let job = jobs.find(id.as_deref()).map_err(failure)?;
             let ran = job.cancel().map_err(failure)?;
-            say!("job {} {}", job.id, if ran { "is told to end" } else { "is cancelled" });
+            say!("job {} {}", job.id, if ran { "is being cancelled" } else { "is cancelled" });
             Ok(Exit::Done)
         }
         Job::Resume { id, json } => {
@@ -100,7 +100,7 @@ pub fn run(job: Job) -> Result<Exit> {
     }
 }
 
-fn start((spec, json): (Spec, bool)) -> Result<Exit> {
+fn start(spec: Spec, json: bool) -> Result<Exit> {
     let mut progress = progress::Progress::new(json);
     let status = launch(Jobs::default())?.run(spec, &mut |status| progress.show(status));
     progress.end(status, json)
@@ -123,6 +123,6 @@ fn failure(error: synod_mapreduce::JobError) -> Failure {
 }
 
 /// Prints a status as JSON.
-fn tell_status(status: &synod_mapreduce::Status) {
+fn print_json(status: &synod_mapreduce::Status) {
     tell(&serde_json::to_value(status).expect("a status is plain data"));
 }

@@ -7,20 +7,20 @@ use synod_cli::note;
 use synod_mapreduce::status::{WARNING, duration, size};
 use synod_mapreduce::{JobError, State, Status};
 
-use super::{failure, tell_status};
+use super::{failure, print_json};
 
 pub(super) struct Progress {
-    is_seen: bool,
+    is_visible: bool,
     has_begun: bool,
 }
 
 impl Progress {
     pub(super) fn new(json: bool) -> Self {
-        Self { is_seen: std::io::stderr().is_terminal() && !json, has_begun: false }
+        Self { is_visible: std::io::stderr().is_terminal() && !json, has_begun: false }
     }
 
     pub(super) fn show(&mut self, status: &Status) {
-        if !self.is_seen || status.elapsed_ms < 500 {
+        if !self.is_visible || status.elapsed_ms < 500 {
             return;
         }
         let mut out = anstream::stderr().lock();
@@ -50,7 +50,7 @@ impl Progress {
             }
         }
         if json {
-            tell_status(&status);
+            print_json(&status);
         } else if let Some(output) = &status.output {
             let files =
                 if status.reduces.tasks > 0 { status.reduces.tasks } else { status.maps.tasks };

@@ -6,7 +6,7 @@ use synod_cli::say;
 use synod_mapreduce::status::{duration, size};
 use synod_mapreduce::{Job, Jobs, Kind, State};
 
-use super::{failure, tell_status};
+use super::{failure, print_json};
 
 pub(super) fn list(jobs: &Jobs, json: bool) -> Result<Exit> {
     let jobs = jobs.list().map_err(failure)?;
@@ -17,12 +17,13 @@ pub(super) fn list(jobs: &Jobs, json: bool) -> Result<Exit> {
     let statuses = statuses.map(|status| status.map_err(failure));
     let statuses = statuses.collect::<Result<Vec<_>>>()?;
     if json {
-        statuses.iter().for_each(tell_status);
+        statuses.iter().for_each(print_json);
         return Ok(Exit::Done);
     }
     let mut table = table(&["job", "what", "state", "map", "reduce", "took", "output"]);
     for status in &statuses {
-        let output = status.output.as_ref().map_or(String::new(), |it| it.display().to_string());
+        let output =
+            status.output.as_ref().map_or(String::new(), |path| path.display().to_string());
         table.add_row([
             status.id.clone(),
             status.what.clone(),
@@ -50,7 +51,7 @@ fn named(state: State) -> &'static str {
 pub(super) fn status(job: &Job, json: bool) -> Result<Exit> {
     let status = job.status().map_err(failure)?;
     if json {
-        tell_status(&status);
+        print_json(&status);
         return Ok(Exit::Done);
     }
     say!("job {}: {}", status.id, status.what);
@@ -72,7 +73,7 @@ pub(super) fn status(job: &Job, json: bool) -> Result<Exit> {
         say!("{name}: {count}");
     }
     if matches!(status.state, State::Interrupted | State::Failed) {
-        say!("`synod job resume {}` goes on with it", status.id);
+        say!("`synod job resume {}` continues it", status.id);
     }
     Ok(Exit::Done)
 }

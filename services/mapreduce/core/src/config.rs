@@ -92,7 +92,7 @@ impl<R> Config<R> {
             (self.heartbeat_ms == 0, "heartbeat_ms must be above 0"),
             (
                 self.silence_ms < 3 * self.heartbeat_ms,
-                "silence_ms must be three heartbeats at least",
+                "silence_ms must be at least three times heartbeat_ms",
             ),
             (self.max_failures == 0, "max_failures must be above 0"),
             (self.max_deaths == 0, "max_deaths must be above 0"),
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_fit_each_other_and_a_contradiction_is_named() {
+    fn the_defaults_are_valid_and_an_invalid_setting_is_named() {
         let config = || Config::new(NodeId(1), NodeId(1), [1, 2], 3);
         assert_eq!(config().check(), Ok(()));
         let silence = Config { silence_ms: 1_000, ..config() };

@@ -9,7 +9,7 @@ use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, Violation};
 use crate::rules::Rules;
 use crate::{Attempt, End, Fact, Message, Node, Order, Phase, Task};
 
-/// The first two invariants of the guide, as a fold over the facts that became durable.
+/// Checks invariants 1 and 2 of the [crate] page, on orders and on the facts that became durable.
 #[derive(Clone, Debug, Default)]
 pub struct Safety {
     results: BTreeMap<Task, Attempt>,

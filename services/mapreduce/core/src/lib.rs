@@ -48,7 +48,6 @@ extern crate alloc;
 
 mod config;
 mod coordinator;
-mod crew;
 pub mod invariants;
 mod message;
 mod node;
@@ -56,6 +55,7 @@ pub mod rules;
 mod tasks;
 mod view;
 mod worker;
+mod worker_table;
 
 pub use config::{Config, Storage};
 pub use message::{

@@ -91,15 +91,15 @@ impl<R: Rules> Engine for Node<R> {
         };
         match input {
             Input::Start => coordinator.start(context),
-            Input::Message { from: node, message: Message::Report(life, doing) } => {
-                coordinator.hear(context, Holder { node, life }, doing);
+            Input::Message { from: node, message: Message::Report(incarnation, doing) } => {
+                coordinator.on_report(context, Holder { node, life: incarnation }, doing);
             }
-            Input::Timer(Timer::Look) => coordinator.look(context),
+            Input::Timer(Timer::Look) => coordinator.check_workers(context),
             Input::Request { request: Request::Cancel, .. } => {
                 coordinator.end(context, End::Cancelled);
             }
             Input::Request { request: Request::Gone(node, failure), .. } => {
-                coordinator.gone(context, node, failure);
+                coordinator.on_exit(context, node, failure);
             }
             Input::Message { message: Message::Order(..), .. }
             | Input::Request { request: Request::Progress(_), .. }
@@ -114,7 +114,9 @@ impl<R: Rules> Engine for Node<R> {
 
     fn fingerprint<H: Hasher>(&self, _: Instant, hasher: &mut H) {
         match &self.role {
-            Role::Coordinator(coordinator) => (&coordinator.tasks, &coordinator.crew).hash(hasher),
+            Role::Coordinator(coordinator) => {
+                (&coordinator.tasks, &coordinator.workers).hash(hasher)
+            }
             Role::Worker(worker) => worker.hash(hasher),
         }
     }

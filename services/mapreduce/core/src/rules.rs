@@ -1,17 +1,18 @@
 //! The named safety rules of a job: see [`synod_engine::rules!`].
 
 synod_engine::rules! {
-    /// The rules of a job. Each is cited where it is kept.
+    /// The safety rules of a job.
     pub trait Rules {
-        /// The first result of a task stands. Without it, a backup task replaces what others have read, and records
-        /// are missing or doubled if the map does not say the same each time.
+        /// The first result of a task is final. Without this rule, a backup attempt replaces output
+        /// that reduces have read, and a nondeterministic map loses or duplicates records.
         fn first_result_stands;
-        /// Results are durable before anybody builds on them. Without it, a coordinator that crashes has a map made
-        /// anew whose output was reduced already.
+        /// A result is durable before a task that reads it starts. Without this rule, a restarted
+        /// coordinator reruns a map whose output was already reduced.
         fn results_are_durable_before_use;
-        /// Reduces begin when all maps are done. Without it, the output lacks what came later.
+        /// Reduces start only when all maps are done. Without this rule, the output lacks the
+        /// records of late maps.
         fn reduces_wait_for_all_maps;
-        /// What a dead worker took with it is made again. Without it, the job stands still.
+        /// A map whose output was lost with its worker runs again. Without this rule, the job stalls.
         fn lost_maps_are_redone;
     }
 }

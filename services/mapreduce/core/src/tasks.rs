@@ -21,7 +21,7 @@ use crate::{Attempt, Counters, Failure, Output, Phase, Source, Task};
 pub struct Holder {
     /// The worker's id.
     pub node: NodeId,
-    /// The worker's incarnation.
+    /// The worker's incarnation: a random number that it chooses at each start.
     pub life: u64,
 }
 
@@ -99,20 +99,22 @@ impl Tasks {
         match fact {
             Fact::Begun => self.epoch += 1,
             Fact::Done { attempt, holder, output } => {
-                let place = self.place(attempt.task)?;
-                let is_new = place.is_none();
-                *place = Some(Done { source: Source { attempt, holder }, output });
+                let slot = self.slot(attempt.task)?;
+                let is_new = slot.is_none();
+                *slot = Some(Done { source: Source { attempt, holder }, output });
                 *self.count(attempt.task.phase) += usize::from(is_new);
             }
             Fact::Lost(attempt) => {
-                let place = self.place(attempt.task)?;
-                if place.take_if(|done| done.source.attempt == attempt).is_none() {
-                    return Err(Corrupt(format!("{attempt} was lost, and had no result")));
+                let slot = self.slot(attempt.task)?;
+                if slot.take_if(|done| done.source.attempt == attempt).is_none() {
+                    return Err(Corrupt(format!(
+                        "{attempt} is recorded as lost but has no result"
+                    )));
                 }
                 *self.count(attempt.task.phase) -= 1;
             }
             Fact::Failed(attempt, failure) => {
-                self.place(attempt.task)?;
+                self.slot(attempt.task)?;
                 self.failures.entry(attempt.task).or_default().push((attempt, failure));
             }
             Fact::Ended(end) => self.end = Some(end),
@@ -120,12 +122,12 @@ impl Tasks {
         Ok(())
     }
 
-    fn place(&mut self, task: Task) -> Result<&mut Option<Done>, Corrupt> {
-        let places = match task.phase {
+    fn slot(&mut self, task: Task) -> Result<&mut Option<Done>, Corrupt> {
+        let slots = match task.phase {
             Phase::Map => &mut self.maps,
             Phase::Reduce => &mut self.reduces,
         };
-        places.get_mut(task.number as usize).ok_or_else(|| Corrupt(format!("there is no {task}")))
+        slots.get_mut(task.number as usize).ok_or_else(|| Corrupt(format!("there is no {task}")))
     }
 
     fn count(&mut self, phase: Phase) -> &mut usize {
@@ -135,7 +137,7 @@ impl Tasks {
         }
     }
 
-    fn places(&self, phase: Phase) -> &[Option<Done>] {
+    fn slots(&self, phase: Phase) -> &[Option<Done>] {
         match phase {
             Phase::Map => &self.maps,
             Phase::Reduce => &self.reduces,
@@ -157,7 +159,7 @@ impl Tasks {
     /// The number of tasks in a phase.
     #[must_use]
     pub fn len(&self, phase: Phase) -> usize {
-        self.places(phase).len()
+        self.slots(phase).len()
     }
 
     /// The number of tasks in a phase that have a result.
@@ -178,19 +180,19 @@ impl Tasks {
     /// The result of a task: its source and its output.
     #[must_use]
     pub fn result(&self, task: Task) -> Option<(Source, &Output)> {
-        let done = self.places(task.phase).get(task.number as usize)?.as_ref()?;
+        let done = self.slots(task.phase).get(task.number as usize)?.as_ref()?;
         Some((done.source, &done.output))
     }
 
     /// The results of a phase, by task.
     pub fn results(&self, phase: Phase) -> impl Iterator<Item = (Source, &Output)> {
-        self.places(phase).iter().flatten().map(|done| (done.source, &done.output))
+        self.slots(phase).iter().flatten().map(|done| (done.source, &done.output))
     }
 
     /// The tasks of a phase without a result.
     pub fn missing(&self, phase: Phase) -> impl Iterator<Item = Task> {
-        let places = self.places(phase).iter().zip(0..);
-        places.filter(|(place, _)| place.is_none()).map(move |(_, number)| Task { phase, number })
+        let slots = self.slots(phase).iter().zip(0..);
+        slots.filter(|(slot, _)| slot.is_none()).map(move |(_, number)| Task { phase, number })
     }
 
     /// The map outputs that the reduces read.
@@ -247,9 +249,9 @@ impl fmt::Display for End {
 impl fmt::Display for Fact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Begun => f.write_str("a coordinator began"),
+            Self::Begun => f.write_str("a coordinator started"),
             Self::Done { attempt, .. } => write!(f, "{attempt} is done"),
-            Self::Lost(attempt) => write!(f, "the output of {attempt} is gone"),
+            Self::Lost(attempt) => write!(f, "the output of {attempt} is lost"),
             Self::Failed(attempt, failure) => write!(f, "{attempt} failed: {failure}"),
             Self::Ended(end) => write!(f, "the job is over: {end}"),
         }

@@ -51,10 +51,12 @@ pub struct Running {
 
 impl View {
     pub(crate) fn of<R: Rules>(coordinator: &Coordinator<R>) -> Self {
-        let workers = coordinator.crew.iter().map(|(node, member)| {
-            let at = member.at.as_ref();
-            let running =
-                at.map(|at| Running { attempt: at.attempt, since: at.since, done: at.done });
+        let workers = coordinator.workers.iter().map(|(node, member)| {
+            let running = member.assignment.as_ref().map(|assignment| Running {
+                attempt: assignment.attempt,
+                since: assignment.since,
+                done: assignment.done,
+            });
             (node, running)
         });
         let workers: Vec<_> = workers.collect();

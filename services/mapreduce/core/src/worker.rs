@@ -9,36 +9,34 @@ use crate::{Config, Doing, Event, Message, Node, Order, Request, Timer};
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Worker {
     /// The incarnation, chosen at random at the start.
-    life: u64,
+    incarnation: u64,
     pub(crate) doing: Doing,
     /// Number of tasks started, which is also the id of the current one.
     started: u64,
     has_left: bool,
 }
 
-type Lent<'a, 'b, R> = &'a mut Context<'b, Node<R>>;
-
 impl Worker {
     pub(crate) fn new() -> Self {
-        Self { life: 0, doing: Doing::Free, started: 0, has_left: false }
+        Self { incarnation: 0, doing: Doing::Free, started: 0, has_left: false }
     }
 
     pub(crate) fn step<R: Rules>(
         &mut self,
         config: &Config<R>,
-        context: Lent<'_, '_, R>,
+        context: &mut Context<'_, Node<R>>,
         input: Input<Node<R>>,
     ) {
         match input {
             Input::Start => {
-                self.life = context.random().bits();
+                self.incarnation = context.random().bits();
                 self.report(config, context);
             }
             Input::Timer(Timer::Beat) => self.report(config, context),
-            Input::Message { from, message: Message::Order(life, order) }
-                if from == config.coordinator && life == self.life =>
+            Input::Message { from, message: Message::Order(incarnation, order) }
+                if from == config.coordinator && incarnation == self.incarnation =>
             {
-                self.obey(config, context, order);
+                self.on_order(config, context, order);
             }
             Input::TaskDone { id: TaskId(id), output } => {
                 if let Doing::Running(attempt, _) = self.doing
@@ -67,14 +65,19 @@ impl Worker {
     }
 
     /// Sends the worker's state, and schedules the next report.
-    fn report<R: Rules>(&self, config: &Config<R>, context: Lent<'_, '_, R>) {
+    fn report<R: Rules>(&self, config: &Config<R>, context: &mut Context<'_, Node<R>>) {
         if !self.has_left {
-            context.send(config.coordinator, Message::Report(self.life, self.doing.clone()));
+            context.send(config.coordinator, Message::Report(self.incarnation, self.doing.clone()));
             context.set_timer(Timer::Beat, config.heartbeat());
         }
     }
 
-    fn obey<R: Rules>(&mut self, config: &Config<R>, context: Lent<'_, '_, R>, order: Order) {
+    fn on_order<R: Rules>(
+        &mut self,
+        config: &Config<R>,
+        context: &mut Context<'_, Node<R>>,
+        order: Order,
+    ) {
         match order {
             Order::Run(work) => {
                 // Ignore a duplicate order: the worker is then running the attempt or has finished
@@ -93,12 +96,12 @@ impl Worker {
                     | Doing::Failed(attempt, _) => *attempt == unwanted,
                 };
                 if is_current {
-                    self.be_free(context);
+                    self.become_idle(context);
                     self.report(config, context);
                 }
             }
             Order::Leave => {
-                self.be_free(context);
+                self.become_idle(context);
                 if !self.has_left {
                     self.has_left = true;
                     context.cancel_timer(Timer::Beat);
@@ -108,7 +111,7 @@ impl Worker {
         }
     }
 
-    fn be_free<R: Rules>(&mut self, context: Lent<'_, '_, R>) {
+    fn become_idle<R: Rules>(&mut self, context: &mut Context<'_, Node<R>>) {
         if matches!(self.doing, Doing::Running(..)) {
             context.abort_task(TaskId(self.started));
         }

@@ -26,27 +26,27 @@ pub(crate) fn check(command: &str, cwd: &Path, shipped: &Shipped) -> Result<(), 
     let in_shipped = in_shipped.map(|path| path.iter().chain(components).collect());
     if !program.contains('/') && in_shipped.is_none() {
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let mut places = std::env::split_paths(&path).map(|place| place.join(program));
-        if places.any(|place| is_executable(&place)) {
+        let mut candidates = std::env::split_paths(&path).map(|dir| dir.join(program));
+        if candidates.any(|path| is_executable(&path)) {
             return Ok(());
         }
-        let beside = cwd.join(program);
+        let local = cwd.join(program);
         let hint =
-            if beside.is_file() { format!("; did you mean ./{program}?") } else { String::new() };
-        return Err(JobError::usage(format!("there is no program {program} on the path{hint}")));
+            if local.is_file() { format!("; did you mean ./{program}?") } else { String::new() };
+        return Err(JobError::usage(format!("there is no program {program} in PATH{hint}")));
     }
     let path = in_shipped.unwrap_or_else(|| cwd.join(program));
     if !path.exists() {
         return Err(JobError::usage(format!("there is no program {program}")));
     }
     if !is_executable(&path) {
-        let what = format!("{program} is not executable; `chmod +x {program}` makes it so");
+        let what = format!("{program} is not executable; run `chmod +x {program}`");
         return Err(JobError::usage(what));
     }
     Ok(())
 }
 
 fn is_executable(path: &Path) -> bool {
-    let about = std::fs::metadata(path);
-    about.is_ok_and(|about| about.is_file() && about.permissions().mode() & 0o111 != 0)
+    let metadata = std::fs::metadata(path);
+    metadata.is_ok_and(|metadata| metadata.is_file() && metadata.permissions().mode() & 0o111 != 0)
 }

@@ -39,5 +39,5 @@ pub(crate) fn bad_input(error: &io::Error) -> Failure {
 
 /// The error for a corrupt intermediate file.
 pub(crate) fn damaged() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "it is damaged")
+    io::Error::new(io::ErrorKind::InvalidData, "the file is damaged")
 }

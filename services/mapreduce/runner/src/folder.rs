@@ -1,12 +1,12 @@
 //! The folders of jobs: one for each, by number, below one folder of the user.
 //!
 //! ```text
-//!   jobs/7/job.json      what it is
-//!          records       what its coordinator must not forget
-//!          status.json   how far it is, written again and again
-//!          tasks/        what each attempt printed
-//!          lock          held as long as it is coordinated
-//!          cancel        there if somebody wants it to end
+//!   jobs/7/job.json      the plan
+//!          records       the coordinator's journal
+//!          status.json   the progress, rewritten several times per second
+//!          tasks/        the log of each attempt
+//!          lock          locked while a coordinator runs
+//!          cancel        a request to cancel the job
 //! ```
 
 use std::fs::{self, DirBuilder, File, TryLockError};
@@ -44,8 +44,9 @@ pub struct Job {
 impl Default for Jobs {
     /// Uses the folder in `SYNOD_JOBS`, or else the user's state directory.
     fn default() -> Self {
-        let named =
-            |name: &str| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
+        let named = |name: &str| {
+            std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
+        };
         let state =
             || named("XDG_STATE_HOME").or_else(|| Some(named("HOME")?.join(".local/state")));
         let usual = || state().map(|state| state.join("synod/jobs"));
@@ -66,12 +67,12 @@ impl Jobs {
 
     /// A folder for a new job.
     pub(crate) fn create(&self) -> Result<Job, JobError> {
-        let making = |path: &Path| format!("make the folder {}", path.display());
+        let making = |path: &Path| format!("create the folder {}", path.display());
         // The output of jobs is private to the user.
         let mut private = DirBuilder::new();
         private.recursive(true).mode(0o700);
         private.create(&self.folder).map_err(JobError::system(making(&self.folder)))?;
-        self.forget_old()?;
+        self.remove_old()?;
         let last = self.ids()?.last().copied().unwrap_or(0);
         for id in last + 1.. {
             let folder = self.folder.join(id.to_string());
@@ -85,14 +86,14 @@ impl Jobs {
                 Err(error) => return Err(JobError::system(making(&folder))(error)),
             }
         }
-        unreachable!("numbers do not end")
+        unreachable!("job numbers do not run out")
     }
 
     /// Removes finished jobs beyond the newest `MAX_JOBS`.
     ///
     /// Jobs that start at the same time all do this. The rename decides which of them removes a
     /// folder, and a folder that cannot be read or removed does not stop the new job.
-    fn forget_old(&self) -> Result<(), JobError> {
+    fn remove_old(&self) -> Result<(), JobError> {
         let jobs = self.list()?;
         for job in jobs.iter().take(jobs.len().saturating_sub(MAX_JOBS)) {
             let state = job.status().map(|status| status.state);
@@ -138,7 +139,7 @@ impl Jobs {
             None => jobs.pop(),
         };
         let what = || match id {
-            Some(id) => format!("there is no job {id}; `synod job list` shows which there are"),
+            Some(id) => format!("there is no job {id}; `synod job list` shows all jobs"),
             None => "there are no jobs yet".to_owned(),
         };
         found.ok_or_else(|| JobError::usage(what()))
@@ -167,7 +168,7 @@ impl Job {
             Ok(text) => serde_json::from_slice(&text)
                 .map_err(|error| JobError::system(reading())(error.into()))?,
             Err(_) if !self.folder.exists() => {
-                return Err(JobError::usage(format!("there is no job {} any more", self.id)));
+                return Err(JobError::usage(format!("job {} no longer exists", self.id)));
             }
             // The job has not written its first status yet.
             Err(error) if error.kind() == ErrorKind::NotFound => Status::default(),
@@ -185,7 +186,7 @@ impl Job {
     }
 
     /// Writes the status file. Errors are ignored, because the result does not depend on it.
-    pub(crate) fn tell(&self, status: &Status) {
+    pub(crate) fn write_status(&self, status: &Status) {
         let new = self.folder.join("status.new");
         if let Ok(text) = serde_json::to_vec(status) {
             fs::write(&new, text).and_then(|()| fs::rename(&new, self.folder.join(STATUS))).ok();
@@ -246,7 +247,7 @@ impl Job {
     }
 
     pub(crate) fn lock_or_refuse(&self) -> Result<File, JobError> {
-        self.lock()?.ok_or_else(|| JobError::usage(format!("job {} runs already", self.id)))
+        self.lock()?.ok_or_else(|| JobError::usage(format!("job {} is already running", self.id)))
     }
 
     /// Cancels the job and frees its intermediate files. Returns true if it was still running.
@@ -256,7 +257,7 @@ impl Job {
     pub fn cancel(&self) -> Result<bool, JobError> {
         let mut status = self.status()?;
         if matches!(status.state, State::Done | State::Cancelled) {
-            return Err(JobError::usage(format!("job {} is over", self.id)));
+            return Err(JobError::usage(format!("job {} has already ended", self.id)));
         }
         let Some(_lock) = self.lock()? else {
             let path = self.folder.join(CANCEL);
@@ -267,7 +268,7 @@ impl Job {
         let plan = Plan::read(&self.folder)?;
         remove(&plan.scratch)?;
         status.state = State::Cancelled;
-        self.tell(&status);
+        self.write_status(&status);
         Ok(false)
     }
 
@@ -277,7 +278,7 @@ impl Job {
     }
 }
 
-/// Removes a folder of ours with all that is in it, if it is there.
+/// Removes a folder recursively, if it exists.
 pub(crate) fn remove(folder: &Path) -> Result<(), JobError> {
     match fs::remove_dir_all(folder) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -298,7 +299,7 @@ mod tests {
         for id in 1..=MAX_JOBS * 3 {
             let job = Job::at(dir.path().join(id.to_string()));
             fs::create_dir(&job.folder).unwrap();
-            job.tell(&Status { state: State::Done, ..Status::default() });
+            job.write_status(&Status { state: State::Done, ..Status::default() });
         }
         let start = std::sync::Barrier::new(8);
         std::thread::scope(|scope| {
@@ -333,6 +334,6 @@ mod tests {
             drop(query);
         });
         let _lock = job.lock_or_refuse().unwrap();
-        assert!(job.lock_or_refuse().unwrap_err().to_string().contains("runs already"));
+        assert!(job.lock_or_refuse().unwrap_err().to_string().contains("is already running"));
     }
 }

@@ -140,7 +140,7 @@ pub struct Emit<'a> {
     record: [u8; 80],
     record_bytes: usize,
     pub(crate) records: u64,
-    pub(crate) left_out: u64,
+    pub(crate) skipped: u64,
 }
 
 impl<'a> Emit<'a> {
@@ -154,7 +154,7 @@ impl<'a> Emit<'a> {
             record,
             record_bytes: 0,
             records: 0,
-            left_out: 0,
+            skipped: 0,
         }
     }
 

@@ -1,11 +1,11 @@
 //! MapReduce on one machine: any program, Rust functions, or built-in jobs, over files of any size.
 //!
-//! Every core works, in a process of its own; whatever dies is done again; what is done is kept, so that an interrupted
-//! job goes on where it was. The coordinator is the pure state machine of [`synod_jobs`].
+//! A job runs one worker process per core. The tasks of a dead worker are run again. Results are
+//! recorded, so an interrupted job can be resumed. The coordinator is the pure state machine of [`synod_jobs`].
 //!
 //! # A job in Rust
 //!
-//! The program that runs a job is its own worker: [`run`] starts more of it.
+//! The program that runs a job is its own worker: [`run`] starts further copies of it.
 //!
 //! ```no_run
 //! use synod_mapreduce::{Code, Emit, Failed, MapReduce, Spec, Values};
@@ -40,15 +40,15 @@
 //!
 //! # Parts
 //!
-//! | module | what it does |
+//! | module | contents |
 //! |---|---|
-//! | `spec`, `prepare`, `plan`, `replan` | what is asked for, checked and cut into tasks |
+//! | `spec`, `prepare`, `plan`, `replan` | the job's specification, its validation, and its division into tasks |
 //! | `hadoop` | Hadoop Streaming's settings, key options and shipped files |
-//! | `local`, `page`, `status`, `folder` | the coordinator: its workers, its records, what people see |
-//! | `worker`, `work` | one task at a time |
+//! | `local`, `page`, `status`, `folder` | the coordinator process: worker pool, records, status page and status file |
+//! | `worker`, `work` | the worker process, and the execution of one task |
 //! | `input`, `sort` | reading splits; sorting within a bound of memory |
 //! | `remote` | input and output in synod's file system |
-//! | `functions`, `builtin` | Rust code as map and reduce, the user's or ours |
+//! | `functions`, `builtin` | map and reduce in Rust: the user's functions and the built-in jobs |
 
 mod builtin;
 mod command;

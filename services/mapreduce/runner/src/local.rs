@@ -1,9 +1,9 @@
 //! A job on one machine: this process coordinates, and child processes work.
 //!
-//! Durable state is appended to the file of [`records`]. The pool in [`crew`] starts and watches
+//! Durable state is appended to the file of [`records`]. The pool in [`pool`] starts and watches
 //! the workers. [`result`] publishes the output atomically.
 
-mod crew;
+mod pool;
 mod records;
 mod result;
 
@@ -21,12 +21,12 @@ use crate::plan::Plan;
 use crate::status::{Failed, Phase, State, Status, Worker};
 use crate::worker::{COORDINATOR, seed};
 use crate::{Code, Job, JobError, Kind, Spec};
-use crew::{Crew, Heard};
+use pool::{WorkerEvent, WorkerPool};
 pub(crate) use records::Records;
 pub(crate) use result::RESULT_FOLDER;
 
 /// Interval between status updates.
-const TELL_EVERY: Duration = Duration::from_millis(200);
+const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs a newly planned job, or resumes it. Reports progress to `watch`.
 pub(crate) fn run(
@@ -40,26 +40,26 @@ pub(crate) fn run(
         Records::forget(&job.folder)?;
     }
     std::fs::create_dir_all(&plan.scratch)
-        .map_err(JobError::system(format!("make the folder {}", plan.scratch.display())))?;
+        .map_err(JobError::system(format!("create the folder {}", plan.scratch.display())))?;
     let mut host = Host::new(config(plan), seed());
     let records = Records::open(&job.folder, |fact| host.replay(fact))?;
-    let (tell, heard) = channel();
-    let crew = Crew::new(plan, tell);
-    let mut local = Local {
+    let (sender, events) = channel();
+    let pool = WorkerPool::new(plan, sender);
+    let mut coordinator = Coordinator {
         job,
         plan,
         host,
         records,
-        crew,
+        pool,
         end: None,
         began: Instant::now(),
-        told: None,
+        last_status: None,
         page: Page::open(job),
         earlier: job.status().unwrap_or_default(),
     };
-    let ended = local.coordinate(&heard, watch);
-    let status = local.finish(ended);
-    job.tell(&status.0);
+    let ended = coordinator.coordinate(&events, watch);
+    let status = coordinator.finish(ended);
+    job.write_status(&status.0);
     watch(&status.0);
     status.1.map(|()| status.0)
 }
@@ -71,24 +71,24 @@ fn config(plan: &Plan) -> Config {
     config
 }
 
-struct Local<'a> {
+struct Coordinator<'a> {
     job: &'a Job,
     plan: &'a Plan,
     host: Host,
     records: Records,
-    crew: Crew<'a>,
+    pool: WorkerPool<'a>,
     end: Option<End>,
     began: Instant,
-    told: Option<Instant>,
+    last_status: Option<Instant>,
     page: Option<Page>,
     earlier: Status,
 }
 
-impl Local<'_> {
+impl Coordinator<'_> {
     /// Coordinates until the job is over.
     fn coordinate(
         &mut self,
-        heard: &Receiver<Heard>,
+        events: &Receiver<WorkerEvent>,
         watch: &mut dyn FnMut(&Status),
     ) -> Result<End, JobError> {
         let effects = self.host.step(Input::Start);
@@ -97,14 +97,14 @@ impl Local<'_> {
             if let Some(end) = self.end.take() {
                 return Ok(end);
             }
-            self.crew.fill(&self.host)?;
-            let effects = match heard.recv_timeout(self.host.patience(TELL_EVERY)) {
-                Ok(Heard::Said(from, message)) => {
-                    self.crew.began(from);
+            self.pool.fill(&self.host)?;
+            let effects = match events.recv_timeout(self.host.patience(STATUS_INTERVAL)) {
+                Ok(WorkerEvent::Message(from, message)) => {
+                    self.pool.began(from);
                     self.host.step(Input::Message { from, message })
                 }
-                Ok(Heard::Gone(node)) => {
-                    let failure = self.crew.bury(node, &self.host);
+                Ok(WorkerEvent::Exited(node)) => {
+                    let failure = self.pool.reap(node, &self.host);
                     self.host.request(Request::Gone(node, failure))
                 }
                 Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => Vec::new(),
@@ -114,17 +114,17 @@ impl Local<'_> {
                 let effects = self.host.step(Input::Timer(timer));
                 self.perform(effects)?;
                 if timer == Timer::Look {
-                    self.crew.end_the_silent(&self.host);
+                    self.pool.kill_silent(&self.host);
                 }
             }
-            if self.told.is_none_or(|told| told.elapsed() >= TELL_EVERY) {
-                self.told = Some(Instant::now());
+            if self.last_status.is_none_or(|last_status| last_status.elapsed() >= STATUS_INTERVAL) {
+                self.last_status = Some(Instant::now());
                 if self.job.is_cancelled() {
                     let effects = self.host.request(Request::Cancel);
                     self.perform(effects)?;
                 }
                 let status = self.status();
-                self.job.tell(&status);
+                self.job.write_status(&status);
                 if let Some(page) = &self.page {
                     page.show(&status);
                 }
@@ -138,7 +138,7 @@ impl Local<'_> {
             match effect {
                 Effect::Persist(fact) => self.records.append(&fact)?,
                 Effect::Send { to: synod_engine::To::Node(node), message, .. } => {
-                    self.crew.say(node, &message);
+                    self.pool.send(node, &message);
                 }
                 Effect::Emit { event: Event::Ended(end), .. } => self.end = Some(end),
                 Effect::Emit { event: Event::Left, .. }
@@ -155,7 +155,7 @@ impl Local<'_> {
     /// Stops all workers, and publishes the result if there is one. Intermediate files are kept
     /// only if the job failed.
     fn finish(&mut self, ended: Result<End, JobError>) -> (Status, Result<(), JobError>) {
-        self.crew.dismiss();
+        self.pool.kill_all();
         let mut status = self.status();
         (status.left_ms, status.page) = (None, None);
         status.workers.clear();
@@ -189,16 +189,18 @@ impl Local<'_> {
             bytes: tally.bytes,
             bytes_done: tally.bytes_done,
         };
-        let tasks = workers.iter().filter_map(|(_, at)| Some(at.as_ref()?.attempt.task));
+        let tasks = workers.iter().filter_map(|(_, running)| Some(running.as_ref()?.attempt.task));
         let tasks: Vec<_> = tasks.collect();
-        let workers = workers.iter().map(|(node, at)| Worker {
+        let workers = workers.iter().map(|(node, running)| Worker {
             number: node.0,
-            pid: self.crew.pid(*node),
-            attempt: at.map(|at| at.attempt.to_string()),
-            percent: at.map_or(0, |at| at.done / 10_000),
-            elapsed_ms: at.map_or(0, |at| self.host.ago(at.since).as_millis() as u64),
-            is_slow: at
-                .is_some_and(|at| tasks.iter().filter(|it| **it == at.attempt.task).count() > 1),
+            pid: self.pool.pid(*node),
+            attempt: running.map(|running| running.attempt.to_string()),
+            percent: running.map_or(0, |running| running.done / 10_000),
+            elapsed_ms: running
+                .map_or(0, |running| self.host.ago(running.since).as_millis() as u64),
+            is_slow: running.is_some_and(|running| {
+                tasks.iter().filter(|task| **task == running.attempt.task).count() > 1
+            }),
         });
         let known = self.host.node.tasks();
         let failures = known.into_iter().flat_map(synod_jobs::Tasks::all_failures);

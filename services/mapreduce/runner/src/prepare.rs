@@ -46,7 +46,7 @@ pub(crate) fn plan(
     };
     let memory = spec.memory_bytes.map_or(WORKER_BYTES, |bytes| bytes / u64::from(workers));
     if memory < MIN_WORKER_BYTES {
-        return Err(JobError::usage("the memory is less than 1 MiB for each worker"));
+        return Err(JobError::usage("the memory limit leaves less than 1 MiB for each worker"));
     }
     let local = spec.output.as_deref().filter(|output| Remote::named(output).is_none());
     let scratch_of = |id: &str| scratch(local, &cwd, id);
@@ -93,7 +93,7 @@ fn check(spec: &Spec, cwd: &Path, shipped: &Shipped) -> Result<(), JobError> {
         return Err(JobError::usage(what));
     }
     if spec.split_bytes == 0 {
-        return Err(JobError::usage("a split must have a byte at least"));
+        return Err(JobError::usage("the split size must be at least 1 byte"));
     }
     let Some(output) = &spec.output else { return Ok(()) };
     if let Some(remote) = Remote::named(output) {

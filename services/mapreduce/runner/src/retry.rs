@@ -6,7 +6,7 @@ use synod_jobs::{Attempt, Fact, Phase, Task, Tasks, Work};
 
 use crate::local::Records;
 use crate::plan::Plan;
-use crate::work::{Desk, Progress};
+use crate::work::{Progress, TaskContext};
 use crate::{Job, JobError, Kind};
 
 impl Job {
@@ -21,10 +21,17 @@ impl Job {
             Phase::Map => (task.number as usize) < plan.splits.len(),
             Phase::Reduce => task.number < plan.reduces,
         });
-        let none = || JobError::usage(format!("job {} has no task {name}; one is map-0", self.id));
+        let none = || {
+            JobError::usage(format!(
+                "job {} has no task {name}; tasks have names such as map-0",
+                self.id
+            ))
+        };
         let task = task.ok_or_else(none)?;
         let command = plan.program(task.phase).ok_or_else(|| {
-            JobError::usage(format!("{name} is done by no program, but by functions"))
+            JobError::usage(format!(
+                "{name} runs Rust functions; only a program can be tried alone"
+            ))
         })?;
         let mut tasks = Tasks::new(plan.splits.len(), plan.reduces);
         Records::read(&self.folder, |fact: Fact| tasks.apply(fact))?;
@@ -36,14 +43,15 @@ impl Job {
         let sources = tasks.sources();
         let work = Work { attempt, failures: 0, is_last: false, sources };
         let (progress, log) = (Progress::default(), PathBuf::from("/dev/stderr"));
-        let desk = Desk { plan: &plan, work: &work, maker: None, progress: &progress, log };
-        desk.show(command).map_err(|failure| JobError::new(Kind::Failed, failure.to_string()))
+        let context =
+            TaskContext { plan: &plan, work: &work, factory: None, progress: &progress, log };
+        context.show(command).map_err(|failure| JobError::new(Kind::Failed, failure.to_string()))
     }
 }
 
 fn parse(name: &str) -> Option<Task> {
     let (phase, number) = name.split_once('-')?;
-    let phase = [Phase::Map, Phase::Reduce].into_iter().find(|it| it.to_string() == phase)?;
+    let phase = [Phase::Map, Phase::Reduce].into_iter().find(|known| known.to_string() == phase)?;
     // Also accept an attempt's name, which starts with its task.
     let number = number.split('.').next()?.parse().ok()?;
     Some(Task { phase, number })

@@ -94,7 +94,10 @@ impl Launch {
         let lock = job.lock_or_refuse()?;
         let mut plan = Plan::read(&job.folder)?;
         if plan.spec.code == crate::Code::Functions {
-            let what = format!("job {} is made of functions; run its program again", job.id);
+            let what = format!(
+                "job {} uses Rust functions and cannot be resumed; run its program again",
+                job.id
+            );
             return Err(JobError::usage(what));
         }
         plan.worker.clone_from(&self.worker);

@@ -17,7 +17,7 @@ use synod_jobs::{Config, Event, Failure, Message, Output, Request, Work};
 use crate::JobError;
 use crate::host::{Host, hear, say};
 use crate::plan::Plan;
-use crate::work::{Desk, Maker, Progress};
+use crate::work::{Factory, Progress, TaskContext};
 
 /// The environment variable with a worker's job folder. `NUMBER` has the worker's number.
 pub(crate) const FOLDER: &str = "SYNOD_JOB_FOLDER";
@@ -25,10 +25,10 @@ pub(crate) const NUMBER: &str = "SYNOD_JOB_WORKER";
 
 pub(crate) const COORDINATOR: NodeId = NodeId(0);
 
-enum Heard {
-    Said(Message),
+enum WorkerInput {
+    Message(Message),
     Done(TaskId, Result<Output, Failure>),
-    Alone,
+    Disconnected,
 }
 
 /// The plan of this worker's job, or `None` if this process is not a worker.
@@ -37,12 +37,12 @@ pub(crate) fn plan() -> Option<Result<Plan, JobError>> {
 }
 
 /// Works until the job is over.
-pub(crate) fn serve(maker: Option<&Maker<'_>>) -> ! {
+pub(crate) fn serve(factory: Option<&Factory<'_>>) -> ! {
     match prepare() {
-        Ok((plan, node, socket)) => work(&plan, node, &socket, maker),
+        Ok((plan, node, socket)) => work(&plan, node, &socket, factory),
         Err(what) => {
             // The reader may have closed standard error.
-            writeln!(io::stderr(), "a worker cannot begin: {what}").ok();
+            writeln!(io::stderr(), "the worker cannot start: {what}").ok();
             std::process::exit(2)
         }
     }
@@ -50,39 +50,40 @@ pub(crate) fn serve(maker: Option<&Maker<'_>>) -> ! {
 
 fn prepare() -> Result<(Plan, NodeId, UnixStream), String> {
     let number = std::env::var(NUMBER).ok().and_then(|number| number.parse().ok());
-    let node = NodeId(number.ok_or("it has no number")?);
-    let plan = plan().ok_or("it belongs to no job")?.map_err(|error| error.to_string())?;
+    let node = NodeId(number.ok_or("SYNOD_JOB_WORKER is not set to a number")?);
+    let plan = plan().ok_or("SYNOD_JOB_FOLDER is not set")?.map_err(|error| error.to_string())?;
     let socket = io::stdin().as_fd().try_clone_to_owned();
-    let socket = socket.map_err(|error| format!("no way to its coordinator: {error}"))?;
+    let socket =
+        socket.map_err(|error| format!("cannot use the socket to the coordinator: {error}"))?;
     Ok((plan, node, socket.into()))
 }
 
-fn work(plan: &Plan, node: NodeId, socket: &UnixStream, maker: Option<&Maker<'_>>) -> ! {
-    let (say_heard, heard) = channel();
+fn work(plan: &Plan, node: NodeId, socket: &UnixStream, factory: Option<&Factory<'_>>) -> ! {
+    let (sender, inputs) = channel();
     let progress = Progress::default();
     thread::scope(|scope| {
-        let listener = say_heard.clone();
+        let listener = sender.clone();
         scope.spawn(move || {
-            hear(socket, |message| drop(listener.send(Heard::Said(message))));
-            listener.send(Heard::Alone).ok();
+            hear(socket, |message| drop(listener.send(WorkerInput::Message(message))));
+            listener.send(WorkerInput::Disconnected).ok();
         });
         let start = |id: TaskId, work: Work| {
-            let (done, progress) = (say_heard.clone(), &progress);
+            let (done, progress) = (sender.clone(), &progress);
             scope.spawn(move || {
-                let output = make(plan, &work, maker, progress);
-                done.send(Heard::Done(id, output)).ok();
+                let output = run_attempt(plan, &work, factory, progress);
+                done.send(WorkerInput::Done(id, output)).ok();
             });
         };
         let host = Host::new(Config::new(node, COORDINATOR, [], 0), seed());
-        attend(host, socket, &heard, &progress, &start);
+        event_loop(host, socket, &inputs, &progress, &start);
     });
     std::process::exit(0)
 }
 
-fn make(
+fn run_attempt(
     plan: &Plan,
     work: &Work,
-    maker: Option<&Maker<'_>>,
+    factory: Option<&Factory<'_>>,
     progress: &Progress,
 ) -> Result<Output, Failure> {
     // Redirect the output of Rust functions to their task's log.
@@ -91,18 +92,18 @@ fn make(
         && let Ok(log) = File::create(&log)
     {
         let kept = rustix::stdio::dup2_stderr(&log).and_then(|()| rustix::stdio::dup2_stdout(&log));
-        assert!(kept.is_ok(), "both are open");
+        assert!(kept.is_ok(), "redirecting to an open file succeeds");
     }
     progress.begin();
-    Desk { plan, work, maker, progress, log }.make()
+    TaskContext { plan, work, factory, progress, log }.run()
 }
 
 /// The main loop of a worker. It ends by exiting the process, because a running task thread cannot
 /// be stopped.
-fn attend(
+fn event_loop(
     mut host: Host,
     socket: &UnixStream,
-    heard: &Receiver<Heard>,
+    inputs: &Receiver<WorkerInput>,
     progress: &Progress,
     start: &dyn Fn(TaskId, Work),
 ) {
@@ -112,11 +113,11 @@ fn attend(
             match effect {
                 Effect::Send { message, .. } => {
                     if say(socket, &message).is_err() {
-                        leave(Signal::KILL);
+                        exit_group(Signal::KILL);
                     }
                 }
                 Effect::StartTask { id, task, .. } => start(id, task),
-                Effect::AbortTask(_) => leave(Signal::KILL),
+                Effect::AbortTask(_) => exit_group(Signal::KILL),
                 Effect::Emit { event: Event::Left, .. } => std::process::exit(0),
                 Effect::Emit { .. }
                 | Effect::Persist(_)
@@ -124,10 +125,14 @@ fn attend(
                 | Effect::CancelTimer(_) => {}
             }
         }
-        effects = match heard.recv_timeout(host.patience(Duration::from_secs(1))) {
-            Ok(Heard::Said(message)) => host.step(Input::Message { from: COORDINATOR, message }),
-            Ok(Heard::Done(id, output)) => host.step(Input::TaskDone { id, output }),
-            Ok(Heard::Alone) | Err(RecvTimeoutError::Disconnected) => leave(Signal::KILL),
+        effects = match inputs.recv_timeout(host.patience(Duration::from_secs(1))) {
+            Ok(WorkerInput::Message(message)) => {
+                host.step(Input::Message { from: COORDINATOR, message })
+            }
+            Ok(WorkerInput::Done(id, output)) => host.step(Input::TaskDone { id, output }),
+            Ok(WorkerInput::Disconnected) | Err(RecvTimeoutError::Disconnected) => {
+                exit_group(Signal::KILL)
+            }
             Err(RecvTimeoutError::Timeout) => {
                 let mut effects = host.request(Request::Progress(progress.millionths()));
                 if let Some(timer) = host.due() {
@@ -140,7 +145,7 @@ fn attend(
 }
 
 /// Ends this process and the programs that it runs, which are all in its group.
-fn leave(signal: Signal) -> ! {
+fn exit_group(signal: Signal) -> ! {
     if getpgrp() == getpid() {
         kill_process_group(getpid(), signal).ok();
     }

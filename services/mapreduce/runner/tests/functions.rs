@@ -39,26 +39,26 @@ impl MapReduce for Words {
 }
 
 /// A job over `text`, named as the test that runs it.
-struct Story<'a> {
+struct Scenario<'a> {
     test: &'a str,
     text: &'a str,
     change: fn(&mut Spec),
     is_bad: fn(&[u8]) -> bool,
 }
 
-impl Story<'_> {
+impl Scenario<'_> {
     /// The job's folder, which is the same in all of its processes.
-    fn place(&self) -> PathBuf {
+    fn folder(&self) -> PathBuf {
         Path::new(env!("CARGO_TARGET_TMPDIR")).join(self.test)
     }
 
     /// Runs the job, or serves as its worker in a worker process.
     fn run(&self) -> Result<Status, (Kind, String)> {
-        let place = self.place();
-        let (input, output) = (place.join("input"), place.join("output"));
+        let folder = self.folder();
+        let (input, output) = (folder.join("input"), folder.join("output"));
         if std::env::var_os("SYNOD_JOB_FOLDER").is_none() {
-            fs::remove_dir_all(&place).ok();
-            fs::create_dir_all(&place).unwrap();
+            fs::remove_dir_all(&folder).ok();
+            fs::create_dir_all(&folder).unwrap();
             fs::write(&input, self.text).unwrap();
         }
         let inputs = vec![input.display().to_string()];
@@ -67,7 +67,7 @@ impl Story<'_> {
         (self.change)(&mut spec);
         let this = std::env::current_exe().unwrap().display().to_string();
         let worker = [this.as_str(), "--exact", self.test, "--nocapture"].map(str::to_owned);
-        let launch = Launch { jobs: Jobs::below(&place.join("jobs")), worker: worker.to_vec() };
+        let launch = Launch { jobs: Jobs::below(&folder.join("jobs")), worker: worker.to_vec() };
         let is_bad = self.is_bad;
         let done = launch.run_functions(spec, || Box::new(Words { is_bad }), &mut |_| ());
         done.map_err(|error| (error.kind, error.to_string()))
@@ -75,7 +75,7 @@ impl Story<'_> {
 
     /// The counts in the job's output.
     fn counts(&self) -> BTreeMap<String, u64> {
-        let parts = fs::read_dir(self.place().join("output")).unwrap();
+        let parts = fs::read_dir(self.folder().join("output")).unwrap();
         let parts = parts.map(|part| fs::read_to_string(part.unwrap().path()).unwrap());
         let text: String = parts.collect();
         let lines = text.lines().map(|line| line.split_once('\t').unwrap());
@@ -85,61 +85,61 @@ impl Story<'_> {
 
 #[test]
 fn words_are_counted_in_many_small_tasks() {
-    let mut right = BTreeMap::new();
+    let mut expected = BTreeMap::new();
     let mut text = String::new();
     for at in 0..60_000_u64 {
         let word = format!("w{}", at * at % 7_919);
         text += &word;
         text.push(if at % 8 == 7 { '\n' } else { ' ' });
-        *right.entry(word).or_insert(0) += 1;
+        *expected.entry(word).or_insert(0) += 1;
     }
-    let story = Story {
+    let scenario = Scenario {
         test: "words_are_counted_in_many_small_tasks",
         text: &text,
         change: |spec| (spec.split_bytes, spec.memory_bytes) = (20_000, Some(2 << 20)),
         is_bad: |_| false,
     };
-    let done = story.run().unwrap();
-    assert_eq!(story.counts(), right);
+    let done = scenario.run().unwrap();
+    assert_eq!(scenario.counts(), expected);
     assert_eq!(done.counters["lines"], 7_500);
     assert!(done.maps.tasks > 10, "{done:?}");
 }
 
 #[test]
 fn a_line_that_panics_can_be_left_out() {
-    let story = Story {
+    let scenario = Scenario {
         test: "a_line_that_panics_can_be_left_out",
         text: "one two\nbad three\ntwo\n",
         change: |spec| spec.skip_records = 1,
         is_bad: |line| line.starts_with(b"bad"),
     };
-    let done = story.run().unwrap();
+    let done = scenario.run().unwrap();
     assert_eq!(done.counters["records left out"], 1);
-    assert_eq!(story.counts(), BTreeMap::from([("one".into(), 1), ("two".into(), 2)]));
+    assert_eq!(scenario.counts(), BTreeMap::from([("one".into(), 1), ("two".into(), 2)]));
 }
 
 #[test]
 fn a_function_that_panics_fails_the_job_and_the_record_is_named() {
-    let story = Story {
+    let scenario = Scenario {
         test: "a_function_that_panics_fails_the_job_and_the_record_is_named",
         text: "good\nbad one\n",
         change: |_| (),
         is_bad: |line| line.starts_with(b"bad"),
     };
-    let (kind, what) = story.run().unwrap_err();
+    let (kind, what) = scenario.run().unwrap_err();
     assert_eq!(kind, Kind::Failed);
     assert!(what.contains("a bad line") && what.contains("\"bad one\""), "{what}");
-    assert!(!story.place().join("output").exists());
+    assert!(!scenario.folder().join("output").exists());
 }
 
 #[test]
 fn a_function_that_ends_its_process_fails_the_job_and_not_the_coordinator() {
-    let story = Story {
+    let scenario = Scenario {
         test: "a_function_that_ends_its_process_fails_the_job_and_not_the_coordinator",
         text: "good\n",
         change: |_| (),
         is_bad: |_| std::process::exit(7),
     };
-    let (_, what) = story.run().unwrap_err();
+    let (_, what) = scenario.run().unwrap_err();
     assert!(what.contains("exit code 7"), "{what}");
 }

@@ -10,56 +10,56 @@ use synod_vm_server::relay::TICKET;
 /// The subcommands of `synod vm`.
 #[derive(Subcommand, Debug)]
 pub enum Vm {
-    /// Run a WASI program on a primary and a backup; ends with its exit code, or with 134 if it traps
+    /// Run a WASI program on a primary and a backup; exits with its exit code, or with 134 if it traps
     Run(Box<RunArgs>),
-    /// Show the virtual machines that run here, or have
+    /// List the running and ended virtual machines of this host
     Ps {
-        /// Print JSON, for programs
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// Type to a guest and see what it prints; Ctrl-C leaves it running
+    /// Connect to a guest's standard streams; Ctrl-C leaves it running
     Attach {
-        /// The machine
+        /// The machine's name
         name: String,
     },
-    /// Let the backup take over, and the primary retire
+    /// Make the backup the primary, and stop the old primary
     Move {
-        /// The machine
+        /// The machine's name
         name: String,
     },
-    /// Switch a machine off and write its folders; of one that has ended, remove the log
+    /// Stop a machine and write its folders back; if it has already ended, remove its log
     Kill {
-        /// The machine
+        /// The machine's name
         name: String,
-        /// Kill only its primary, to see it fail over
+        /// Kill only the primary, so that the backup takes over
         #[arg(long, conflicts_with = "backup")]
         primary: bool,
-        /// Kill only its backup, to see a new one come
+        /// Kill only the backup, so that a new one starts
         #[arg(long)]
         backup: bool,
     },
     /// Run a guest again from its log, exactly as it ran, up to any call
     Replay(ReplayArgs),
-    /// Offer this machine as primary or backup to a `run --listen` on another
+    /// Run a primary or backup on this host for a `run --listen` on another
     Join {
-        /// What `run --listen` printed
+        /// The ticket that `run --listen` printed
         #[arg(env = TICKET, hide_env_values = true)]
         ticket: Ticket,
-        /// Keep the stored log in this file; else it is removed once the guest's folders are written back
+        /// Keep the stored log in this file. By default it is removed once the guest's folders are written back
         #[arg(long, value_name = "FILE")]
         log: Option<PathBuf>,
     },
-    /// Be one replica: `run` and `join` start this one
+    /// Run as a replica; started by `run` and `join`
     #[command(hide = true)]
     Replica {
-        /// How to reach the relay
+        /// The relay's key and address
         #[arg(long, env = TICKET)]
         ticket: Ticket,
-        /// Where the stored log goes
+        /// The file for the stored log
         #[arg(long)]
         log: PathBuf,
-        /// Its name, if the relay has started it
+        /// The replica's id, if the relay started it
         #[arg(long)]
         id: Option<u64>,
     },
@@ -74,22 +74,22 @@ pub struct RunArgs {
     /// Give the guest a socket that listens here; its descriptors are in LISTEN_FD
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) tcplisten: Vec<String>,
-    /// The same, as wasmtime spells it
+    /// Like --tcplisten, in wasmtime's syntax
     #[arg(short = 'S', value_name = "tcplisten=HOST:PORT", value_parser = tcplisten)]
     pub(crate) wasi: Vec<String>,
     /// Copy a folder onto the guest's disk; its changes are written back when it ends
     #[arg(long, value_name = "HOST[::GUEST]")]
     pub(crate) dir: Vec<String>,
-    /// Set a variable of the guest's environment; without a value, pass this one's on
+    /// Set a variable of the guest's environment; without a value, inherit it
     #[arg(long, value_name = "NAME[=VALUE]")]
     pub(crate) env: Vec<String>,
-    /// What other commands call this machine; else it is named after the module
+    /// The machine's name for other commands; by default the module's name
     #[arg(long)]
     pub(crate) name: Option<String>,
     /// Run in the background, and print the name
     #[arg(long, short)]
     pub(crate) detach: bool,
-    /// The most memory that the guest gets
+    /// The guest's memory limit
     #[arg(long, default_value_t = 1024, value_parser = value_parser!(u64).range(1..=4096))]
     pub(crate) memory_mib: u64,
     /// The size of the guest's disk, which each replica keeps in memory
@@ -98,19 +98,19 @@ pub struct RunArgs {
     /// Start new backups from a snapshot, and keep the stored log short; needs wasm-opt, and slows the guest
     #[arg(long)]
     pub(crate) snapshots: bool,
-    /// Run the guest once, unprotected
+    /// Run the guest without a backup
     #[arg(long)]
     pub(crate) no_backup: bool,
-    /// How long primary or backup may be silent before the other goes on alone
+    /// Time for which a replica may be silent before its peer continues alone
     #[arg(long, default_value_t = Config::default().timeout_ms)]
     pub(crate) timeout_ms: u64,
-    /// How far the backup may lag before the primary waits for it
+    /// Maximum lag of the backup before the primary waits for it
     #[arg(long, default_value_t = Config::default().max_lag_ms)]
     pub(crate) max_lag_ms: u64,
-    /// Who decides which replica is live: a directory that all share, or `store`, the key-value store
+    /// The arbiter that selects the live replica: a shared directory, or `store` for the key-value store
     #[arg(long, value_name = "DIR|store")]
     pub(crate) arbiter: Option<PathBuf>,
-    /// The cluster of that store; else that of the running `synod up`
+    /// The key-value store's cluster; by default that of the running `synod up`
     #[arg(long, value_name = "FILE|ADDRESSES", env = "SYNOD_CLUSTER")]
     pub(crate) cluster: Option<String>,
     /// Start no replicas here, but wait at this address for machines that `join`
@@ -122,7 +122,7 @@ fn tcplisten(option: &str) -> Result<String, &'static str> {
     let address = option.strip_prefix("tcplisten=");
     address
         .map(str::to_owned)
-        .ok_or("of wasmtime's WASI options only tcplisten=HOST:PORT is offered")
+        .ok_or("of wasmtime's WASI options only tcplisten=HOST:PORT is supported")
 }
 
 /// The arguments of `synod vm replay`.
@@ -130,16 +130,16 @@ fn tcplisten(option: &str) -> Result<String, &'static str> {
 pub struct ReplayArgs {
     /// A log, or the name of a machine
     pub(crate) log: PathBuf,
-    /// Stop when so many calls have returned
+    /// Stop after this many calls have returned
     #[arg(long, value_name = "N")]
     pub(crate) until: Option<u64>,
     /// Write the guest's memory and folders, as they are then, into this new directory
     #[arg(long, value_name = "DIR")]
     pub(crate) save: Option<PathBuf>,
-    /// Run this module instead, and tell the first call in which it differs
+    /// Run this module instead, and report the first call that differs
     #[arg(long, value_name = "FILE")]
     pub(crate) module: Option<PathBuf>,
-    /// Print JSON, for programs, instead of what the guest prints
+    /// Print JSON instead of the guest's output
     #[arg(long)]
     pub(crate) json: bool,
 }

@@ -1,7 +1,7 @@
 //! `synod vm join`: runs replicas for a relay on another machine.
 //!
 //! The guest's folders exist only in its replicas until the relay writes them back. The stored log is therefore removed
-//! only after the relay has said that they are written.
+//! only after the relay has confirmed that they are written.
 
 use std::ffi::OsString;
 use std::fs;
@@ -72,19 +72,20 @@ async fn serve(ticket: &Ticket, log: &Path, replica: &[OsString]) -> Result<End>
         let output = output.map_err(|error| {
             Failure::new(Exit::Fatal, format!("cannot start a replica: {error}"))
         })?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        let said = said.trim().trim_start_matches("error: ");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let stderr = stderr.trim().trim_start_matches("error: ");
         if output.status.success() {
             return Ok(End::Saved);
         }
         match output.status.code() == Some(Exit::Unreachable as i32) {
             true if has_served => return Ok(End::Disconnected),
-            true => return Err(Failure::new(Exit::Unreachable, said)),
-            false if said.is_empty() => {}
-            false => note!("synod vm: {said}"),
+            true => return Err(Failure::new(Exit::Unreachable, stderr)),
+            false if stderr.is_empty() => {}
+            false => note!("synod vm: {stderr}"),
         }
         has_served = true;
-        failures = if began.elapsed() > STABLE_AFTER || said.is_empty() { 1 } else { failures + 1 };
+        failures =
+            if began.elapsed() > STABLE_AFTER || stderr.is_empty() { 1 } else { failures + 1 };
         sleep(backoff(failures)).await;
     }
 }

@@ -17,14 +17,14 @@ use synod_vm_server::{Error, HAS_ENGINE, replica};
 pub use args::{ReplayArgs, RunArgs, Vm};
 
 /// Runs `synod vm`. `prefix` holds the arguments between the program's name and these subcommands.
-pub fn run(what: Vm, prefix: &[&str]) -> Result<Exit> {
+pub fn run(command: Vm, prefix: &[&str]) -> Result<Exit> {
     if !HAS_ENGINE {
         return Err(failure(Error::NoEngine));
     }
     let program = std::env::current_exe().map_err(|error| Failure::new(Exit::Fatal, error))?;
     let words = prefix.iter().chain(&["replica"]).map(OsString::from);
     let replica: Vec<_> = std::iter::once(program.into()).chain(words).collect();
-    match what {
+    match command {
         Vm::Run(args) => start::run(&args, replica),
         Vm::Ps { json } => block_on(show::list(json)),
         Vm::Attach { name } => block_on(operate::attach(&name)),
@@ -40,9 +40,9 @@ pub fn run(what: Vm, prefix: &[&str]) -> Result<Exit> {
         Vm::Join { ticket, log } => block_on(join::run(&ticket, log, &replica)),
         Vm::Replica { ticket, log, id } => {
             // A guest whose thread has died would leave a replica that sends heartbeats and nothing else.
-            let tell = std::panic::take_hook();
+            let report_panic = std::panic::take_hook();
             std::panic::set_hook(Box::new(move |panic| {
-                tell(panic);
+                report_panic(panic);
                 std::process::exit(Exit::Fatal as i32);
             }));
             match block_on(async { replica::run(&ticket, id, log).await.map_err(failure) })? {

@@ -9,11 +9,11 @@ use clap::Parser;
 #[command(name = "synod-vm")]
 struct Cli {
     #[command(subcommand)]
-    what: synod_vm_cli::Vm,
+    command: synod_vm_cli::Vm,
 }
 
 fn main() -> ExitCode {
-    let ended = synod_vm_cli::run(Cli::parse().what, &[]);
+    let ended = synod_vm_cli::run(Cli::parse().command, &[]);
     synod_cli::output::is_lost();
     ended
         .inspect_err(synod_cli::exit::Failure::report)

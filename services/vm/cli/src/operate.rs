@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use crate::failure;
 use crate::show::{ending, print, unsaved};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(10);
 
 pub(crate) fn find(name: &str) -> Result<Home> {
@@ -23,7 +23,7 @@ pub(crate) fn find(name: &str) -> Result<Home> {
 }
 
 pub(crate) async fn wait_until(home: &Home, is_done: impl Fn(&Report) -> bool) -> Result<Report> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while Instant::now() < deadline {
         let report = control::ask(home, Command::Report).await.map_err(failure)?;
         if is_done(&report) {
@@ -32,7 +32,7 @@ pub(crate) async fn wait_until(home: &Home, is_done: impl Fn(&Report) -> bool) -
         sleep(POLL).await;
     }
     let what = format!(
-        "{} has not got there yet, and may still; `synod vm ps` shows how it is",
+        "timed out waiting for {}; the change may still happen, see `synod vm ps`",
         home.name
     );
     Err(Failure::new(Exit::Unknown, what))
@@ -57,7 +57,7 @@ pub(crate) async fn fail_over(name: &str, command: Command) -> Result<Exit> {
     };
     let before = epoch(&control::ask(&home, command).await.map_err(failure)?);
     let report = wait_until(&home, |report| epoch(report) > before).await?;
-    let primary = report.primary().expect("it has an epoch");
+    let primary = report.primary().expect("only a primary has an epoch");
     say!(
         "{name} runs on replica {} (process {} on {})",
         primary.id,
@@ -75,7 +75,7 @@ pub(crate) async fn kill(name: &str) -> Result<Exit> {
         return Ok(Exit::Done);
     }
     control::ask(&home, Command::Stop).await.map_err(failure)?;
-    let deadline = Instant::now() + 2 * PATIENCE;
+    let deadline = Instant::now() + 2 * TIMEOUT;
     while home.is_running() {
         if Instant::now() > deadline {
             return Err(Failure::new(

@@ -33,7 +33,7 @@ pub(crate) fn ending(home: &Home) -> String {
 pub(crate) fn unsaved(Home { name, .. }: &Home) -> String {
     format!(
         "{name} has ended without writing its folders back; `synod vm replay {name} --save DIR` recovers them, \
-         `synod vm kill {name}` gives them up"
+         `synod vm kill {name}` discards them"
     )
 }
 
@@ -43,9 +43,11 @@ fn state(home: &Home, report: Option<&Report>) -> String {
     };
     let has = |is: fn(&Replica) -> bool| report.replicas.iter().any(is);
     let state = match (report.primary(), report.backup()) {
-        _ if has(|it| it.status.is_claiming) => "waits for the arbiter",
+        _ if has(|replica| replica.status.is_claiming) => "waits for the arbiter",
         (Some(_), Some(_)) => "protected",
-        (Some(_), None) if has(|it| it.status.standing == Standing::Joining) => "backup catches up",
+        (Some(_), None) if has(|replica| replica.status.standing == Standing::Joining) => {
+            "backup catches up"
+        }
         (Some(_), None) => "no backup",
         (None, Some(_)) => "fails over",
         (None, None) => "starts",
@@ -59,19 +61,19 @@ fn metrics(report: &Report) -> Option<Metrics> {
 }
 
 fn as_json(home: &Home, report: Option<&Report>) -> Value {
-    let replica = |it: &Replica| json!({ "id": it.id, "host": it.address.ip().to_string(), "pid": it.pid, "entries": it.status.position.entries });
+    let replica = |replica: &Replica| json!({ "id": replica.id, "host": replica.address.ip().to_string(), "pid": replica.pid, "entries": replica.status.position.entries });
     let outcome = home.outcome();
     json!({
         "name": home.name,
         "state": state(home, report),
-        "pid": report.map(|it| it.pid),
+        "pid": report.map(|report| report.pid),
         "primary": report.and_then(Report::primary).map(replica),
         "backup": report.and_then(Report::backup).map(replica),
-        "listeners": report.map(|it| it.listeners.iter().map(ToString::to_string).collect::<Vec<_>>()),
-        "connections": report.map(|it| it.connections),
+        "listeners": report.map(|report| report.listeners.iter().map(ToString::to_string).collect::<Vec<_>>()),
+        "connections": report.map(|report| report.connections),
         "metrics": report.and_then(metrics),
-        "calls": outcome.as_ref().map(|it| it.calls),
-        "hash": outcome.map(|it| format!("{:016x}", it.hash)),
+        "calls": outcome.as_ref().map(|outcome| outcome.calls),
+        "hash": outcome.map(|outcome| format!("{:016x}", outcome.hash)),
         "dir": home.dir.to_string_lossy(),
     })
 }
@@ -81,11 +83,13 @@ fn as_row(home: &Home, report: Option<&Report>) -> Vec<String> {
     let state = state(home, report).split(':').take(1).collect();
     let mut row = vec![home.name.clone(), state];
     let Some(report) = report else { return row };
-    let place = |it: Option<&Replica>| {
-        it.map_or("-".to_owned(), |it| format!("pid {} on {}", it.pid, it.address.ip()))
+    let describe = |replica: Option<&Replica>| {
+        replica.map_or("-".to_owned(), |replica| {
+            format!("pid {} on {}", replica.pid, replica.address.ip())
+        })
     };
     let listeners: Vec<_> = report.listeners.iter().map(ToString::to_string).collect();
-    row.extend([place(report.primary()), place(report.backup()), listeners.join(" ")]);
+    row.extend([describe(report.primary()), describe(report.backup()), listeners.join(" ")]);
     if let Some(Metrics { lag_us, ack_us, log_bytes_per_second, .. }) = metrics(report) {
         let [lag, ack] = [lag_us, ack_us].map(|us| format!("{:.1} ms", us as f64 / 1e3));
         row.extend([lag, ack, format!("{:.1} kB/s", log_bytes_per_second as f64 / 1e3)]);
@@ -120,7 +124,7 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<Exit> {
         written: if args.json { |_, _| () } else { print },
     };
     let moment =
-        replay::run(&log, options, &|what| note!("synod vm: the module is new here; {what}"))
+        replay::run(&log, options, &|what| note!("synod vm: the module is not cached yet; {what}"))
             .map_err(failure)?;
     let replay::Moment {
         calls,

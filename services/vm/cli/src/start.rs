@@ -59,7 +59,7 @@ pub(crate) fn run(args: &RunArgs, replica: Vec<OsString>) -> Result<Exit> {
         Ending::Exited(code) => std::process::exit(code.min(255) as i32),
         trapped @ Ending::Trapped(_) => {
             note!("synod vm: the guest {trapped}");
-            note!("synod vm: to see it again: {} vm replay {}", program(), home.name);
+            note!("synod vm: to replay it: {} vm replay {}", program(), home.name);
             std::process::exit(TRAPPED)
         }
     }
@@ -79,7 +79,7 @@ fn plan(args: &RunArgs, replica: Vec<OsString>) -> Result<(Plan, File)> {
     let is_large = fs::metadata(module).is_ok_and(|file| file.len() > 1 << 20);
     let busy = |what: &str| {
         if is_large {
-            note!("synod vm: {} is new here; {what}", module.display());
+            note!("synod vm: {} is not cached yet; {what}", module.display());
         }
     };
     let image =
@@ -102,7 +102,7 @@ fn arbiter(args: &RunArgs) -> Result<Option<Arbiter>> {
     }
     let target =
         ClusterArgs { cluster: args.cluster.clone(), timeout_ms: None, json: false }.target()?;
-    Ok(Some(Arbiter::Store(target.addresses, target.cluster.map(|it| it.cluster))))
+    Ok(Some(Arbiter::Store(target.addresses, target.cluster.map(|file| file.cluster))))
 }
 
 /// Builds the guest's initial state. Also returns the host paths of its folders.
@@ -155,7 +155,7 @@ fn take(named: Option<Home>, module: &Path) -> Result<(Home, File)> {
             return Err(Failure::usage(unsaved(&home)));
         }
         let running =
-            || Failure::usage(format!("{} is running already; nothing was changed", home.name));
+            || Failure::usage(format!("{} is already running; nothing was changed", home.name));
         let lock = home.take().map_err(failure)?.ok_or_else(running)?;
         return Ok((home, lock));
     }
@@ -177,17 +177,17 @@ fn take(named: Option<Home>, module: &Path) -> Result<(Home, File)> {
 /// Runs the same command in the background, and forwards its messages until it is ready.
 fn detach(args: &RunArgs) -> Result<Exit> {
     let spawn = || {
-        let (said, pipe) = io::pipe()?;
+        let (stderr, pipe) = io::pipe()?;
         let mut relay = Command::new(std::env::current_exe()?);
         relay.args(std::env::args_os().skip(1)).env(DETACHED, "1").process_group(0);
         io::Result::Ok((
-            said,
+            stderr,
             relay.stdin(Stdio::null()).stdout(Stdio::null()).stderr(pipe).spawn()?,
         ))
     };
     let fatal = |error| Failure::new(Exit::Fatal, format!("cannot run in the background: {error}"));
-    let (said, mut relay) = spawn().map_err(fatal)?;
-    for line in BufReader::new(said).lines().map_while(io::Result::ok) {
+    let (stderr, mut relay) = spawn().map_err(fatal)?;
+    for line in BufReader::new(stderr).lines().map_while(io::Result::ok) {
         let Some(name) = line.strip_prefix(READY) else {
             note!("{line}");
             continue;

@@ -173,7 +173,7 @@ impl<R: Rules + Default> Buffer<R> {
         if !self.rules.clocks_go_on_from_the_log() {
             return host;
         }
-        // Monotonic clocks of two hosts have nothing in common. The wall clocks say how long ago the last entry was
+        // Monotonic clocks of two hosts have nothing in common. The wall clocks show how long ago the last entry was
         // made, so that a guest which slept through the fail-over wakes on time.
         let gap_ns = if last.wall_ns == 0 { 0 } else { host.wall_ns.saturating_sub(last.wall_ns) };
         let origin = (host.monotonic_ns, last.monotonic_ns + gap_ns);

@@ -37,9 +37,15 @@ impl Config {
     /// [`ConfigError`] names the first invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         ConfigError::among([
-            (!(10..=3_600_000).contains(&self.timeout_ms), "timeout_ms is between 10 and 3600000"),
-            (!(1..=3_600_000).contains(&self.max_lag_ms), "max_lag_ms is between 1 and 3600000"),
-            (self.buffer_bytes == 0, "buffer_bytes is at least 1"),
+            (
+                !(10..=3_600_000).contains(&self.timeout_ms),
+                "timeout_ms must be between 10 and 3600000",
+            ),
+            (
+                !(1..=3_600_000).contains(&self.max_lag_ms),
+                "max_lag_ms must be between 1 and 3600000",
+            ),
+            (self.buffer_bytes == 0, "buffer_bytes must be at least 1"),
         ])
     }
 

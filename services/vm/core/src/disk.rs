@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Errno;
 
-pub(crate) use names::Place;
+pub(crate) use names::Resolved;
 
 /// The disk space charged for each directory entry, in addition to its content.
 pub const INODE_BYTES: u64 = 512;
@@ -81,7 +81,7 @@ impl Disk {
     }
 
     pub(crate) fn inode_mut(&mut self, number: u64) -> &mut Inode {
-        self.inodes.get_mut(&number).expect("what has a name or a descriptor is there")
+        self.inodes.get_mut(&number).expect("an inode with a name or a descriptor exists")
     }
 
     pub(crate) fn directory(&self, number: u64) -> Result<&Directory, Errno> {
@@ -107,7 +107,7 @@ impl Disk {
         let now_ns = self.now_ns;
         let inode = self.inode_mut(number);
         inode.modified_ns = now_ns;
-        let Body::File(bytes) = &mut inode.body else { unreachable!("it has content") };
+        let Body::File(bytes) = &mut inode.body else { unreachable!("only a file has content") };
         bytes.resize(size as usize, 0);
         if size < before {
             bytes.shrink_to_fit();

@@ -11,7 +11,7 @@ use synod_engine::{Context, Corrupt, Engine, Input, Instant, NoRecord, NodeId, S
 use crate::role::{Backup, Ledger, Next, Primary, Relay};
 use crate::{Config, Done, Event, Message, Notice, Request, Rules, Standing, Status, Task};
 
-/// One node of a virtual machine: its relay, or one of its replicas.
+/// A node of a virtual machine: its relay, or one of its replicas.
 #[derive(Clone, Debug)]
 pub struct Vm<R = Sound> {
     core: Core<R>,
@@ -110,7 +110,7 @@ impl<R: Rules> Vm<R> {
     }
 
     /// The parts of the status whose changes are sent to the relay at once.
-    fn outline(&self) -> impl PartialEq + use<R> {
+    fn urgent_status(&self) -> impl PartialEq + use<R> {
         let Status { standing, has_ended, is_claiming, .. } = self.view();
         let follower =
             if let Standing::Primary { follower, .. } = standing { follower } else { None };
@@ -137,7 +137,8 @@ impl<R: Rules> Engine for Vm<R> {
     type Rules = R;
     type View = Status;
 
-    fn new((id, config, rules): Self::Config) -> Self {
+    fn new(config: Self::Config) -> Self {
+        let (id, config, rules) = config;
         let role = if id == RELAY { Role::Relay(Relay::default()) } else { Role::Spare };
         Self { core: Core { id, config, rules, tasks: 0 }, role }
     }
@@ -151,12 +152,12 @@ impl<R: Rules> Engine for Vm<R> {
         if is_tick {
             cx.set_timer((), self.core.config.tick());
         }
-        let before = self.outline();
+        let before = self.urgent_status();
         match self.dispatch(cx, input) {
             Next::Stay => {}
             next => self.change(cx, next),
         }
-        if self.core.id != RELAY && (is_tick || self.outline() != before) {
+        if self.core.id != RELAY && (is_tick || self.urgent_status() != before) {
             cx.send(RELAY, Message::Status(self.view()));
         }
     }

@@ -4,13 +4,13 @@
 synod_engine::rules! {
     /// The safety rules of the virtual machine.
     pub trait Rules {
-        /// The output rule: nothing leaves the primary before the backup has the log up to it.
+        /// The output rule: the primary sends an output only after the backup has the log up to it.
         fn output_waits_for_the_backup;
         /// A backup consumes every entry that it received before it goes live.
         fn backup_consumes_the_log_first;
-        /// A new primary's clocks go on from the last reading in the log, whatever its host's say.
+        /// A new primary's clocks continue from the last reading in the log, even if its host's differ.
         fn clocks_go_on_from_the_log;
-        /// Only the winner of the test-and-set goes on without the other.
+        /// Only the winner of the test-and-set continues without its peer.
         fn only_the_winner_goes_live;
     }
 }

@@ -90,7 +90,7 @@ impl fmt::Display for Suspicion {
             Self::Silent => "it is silent",
             Self::LogSilent => "its heartbeats come, but the logging channel is silent",
             Self::TooSlow => "it is too slow to follow",
-            Self::Moved => "the guest is to move",
+            Self::Moved => "the user asked to move the guest",
         })
     }
 }
@@ -119,7 +119,7 @@ impl fmt::Display for Notice {
             Self::Suspects(peer, why) => write!(f, "gives up replica {}: {why}", peer.0),
             Self::NoArbiter(why) => write!(
                 f,
-                "cannot reach the arbiter ({why}); it keeps trying, and nobody goes on alone until it answers"
+                "cannot reach the arbiter ({why}); it keeps trying, and no replica continues alone until the arbiter answers"
             ),
             Self::Live => write!(f, "is the primary, so far without a backup"),
             Self::Slowed(backup) => write!(

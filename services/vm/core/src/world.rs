@@ -96,7 +96,7 @@ pub struct World {
     position: Position,
     outputs: Vec<Outbound>,
     /// Once the guest has ended: its outcome, and the unsent part of its changes.
-    last_words: Option<(Outcome, Bytes)>,
+    final_outputs: Option<(Outcome, Bytes)>,
 }
 
 /// The state of the current call, kept across its repetitions.
@@ -129,7 +129,10 @@ impl World {
             env: setup.env.clone(),
             terminals: setup.terminals,
             disk,
-            descriptors: targets.into_iter().map(|it| Some(Descriptor::new(it, 0))).collect(),
+            descriptors: targets
+                .into_iter()
+                .map(|target| Some(Descriptor::new(target, 0)))
+                .collect(),
             streams: streams.map(|id| (id, Stream::new(id))).collect(),
             backlogs: (0..setup.listeners).map(|_| Some(VecDeque::new())).collect(),
             // Go's runtime takes a monotonic clock at zero for a broken one.
@@ -141,7 +144,7 @@ impl World {
             unchecked: Vec::new(),
             position: Position::default(),
             outputs: Vec::new(),
-            last_words: None,
+            final_outputs: None,
         }
     }
 
@@ -189,23 +192,24 @@ impl World {
     /// # Errors
     /// The [`Need`], while it is not done.
     pub fn finish(&mut self, ending: &Ending, memory: &[u8]) -> Result<Outcome, Need> {
-        if self.last_words.is_none() {
+        if self.final_outputs.is_none() {
             let mut changes = Vec::new();
             encode(&self.disk.changes(), &mut changes);
             self.hash = hash_chained(hash_chained(self.hash, memory), &changes);
             self.mix(if let Ending::Exited(code) = ending { u64::from(*code) } else { u64::MAX });
             self.complete(None);
             let outcome = Outcome { ending: ending.clone(), calls: self.calls, hash: self.hash };
-            self.last_words = Some((outcome, changes.into()));
+            self.final_outputs = Some((outcome, changes.into()));
         }
         if !self.attempt.has_entry {
             return Err(Need::Now);
         }
-        let (outcome, mut changes) = self.last_words.take().expect("they were just made");
+        let (outcome, mut changes) =
+            self.final_outputs.take().expect("the final outputs were set above");
         let room = self.streams[&StreamId::CHANGES].room().min(changes.len() as u64);
         self.send(StreamId::CHANGES, changes.split_to(room as usize));
         let is_done = changes.is_empty();
-        self.last_words = Some((outcome.clone(), changes));
+        self.final_outputs = Some((outcome.clone(), changes));
         if !is_done {
             return Err(Need::Input { until_ns: None });
         }
@@ -302,7 +306,7 @@ impl World {
     }
 
     /// Requires an entry for the current call, so that it sees the current time and inputs.
-    fn look(&self) -> Result<(), Stop> {
+    fn require_entry(&self) -> Result<(), Stop> {
         if self.attempt.has_entry { Ok(()) } else { Err(Stop::Need(Need::Now)) }
     }
 }

@@ -9,7 +9,7 @@ use synod_vm::{Standing, Status, StreamId};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::wire::{Connection, Hello, PATIENCE};
+use crate::wire::{Connection, Hello, TIMEOUT};
 use crate::{Error, Home, Result};
 
 /// A command to a relay. Each is answered by a [`Report`] of the state before it.
@@ -59,13 +59,15 @@ impl Report {
     /// The replica that is live.
     #[must_use]
     pub fn primary(&self) -> Option<&Replica> {
-        self.replicas.iter().find(|it| matches!(it.status.standing, Standing::Primary { .. }))
+        self.replicas
+            .iter()
+            .find(|replica| matches!(replica.status.standing, Standing::Primary { .. }))
     }
 
     /// The replica that can go live.
     #[must_use]
     pub fn backup(&self) -> Option<&Replica> {
-        self.replicas.iter().find(|it| it.status.standing == Standing::Backup)
+        self.replicas.iter().find(|replica| replica.status.standing == Standing::Backup)
     }
 }
 
@@ -79,10 +81,7 @@ async fn open(home: &Home, command: Command) -> Result<(Report, Connection)> {
     let asked = async {
         let mut connection = Connection::open(&*ticket.address).await?;
         connection.greet(ticket.key, Hello::Command(command)).await?;
-        io::Result::Ok((
-            timeout(PATIENCE, connection.reader.receive::<Reply>()).await??,
-            connection,
-        ))
+        io::Result::Ok((timeout(TIMEOUT, connection.reader.receive::<Reply>()).await??, connection))
     };
     match asked.await {
         Ok((Ok(report), connection)) => Ok((report, connection)),
@@ -113,8 +112,11 @@ pub async fn attach(
     };
     let printing = async {
         while let Ok(printed) = reader.receive::<Option<(StreamId, Bytes)>>().await {
-            let behind =
-                || Error::Halted("the guest prints faster than this is read; detached".into());
+            let behind = || {
+                Error::Halted(
+                    "detached, because the guest prints faster than its output is read here".into(),
+                )
+            };
             let (stream, data) = printed.ok_or_else(behind)?;
             written(stream, &data);
         }

@@ -41,7 +41,7 @@ struct State {
     interrupt: Option<Interrupt>,
     /// While the stack is unwound or rewound: the saved scratch area, and the arguments of the
     /// call.
-    lent: Option<(Vec<u8>, Vec<u64>)>,
+    saved: Option<(Vec<u8>, Vec<u64>)>,
 }
 
 struct Limit {
@@ -104,11 +104,13 @@ impl Program {
     pub(crate) fn instantiate(&self, host: Host) -> Result<Instance> {
         let limit =
             Limit { memory_bytes: self.memory_bytes, was_reached: false, table_elements: 0 };
-        let state = State { host, limit, memory: None, interrupt: None, lent: None };
+        let state = State { host, limit, memory: None, interrupt: None, saved: None };
         let mut store = Store::new(self.linked.module().engine(), state);
         store.limiter(|state| &mut state.limit);
-        let instance = self.linked.instantiate(&mut store).map_err(|it| failed("start", &it))?;
-        let memory = instance.get_memory(&mut store, "memory").expect("its exports were checked");
+        let instance =
+            self.linked.instantiate(&mut store).map_err(|error| failed("start", &error))?;
+        let memory =
+            instance.get_memory(&mut store, "memory").expect("the exports were checked at loading");
         store.data_mut().memory = Some(memory);
         Ok(Instance { store, instance, memory })
     }
@@ -126,12 +128,11 @@ fn check_exports(module: &Module, memory_bytes: u64) -> Result<()> {
             if needed <= memory_bytes {
                 return Ok(());
             }
-            format!(
-                "needs {} MiB of memory to start; --memory-mib allows more",
-                needed.div_ceil(1 << 20)
-            )
+            format!("needs {} MiB of memory to start; raise --memory-mib", needed.div_ceil(1 << 20))
         }
-        _ => "is no WASI command: it must export a function `_start` and its `memory`".to_owned(),
+        _ => {
+            "is not a WASI command: it must export a function `_start` and its `memory`".to_owned()
+        }
     };
     Err(Error::Usage(why))
 }
@@ -163,7 +164,7 @@ fn link(module: &Module) -> Result<Linker<State>> {
     let more = if lacking.len() > 8 { " and more" } else { "" };
     lacking.truncate(8);
     Err(Error::Usage(format!(
-        "imports {}{more}; a guest is offered the functions of wasi_snapshot_preview1 and wasi_unstable, and nothing else",
+        "imports {}{more}; a guest can import only the functions of wasi_snapshot_preview1 and wasi_unstable",
         lacking.join(", ")
     )))
 }
@@ -175,7 +176,7 @@ fn call(
     values: &[Val],
 ) -> wasmtime::Result<i32> {
     let Some(memory) = caller.data().memory else {
-        wasmtime::bail!("it calls WASI before `_start`")
+        wasmtime::bail!("the module calls WASI before `_start`")
     };
     let mut args = [0; 9];
     let args = &mut args[..values.len()];
@@ -184,7 +185,7 @@ fn call(
             .i32()
             .map_or_else(|| value.unwrap_i64() as u64, |narrow| u64::from(narrow as u32));
     }
-    if let Some((scratch, interrupted)) = caller.data_mut().lent.take() {
+    if let Some((scratch, interrupted)) = caller.data_mut().saved.take() {
         asyncify(caller.get_export("asyncify_stop_rewind"), &mut caller, &[])?;
         memory.write(&mut caller, 0, &scratch)?;
         args.copy_from_slice(&interrupted);
@@ -193,7 +194,7 @@ fn call(
     match state.host.call(dialect, function, args, bytes) {
         Ok(errno) => Ok(errno as i32),
         Err(Interrupt::Snapshot) => {
-            state.lent = Some((lend(bytes, &[]), args.to_vec()));
+            state.saved = Some((write_scratch(bytes, &[]), args.to_vec()));
             asyncify(caller.get_export("asyncify_start_unwind"), &mut caller, &[Val::I32(0)])?;
             Ok(0)
         }
@@ -210,13 +211,13 @@ fn asyncify(
     args: &[Val],
 ) -> wasmtime::Result<()> {
     let Some(function) = export.and_then(Extern::into_func) else {
-        wasmtime::bail!("it was not rewritten")
+        wasmtime::bail!("the module was not rewritten for snapshots")
     };
     function.call(store, args, &mut [])
 }
 
 /// Writes `stack` into the scratch area, and returns the area's previous contents.
-fn lend(memory: &mut [u8], stack: &[u8]) -> Vec<u8> {
+fn write_scratch(memory: &mut [u8], stack: &[u8]) -> Vec<u8> {
     let scratch = memory[..SCRATCH_BYTES.min(memory.len())].to_vec();
     let top = SCRATCH_HEADER_BYTES + stack.len();
     memory[..4].copy_from_slice(&(top as u32).to_le_bytes());
@@ -232,13 +233,13 @@ impl Instance {
             self.thaw(frozen).map_err(|error| failed("resume", &error))?;
         }
         let start = self.instance.get_typed_func::<(), ()>(&mut self.store, "_start");
-        let result = start.expect("its exports were checked").call(&mut self.store, ());
+        let result = start.expect("the exports were checked at loading").call(&mut self.store, ());
         let state = self.store.data_mut();
-        if let Some((scratch, args)) = state.lent.take() {
+        if let Some((scratch, args)) = state.saved.take() {
             let frozen = result.and_then(|()| self.freeze(&scratch, args));
             return Ok((
                 Interrupt::Snapshot,
-                Some(frozen.map_err(|it| failed("take a snapshot of", &it))?),
+                Some(frozen.map_err(|error| failed("take a snapshot of", &error))?),
             ));
         }
         let interrupt = match (state.interrupt.take(), result) {
@@ -281,7 +282,9 @@ impl Instance {
             });
         }
         let memory = self.memory.data_mut(&mut self.store);
-        let top = u32::from_le_bytes(*memory.first_chunk().expect("it was lent")) as usize;
+        let top =
+            u32::from_le_bytes(*memory.first_chunk().expect("the memory holds the scratch area"))
+                as usize;
         let stack = Bytes::copy_from_slice(&memory[SCRATCH_HEADER_BYTES..top]);
         memory[..scratch.len()].copy_from_slice(scratch);
         Ok(Frozen { memory: Bytes::copy_from_slice(memory), globals, stack, args })
@@ -302,7 +305,7 @@ impl Instance {
             global.set(&mut self.store, value)?;
         }
         let (memory, state) = self.memory.data_and_store_mut(&mut self.store);
-        state.lent = Some((lend(memory, &stack), args));
+        state.saved = Some((write_scratch(memory, &stack), args));
         let start_rewind = self.instance.get_export(&mut self.store, "asyncify_start_rewind");
         asyncify(start_rewind, &mut self.store, &[Val::I32(0)])
     }
@@ -311,20 +314,20 @@ impl Instance {
 /// Describes a trap with its innermost functions. Any other error is the host's, not the guest's.
 fn describe(error: &wasmtime::Error, limit: &Limit) -> Result<String> {
     let trap = error.downcast_ref::<Trap>().ok_or_else(|| failed("run", error))?.to_string();
-    let mut told = trap.trim_start_matches("wasm trap: ").to_owned();
+    let mut text = trap.trim_start_matches("wasm trap: ").to_owned();
     let frames = error.downcast_ref::<WasmBacktrace>().map_or(&[][..], WasmBacktrace::frames);
-    for (frame, word) in frames.iter().zip([", in", ", from", ", from", ", from"]) {
+    for (frame, prefix) in frames.iter().zip([", in", ", from", ", from", ", from"]) {
         let name = frame.func_name().map(|name| name.escape_debug().take(80).collect::<String>());
-        told += &format!(
-            "{word} {}",
+        text += &format!(
+            "{prefix} {}",
             name.unwrap_or_else(|| format!("function {}", frame.func_index()))
         );
     }
     if limit.was_reached {
-        told += &format!(
+        text += &format!(
             "; it had been refused more than {} MiB of memory (--memory-mib)",
             limit.memory_bytes >> 20
         );
     }
-    Ok(told)
+    Ok(text)
 }

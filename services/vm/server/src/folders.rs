@@ -29,9 +29,7 @@ pub fn read(root: &Path, name: &str, room_bytes: &mut u64) -> Result<Folder> {
             let size = INODE_BYTES + if metadata.is_dir() { 0 } else { metadata.len() };
             *room_bytes = room_bytes.checked_sub(size).ok_or_else(|| {
                 let root = root.display();
-                Error::Usage(format!(
-                    "{root} does not fit on the guest's disk; --disk-mib enlarges that"
-                ))
+                Error::Usage(format!("{root} does not fit on the guest's disk; raise --disk-mib"))
             })?;
             let item = if metadata.is_dir() {
                 directories.push(format!("{path}/"));
@@ -78,7 +76,7 @@ pub fn write(roots: &[PathBuf], changes: &[Change]) -> Result<()> {
 }
 
 pub(crate) fn too_many_changes() -> Error {
-    Error::File("the guest's folders were not written: with its hard links they are twice the size of its disk".into())
+    Error::File("the guest's folders were not written: with every hard link counted as a file, they exceed twice the size of its disk".into())
 }
 
 fn apply(root: &Path, Change { path, item, .. }: &Change) -> io::Result<()> {

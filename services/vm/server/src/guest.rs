@@ -91,7 +91,7 @@ pub(crate) struct Guest {
 }
 
 /// The final state of a guest that has stopped.
-pub(crate) struct Remains<'a> {
+pub(crate) struct FinalState<'a> {
     pub(crate) world: &'a World,
     pub(crate) memory: &'a [u8],
     /// `None` if the source interrupted the guest.
@@ -105,7 +105,7 @@ impl Guest {
         };
         let snapshot = synod_codec::decode::<Snapshot<World>>(snapshot);
         let Snapshot { world, frozen } =
-            snapshot.map_err(|error| Error::File(format!("a snapshot has {error}")))?;
+            snapshot.map_err(|error| Error::File(format!("cannot decode a snapshot: {error}")))?;
         Ok(Self { world, frozen: Some(frozen) })
     }
 
@@ -114,7 +114,7 @@ impl Guest {
         self,
         program: Program,
         source: impl Source + 'static,
-        then: impl FnOnce(Result<Remains<'_>>) -> T + Send + 'static,
+        then: impl FnOnce(Result<FinalState<'_>>) -> T + Send + 'static,
     ) -> Result<JoinHandle<T>> {
         let Self { world, frozen } = self;
         let host = Host { world, source: Box::new(source) };
@@ -128,7 +128,7 @@ impl Guest {
     }
 }
 
-fn run(instance: &mut Instance, mut frozen: Option<Frozen>) -> Result<Remains<'_>> {
+fn run(instance: &mut Instance, mut frozen: Option<Frozen>) -> Result<FinalState<'_>> {
     let interrupt = loop {
         match instance.run(frozen.take())? {
             (Interrupt::Snapshot, Some(taken)) => {
@@ -149,6 +149,6 @@ fn run(instance: &mut Instance, mut frozen: Option<Frozen>) -> Result<Remains<'_
     };
     match ended {
         Err(Interrupt::Failed(error)) => Err(error),
-        ended => Ok(Remains { world: &host.world, memory, outcome: ended.ok() }),
+        ended => Ok(FinalState { world: &host.world, memory, outcome: ended.ok() }),
     }
 }

@@ -1,12 +1,12 @@
 //! The directory of one virtual machine on the machine of its relay.
 //!
-//! | file | what |
+//! | file | contents |
 //! |---|---|
 //! | `lock` | held by the relay while it runs |
-//! | `ticket` | how to reach the relay |
+//! | `ticket` | the relay's address and key |
 //! | `replica-N.log` | the stored log of a replica on this machine; `log` is a link to the primary's |
-//! | `output` | what a detached guest printed |
-//! | `outcome` | how it ended |
+//! | `output` | the output of a detached guest |
+//! | `outcome` | the guest's exit code or trap |
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -82,7 +82,7 @@ impl Home {
         let is_valid = name.starts_with(char::is_alphanumeric) && name.chars().all(is_plain);
         if !is_valid || name.len() > MAX_NAME_BYTES {
             return Err(Error::Usage(format!(
-                "{name:?} is no name: it has at most {MAX_NAME_BYTES} letters, digits and ._-, and begins with a \
+                "{name:?} is not a valid name: a name has at most {MAX_NAME_BYTES} letters, digits and ._-, and begins with a \
                  letter or digit"
             )));
         }

@@ -37,8 +37,8 @@ impl Image {
         let refuse =
             |why: &dyn std::fmt::Display| Error::Usage(format!("{} {why}", path.display()));
         let mut module = Vec::new();
-        let read =
-            File::open(path).and_then(|it| it.take(MAX_MODULE_BYTES + 1).read_to_end(&mut module));
+        let read = File::open(path)
+            .and_then(|file| file.take(MAX_MODULE_BYTES + 1).read_to_end(&mut module));
         read.map_err(|error| Error::Usage(cannot("read", path)(error).to_string()))?;
         match module.first_chunk() {
             Some(b"\0asm\x01\0\0\0") if module.len() as u64 <= MAX_MODULE_BYTES => {}
@@ -48,7 +48,7 @@ impl Image {
                     &"is a component; only core modules of WASI preview 1 run here",
                 ));
             }
-            _ => return Err(refuse(&"is no WebAssembly module in the binary format")),
+            _ => return Err(refuse(&"is not a WebAssembly module in the binary format")),
         }
         let named = |error| if let Error::Usage(why) = error { refuse(&why) } else { error };
         if takes_snapshots {

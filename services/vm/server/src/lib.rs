@@ -1,14 +1,14 @@
 //! The processes of a fault-tolerant virtual machine: sockets, files and a WebAssembly engine around [`synod_vm`].
 //!
-//! | module | what it is |
+//! | module | contents |
 //! |---|---|
 //! | [`relay`] | the process that clients are connected to; on one machine it also starts the replicas |
 //! | [`replica`] | a process that runs the guest, as primary or as backup |
 //! | [`replay`] | runs a guest again from a stored log |
-//! | [`control`] | asks a relay how it is, and tells it what to do |
-//! | [`Home`], [`Image`], [`Arbiter`] | where a machine's files are, what it runs, who decides which replica is live |
+//! | [`control`] | queries a relay and sends it commands |
+//! | [`Home`], [`Image`], [`Arbiter`] | a machine's directory, its guest, and the test-and-set that selects the live replica |
 //!
-//! Only `engine.rs` names wasmtime, and only with the feature `engine`. Without it, whatever needs a guest fails with
+//! Only `engine.rs` names wasmtime, and only with the feature `engine`. Without it, every operation that needs a guest fails with
 //! [`Error::NoEngine`].
 
 mod arbiter;

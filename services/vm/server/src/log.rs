@@ -195,15 +195,15 @@ impl Reader {
         let mut reader = Self { path: path.to_owned(), file, decoder: Decoder::default() };
         let why = match reader.value() {
             Ok(Some((image, snapshot))) => return Ok((reader, image, snapshot)),
-            Ok(None) => "it is too short".to_owned(),
+            Ok(None) => "the file is too short".to_owned(),
             Err(error) => error.to_string(),
         };
-        Err(Error::File(format!("{} is no log of a virtual machine: {why}", path.display())))
+        Err(Error::File(format!("{} is not a log of a virtual machine: {why}", path.display())))
     }
 
     /// The next batch. An empty one marks the end of a log that has stopped.
     pub(crate) fn batch(&mut self) -> Result<Option<Vec<Entry>>> {
-        self.value().map_err(cannot("read on in", &self.path))
+        self.value().map_err(cannot("read", &self.path))
     }
 
     fn value<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {

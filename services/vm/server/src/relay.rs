@@ -2,7 +2,7 @@
 
 mod clients;
 mod console;
-mod crew;
+mod pool;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -22,18 +22,18 @@ use crate::control::{Command, Replica, Reply, Report};
 use crate::error::cannot;
 use crate::home::fill_randomly;
 use crate::stepper::{Chore, Stepper};
-use crate::wire::{Connection, Heard, Hello, Link, PATIENCE, Welcome, Word, admit};
+use crate::wire::{Connection, Hello, Link, LinkEvent, LinkMessage, TIMEOUT, Welcome, admit};
 use crate::{Arbiter, Error, Home, Image, Result, Ticket, folders};
 use clients::{Accepted, Clients};
 use console::Console;
-use crew::Crew;
-pub use crew::{TICKET, backoff, launch};
+use pool::ReplicaPool;
+pub use pool::{TICKET, backoff, launch};
 
 /// Time for a guest to notice that it is switched off, and for the backup to reach the end after
 /// the guest has.
 const GRACE: Duration = Duration::from_secs(5);
 /// Number of replica failures before the start at which the machine gives up.
-const MAX_FALSE_STARTS: u32 = 5;
+const MAX_FAILED_STARTS: u32 = 5;
 
 /// The settings of a virtual machine to run.
 pub struct Plan {
@@ -73,10 +73,10 @@ pub struct Relay {
     stepper: Stepper,
     members: BTreeMap<NodeId, Member>,
     next_id: NodeId,
-    crew: Crew,
+    pool: ReplicaPool,
     clients: Clients,
     console: Console,
-    heard: mpsc::Sender<Heard>,
+    link_events: mpsc::Sender<LinkEvent>,
     queues: Queues,
     has_started: bool,
     changes: Vec<u8>,
@@ -87,7 +87,7 @@ pub struct Relay {
 }
 
 struct Queues {
-    words: mpsc::Receiver<Heard>,
+    link_events: mpsc::Receiver<LinkEvent>,
     inputs: mpsc::Receiver<Inbound>,
     clients: mpsc::Receiver<Accepted>,
     callers: mpsc::Receiver<(Hello, Connection)>,
@@ -100,7 +100,8 @@ struct Member {
 }
 
 async fn listen(address: &str) -> Result<(TcpListener, SocketAddr)> {
-    let bound = TcpListener::bind(address).await.and_then(|it| Ok((it.local_addr()?, it)));
+    let bound =
+        TcpListener::bind(address).await.and_then(|socket| Ok((socket.local_addr()?, socket)));
     let (local, listener) =
         bound.map_err(|error| Error::Address(format!("cannot listen on {address}: {error}")))?;
     Ok((listener, local))
@@ -136,7 +137,11 @@ fn raise_descriptor_limit() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let wanted = maximum.unwrap_or(u64::MAX).min(4096);
-    setrlimit(Resource::Nofile, Rlimit { current: current.map(|it| it.max(wanted)), maximum }).ok();
+    setrlimit(
+        Resource::Nofile,
+        Rlimit { current: current.map(|limit| limit.max(wanted)), maximum },
+    )
+    .ok();
 }
 
 impl Relay {
@@ -161,7 +166,8 @@ impl Relay {
         claimed.map_err(|why| {
             Error::Unreachable(format!("the arbiter does not answer ({why}); nothing was started"))
         })?;
-        let ((heard, words), (input, inputs)) = (mpsc::channel(64), mpsc::channel(1024));
+        let ((link_sender, link_events), (input, inputs)) =
+            (mpsc::channel(64), mpsc::channel(1024));
         let (admitted, callers) = mpsc::channel(16);
         tokio::spawn(admit(socket, ticket.key, admitted));
         let output = home.output();
@@ -175,12 +181,12 @@ impl Relay {
         home.write("ticket", ticket.to_string().as_bytes())?;
         home.set_unsaved(!folders.is_empty())?;
         Ok(Self {
-            crew: Crew::new(command, ticket.clone(), home.clone(), size),
+            pool: ReplicaPool::new(command, ticket.clone(), home.clone(), size),
             welcome: Welcome { id: Vm::RELAY, machine, config, arbiter, image },
             stepper: Stepper::new(Vm::RELAY, config),
             members: BTreeMap::new(),
             next_id: NodeId(1),
-            queues: Queues { words, inputs, clients: accepted, callers },
+            queues: Queues { link_events, inputs, clients: accepted, callers },
             has_started: false,
             changes: Vec::new(),
             outcome: None,
@@ -192,7 +198,7 @@ impl Relay {
             listeners,
             clients,
             console,
-            heard,
+            link_events: link_sender,
         })
     }
 
@@ -211,10 +217,10 @@ impl Relay {
     /// Runs the machine until its guest has ended and its folders are written. When `stop` returns,
     /// the machine is switched off. When it returns again, the relay stops waiting.
     pub async fn serve(mut self, mut stop: impl AsyncFnMut()) -> Result<Outcome> {
-        self.tend();
+        self.maintain_pool();
         while !self.is_over() {
             tokio::select! {
-                Some(heard) = self.queues.words.recv() => self.hear(heard),
+                Some(link_events) = self.queues.link_events.recv() => self.on_link_event(link_events),
                 Some(input) = self.queues.inputs.recv() => self.stepper.request(Request::Input(input)),
                 Some(client) = self.queues.clients.recv() => {
                     self.stepper.request(Request::Input(self.clients.add(client)));
@@ -222,7 +228,7 @@ impl Relay {
                 Some((hello, connection)) = self.queues.callers.recv() => self.admit(hello, connection),
                 () = &mut self.stepper.timer => {
                     self.stepper.tick();
-                    self.tend();
+                    self.maintain_pool();
                 }
                 () = until(self.deadline) => {}
                 () = stop() => match self.deadline {
@@ -257,7 +263,7 @@ impl Relay {
     }
 
     async fn close(self, mut stop: impl AsyncFnMut()) -> Result<Outcome> {
-        let Self { home, welcome, members, crew, clients, console, queues, changes, .. } = self;
+        let Self { home, welcome, members, pool, clients, console, queues, changes, .. } = self;
         drop(queues);
         let unstopped =
             "the guest did not notice that it was switched off; its folders were not written";
@@ -269,7 +275,7 @@ impl Relay {
             let changes = synod_codec::decode::<Option<Vec<_>>>(&changes).ok().flatten();
             let written = changes
                 .ok_or_else(folders::too_many_changes)
-                .and_then(|it| folders::write(&self.folders, &it));
+                .and_then(|changes| folders::write(&self.folders, &changes));
             written.and(home.write("outcome", &bytes)).map(|()| outcome)
         });
         let has_lost_nothing = saved.is_ok() || !self.has_started;
@@ -278,13 +284,13 @@ impl Relay {
             let mut closing = JoinSet::new();
             for Member { mut link, .. } in members.into_values() {
                 if has_lost_nothing {
-                    link.push(&Word::Saved);
+                    link.push(&LinkMessage::Saved);
                 }
                 closing.spawn(link.close());
             }
             closing.join_all().await;
-            crew.close().await;
-            timeout(PATIENCE, welcome.arbiter.forget(welcome.machine)).await.ok();
+            pool.close().await;
+            timeout(TIMEOUT, welcome.arbiter.forget(welcome.machine)).await.ok();
         };
         tokio::select! {
             _ = async { tokio::join!(clients.close(), console.close(), cleared) } => {}
@@ -299,25 +305,26 @@ impl Relay {
     }
 
     /// Starts missing local replicas, and fails the machine if too many end before it has started.
-    fn tend(&mut self) {
+    fn maintain_pool(&mut self) {
         if self.deadline.is_none()
-            && let Err(error) = self.crew.fill(&mut self.next_id)
+            && let Err(error) = self.pool.fill(&mut self.next_id)
         {
-            self.console.say(&error.to_string());
+            self.console.print_notice(&error.to_string());
         }
-        if !self.has_started && self.crew.failures >= MAX_FALSE_STARTS {
-            self.failure =
-                Some(Error::Halted("its replicas end before the guest has started".into()));
+        if !self.has_started && self.pool.failures >= MAX_FAILED_STARTS {
+            self.failure = Some(Error::Halted(
+                "the replicas keep exiting before the guest has started".into(),
+            ));
         }
     }
 
-    fn hear(&mut self, (from, word): Heard) {
-        match word {
-            Some(Word::Engine(message)) if self.members.contains_key(&from) => {
+    fn on_link_event(&mut self, (from, message): LinkEvent) {
+        match message {
+            Some(LinkMessage::Engine(message)) if self.members.contains_key(&from) => {
                 let is_status = matches!(message, Message::Status(_));
                 self.stepper.step(Input::Message { from, message });
                 if is_status && let Some(primary) = self.report().primary() {
-                    self.crew.promote(NodeId(primary.id));
+                    self.pool.promote(NodeId(primary.id));
                     self.has_started |= !self.welcome.config.replicated;
                 }
             }
@@ -328,44 +335,46 @@ impl Relay {
 
     /// A replica ends when its link is closed, and never opens another.
     fn dismiss(&mut self, id: NodeId) {
-        self.crew.remove(id);
+        self.pool.remove(id);
         if self.members.remove(&id).is_some() {
             self.stepper.step(Input::Link { peer: id, state: LinkState::Closed });
-            self.tend();
+            self.maintain_pool();
         }
     }
 
     fn perform(&mut self, chore: Chore) {
         match chore {
             Chore::Send(to, message) => {
-                let primary =
-                    if let Message::Follow(it) = &message { self.members.get(it) } else { None };
-                let address = primary.map(|primary| Word::Primary(primary.address));
-                let is_in_vain = matches!(message, Message::Follow(_)) && address.is_none();
-                if let Some(member) = self.members.get_mut(&to).filter(|_| !is_in_vain) {
+                let primary = if let Message::Follow(primary) = &message {
+                    self.members.get(primary)
+                } else {
+                    None
+                };
+                let address = primary.map(|primary| LinkMessage::Primary(primary.address));
+                let is_primary_gone = matches!(message, Message::Follow(_)) && address.is_none();
+                if let Some(member) = self.members.get_mut(&to).filter(|_| !is_primary_gone) {
                     address
                         .iter()
-                        .chain([&Word::Engine(message)])
-                        .for_each(|word| member.link.push(word));
+                        .chain([&LinkMessage::Engine(message)])
+                        .for_each(|message| member.link.push(message));
                 }
             }
             Chore::Event(Event::Output(output)) => self.deliver(output),
             Chore::Event(Event::Notice(from, notice)) => {
                 if self.has_started || notice != Notice::Protects {
-                    self.console.say(&format!("replica {} {notice}", from.0));
+                    self.console.print_notice(&format!("replica {} {notice}", from.0));
                 }
                 if notice == Notice::Protects {
-                    (self.has_started, self.crew.failures) = (true, 0);
+                    (self.has_started, self.pool.failures) = (true, 0);
                 }
             }
             Chore::Event(Event::Retired(id)) => self.dismiss(id),
             Chore::Event(Event::Lost) => {
-                let what =
-                    "the guest is lost: its primary has ended, and no backup was ready to go on";
+                let what = "the guest is lost: its primary has ended, and no backup was ready to take over";
                 self.failure = Some(Error::Halted(what.into()));
             }
             Chore::Event(Event::Order(_) | Event::Halted(_)) | Chore::Start(_) => {
-                unreachable!("it has no guest")
+                unreachable!("the relay has no guest")
             }
         }
     }
@@ -400,22 +409,22 @@ impl Relay {
                 let id = id.unwrap_or(self.next_id);
                 self.next_id.0 = self.next_id.0.max(id.0 + 1);
                 let address = SocketAddr::new(connection.peer.ip(), port);
-                let mut link = Link::new(id, connection, self.heard.clone());
+                let mut link = Link::new(id, connection, self.link_events.clone());
                 self.welcome.id = id;
                 link.push(&self.welcome);
                 self.members.insert(id, Member { link, address, pid });
             }
             Hello::Command(Command::Attach) => self.console.attach(connection, Ok(self.report())),
             Hello::Command(command) => {
-                let reply = self.obey(command);
+                let reply = self.on_command(command);
                 tokio::spawn(async move { connection.writer.send(&reply).await });
             }
-            Hello::Warning(line) => self.console.say(&line),
+            Hello::Warning(line) => self.console.print_notice(&line),
             Hello::Backup { .. } => {}
         }
     }
 
-    fn obey(&mut self, command: Command) -> Reply {
+    fn on_command(&mut self, command: Command) -> Reply {
         let report = self.report();
         let pair = report
             .primary()

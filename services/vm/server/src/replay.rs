@@ -10,7 +10,7 @@ use synod_vm::{Entry, Need, Outbound, Outcome, Position, StreamId, Time, World};
 
 use crate::engine::Program;
 use crate::error::cannot;
-use crate::guest::{Guest, Interrupt, Remains, Source};
+use crate::guest::{FinalState, Guest, Interrupt, Source};
 use crate::home::create_private_dir;
 use crate::log::Reader;
 use crate::{Error, Image, Result, folders};
@@ -106,8 +106,8 @@ pub fn run(log: &Path, options: Options, busy: &dyn Fn(&str)) -> Result<Moment> 
         is_log_stopped: is_log_stopped.clone(),
         written,
     };
-    let thread = guest.spawn(Program::load(&image, busy)?, source, move |remains| {
-        let Remains { world, memory, outcome } = remains?;
+    let thread = guest.spawn(Program::load(&image, busy)?, source, move |state| {
+        let FinalState { world, memory, outcome } = state?;
         if let Some(dir) = save {
             write(&dir, &image, world, memory)?;
         }

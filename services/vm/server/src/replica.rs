@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 use crate::engine::Program;
 use crate::log::Log;
 use crate::stepper::{Chore, Stepper};
-use crate::wire::{Connection, Heard, Hello, Link, Welcome, Word, admit};
+use crate::wire::{Connection, Hello, Link, LinkEvent, LinkMessage, Welcome, admit};
 use crate::{Error, Result, Ticket};
 use boot::Peer;
 use channel::Channel;
@@ -29,8 +29,8 @@ use storage::Storage;
 
 /// Maximum delay before a running guest's progress is fetched. Short on a primary, because clients
 /// wait for it.
-const LINGER: Duration = Duration::from_millis(1);
-const BACKUP_LINGER: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+const BACKUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The way a replica's link to its relay ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,10 +52,10 @@ struct Context {
     log_readers: Arc<()>,
     channel: Arc<Channel>,
     heartbeat_port: u16,
-    happenings: mpsc::Sender<Happening>,
+    task_events: mpsc::Sender<TaskEvent>,
 }
 
-enum Happening {
+enum TaskEvent {
     Booted {
         log: Log,
         position: Position,
@@ -74,7 +74,7 @@ struct Replica {
     context: Arc<Context>,
     stepper: Stepper,
     links: BTreeMap<NodeId, Link>,
-    heard: mpsc::Sender<Heard>,
+    link_events: mpsc::Sender<LinkEvent>,
     socket: Arc<UdpSocket>,
     heartbeats: BTreeMap<NodeId, SocketAddr>,
     /// The address of the primary to follow.
@@ -112,12 +112,12 @@ pub async fn run(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<End> 
     connection.greet(ticket.key, hello).await.map_err(unreachable)?;
     let welcome: Welcome = connection.reader.receive().await.map_err(|error| {
         unreachable(io::Error::other(format!(
-            "{error}; is the ticket of this run, and synod of its version?"
+            "{error}; check that the ticket is of this run, and that both sides run the same synod version"
         )))
     })?;
     let program = Program::load(&welcome.image, &|_| ())?;
 
-    let ((heard, words), (happenings, happened)) = (mpsc::channel(64), mpsc::channel(16));
+    let ((link_events, words), (task_events, finished)) = (mpsc::channel(64), mpsc::channel(16));
     let (key, channel) = (ticket.key, Channel::new());
     let (relay, log_readers) = (connection.peer, Arc::new(()));
     let context = Arc::new(Context {
@@ -129,23 +129,23 @@ pub async fn run(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<End> 
         log_readers,
         channel,
         heartbeat_port,
-        happenings,
+        task_events,
     });
     let (admitted, mut backups) = mpsc::channel(1);
     tokio::spawn(admit(listener, key, admitted));
-    let greeter = context.clone();
+    let shared = context.clone();
     tokio::spawn(async move {
         while let Some((hello, connection)) = backups.recv().await {
-            tokio::spawn(boot::welcome(greeter.clone(), hello, connection));
+            tokio::spawn(boot::welcome(shared.clone(), hello, connection));
         }
     });
     let socket = Arc::new(socket);
-    tokio::spawn(listen(socket.clone(), context.welcome.machine, heard.clone()));
+    tokio::spawn(listen(socket.clone(), context.welcome.machine, link_events.clone()));
     let replica = Replica {
         stepper: Stepper::new(context.welcome.id, context.welcome.config),
-        links: BTreeMap::from([(Vm::RELAY, Link::new(Vm::RELAY, connection, heard.clone()))]),
+        links: BTreeMap::from([(Vm::RELAY, Link::new(Vm::RELAY, connection, link_events.clone()))]),
         context,
-        heard,
+        link_events,
         socket,
         heartbeats: BTreeMap::new(),
         primary: None,
@@ -153,7 +153,7 @@ pub async fn run(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<End> 
         log_readers: BTreeMap::new(),
         end: None,
     };
-    replica.serve(words, happened).await
+    replica.serve(words, finished).await
 }
 
 /// A heartbeat is the number of the machine and that of its sender.
@@ -161,13 +161,13 @@ fn heartbeat(machine: u64, from: NodeId) -> [u8; 16] {
     (u128::from(machine) << 64 | u128::from(from.0)).to_le_bytes()
 }
 
-async fn listen(socket: Arc<UdpSocket>, machine: u64, heard: mpsc::Sender<Heard>) {
+async fn listen(socket: Arc<UdpSocket>, machine: u64, link_events: mpsc::Sender<LinkEvent>) {
     let mut datagram = [0; 16];
     loop {
         let size = socket.recv(&mut datagram).await.unwrap_or(0);
         let from = NodeId(u128::from_le_bytes(datagram) as u64);
         if datagram[..size] == heartbeat(machine, from) {
-            heard.try_send((from, Some(Word::Engine(Message::Heartbeat)))).ok();
+            link_events.try_send((from, Some(LinkMessage::Engine(Message::Heartbeat)))).ok();
         }
     }
 }
@@ -175,40 +175,41 @@ async fn listen(socket: Arc<UdpSocket>, machine: u64, heard: mpsc::Sender<Heard>
 impl Replica {
     async fn serve(
         mut self,
-        mut words: mpsc::Receiver<Heard>,
-        mut happened: mpsc::Receiver<Happening>,
+        mut words: mpsc::Receiver<LinkEvent>,
+        mut finished: mpsc::Receiver<TaskEvent>,
     ) -> Result<End> {
         let channel = self.context.channel.clone();
-        let (mut linger, mut is_lingering) = (Box::pin(sleep(Duration::ZERO)), false);
+        let (mut poll_timer, mut is_polling) = (Box::pin(sleep(Duration::ZERO)), false);
         let end = loop {
             self.stepper.flush().into_iter().for_each(|chore| self.perform(chore));
             self.links.values_mut().for_each(Link::flush);
             if let Some(end) = self.end.take() {
                 break end;
             }
-            let mut looks = false;
+            let mut must_fetch = false;
             tokio::select! {
-                Some(heard) = words.recv() => {
-                    self.hear(heard);
-                    while let Ok(heard) = words.try_recv() {
-                        self.hear(heard);
+                Some(link_events) = words.recv() => {
+                    self.on_link_event(link_events);
+                    while let Ok(link_events) = words.try_recv() {
+                        self.on_link_event(link_events);
                     }
                 }
-                Some(happening) = happened.recv() => self.happen(happening),
+                Some(event) = finished.recv() => self.on_task_event(event),
                 () = &mut self.stepper.timer => {
                     self.stepper.tick();
                     self.begin_cut();
                 }
-                () = channel.progressed.notified(), if self.storage.is_some() => looks = true,
-                () = &mut linger, if is_lingering => looks = true,
+                () = channel.progressed.notified(), if self.storage.is_some() => must_fetch = true,
+                () = &mut poll_timer, if is_polling => must_fetch = true,
             }
-            if looks {
-                is_lingering = self.storage.as_ref().is_some_and(Storage::is_full) || self.look();
+            if must_fetch {
+                is_polling =
+                    self.storage.as_ref().is_some_and(Storage::is_full) || self.fetch_progress();
                 self.begin_cut();
                 let is_live = matches!(self.stepper.vm.view().standing, Standing::Primary { .. });
-                linger
-                    .as_mut()
-                    .reset(Instant::now() + if is_live { LINGER } else { BACKUP_LINGER });
+                poll_timer.as_mut().reset(
+                    Instant::now() + if is_live { POLL_INTERVAL } else { BACKUP_POLL_INTERVAL },
+                );
             }
         };
         if let Some(relay) = self.links.remove(&Vm::RELAY) {
@@ -222,7 +223,7 @@ impl Replica {
     }
 
     /// Fetches and stores the guest's progress. Returns whether there was any.
-    fn look(&mut self) -> bool {
+    fn fetch_progress(&mut self) -> bool {
         let Some(progress) = self.context.channel.take() else { return false };
         let storage = self.storage.as_mut().expect("the guest has started");
         if let Err(error) = storage.append(&progress.entries) {
@@ -246,14 +247,14 @@ impl Replica {
             let context = self.context.clone();
             tokio::spawn(async move {
                 let draft = boot::snapshot_log(context.clone(), path).await;
-                context.happenings.send(Happening::Drafted(draft)).await.ok()
+                context.task_events.send(TaskEvent::Drafted(draft)).await.ok()
             });
         }
     }
 
     fn finish_cut(&mut self, draft: Result<Log>) {
         // Entries from before the snapshot may still be in the buffer. The main loop must look again after this.
-        self.look();
+        self.fetch_progress();
         self.context.channel.progressed.notify_one();
         let storage = self.storage.as_mut().expect("the guest has started");
         let was_stopped = storage.is_stopped();
@@ -272,16 +273,16 @@ impl Replica {
         });
     }
 
-    fn hear(&mut self, (from, word): Heard) {
+    fn on_link_event(&mut self, (from, word): LinkEvent) {
         match word {
-            Some(Word::Engine(message)) => {
+            Some(LinkMessage::Engine(message)) => {
                 if matches!(message, Message::Ack { protects: true, .. }) {
                     self.log_readers.remove(&from);
                 }
                 self.stepper.step(Input::Message { from, message });
             }
-            Some(Word::Primary(address)) => self.primary = Some(address),
-            Some(Word::Saved) => self.end = Some(Ok(End::Saved)),
+            Some(LinkMessage::Primary(address)) => self.primary = Some(address),
+            Some(LinkMessage::Saved) => self.end = Some(Ok(End::Saved)),
             None if from == Vm::RELAY => {
                 self.end.get_or_insert(Ok(End::Disconnected));
             }
@@ -300,24 +301,24 @@ impl Replica {
         self.stepper.step(Input::Link { peer, state: LinkState::Closed });
     }
 
-    fn happen(&mut self, happening: Happening) {
-        match happening {
-            Happening::Booted { log, position, peer } => {
+    fn on_task_event(&mut self, event: TaskEvent) {
+        match event {
+            TaskEvent::Booted { log, position, peer } => {
                 self.storage = Some(Storage::new(&self.context.log, log));
-                peer.into_iter().for_each(|peer| self.happen(Happening::Greeted(peer)));
+                peer.into_iter().for_each(|peer| self.on_task_event(TaskEvent::Greeted(peer)));
                 self.stepper.done(Done::Booted(position));
             }
             // A new backup cannot catch up from a stopped log. It halts when its connection is dropped.
-            Happening::Greeted(_) if self.storage.as_ref().is_some_and(Storage::is_stopped) => {}
-            Happening::Greeted(Peer { id, connection, heartbeats, log_reader }) => {
+            TaskEvent::Greeted(_) if self.storage.as_ref().is_some_and(Storage::is_stopped) => {}
+            TaskEvent::Greeted(Peer { id, connection, heartbeats, log_reader }) => {
                 self.log_readers.extend(log_reader.map(|reader| (id, reader)));
-                self.links.insert(id, Link::new(id, connection, self.heard.clone()));
+                self.links.insert(id, Link::new(id, connection, self.link_events.clone()));
                 self.heartbeats.insert(id, heartbeats);
             }
-            Happening::Drafted(draft) => self.finish_cut(draft),
-            Happening::Unreadable(backup) => self.disconnect(backup),
-            Happening::Done(done) => self.stepper.done(done),
-            Happening::Failed(error) => self.stepper.request(Request::Halt(error.to_string())),
+            TaskEvent::Drafted(draft) => self.finish_cut(draft),
+            TaskEvent::Unreadable(backup) => self.disconnect(backup),
+            TaskEvent::Done(done) => self.stepper.done(done),
+            TaskEvent::Failed(error) => self.stepper.request(Request::Halt(error.to_string())),
         }
     }
 
@@ -332,7 +333,7 @@ impl Replica {
             Chore::Send(to, message) => {
                 let is_last = matches!(message, Message::Dismiss);
                 if let Some(link) = self.links.get_mut(&to) {
-                    link.push(&Word::Engine(message));
+                    link.push(&LinkMessage::Engine(message));
                 }
                 if is_last && let Some(link) = self.remove_link(to) {
                     tokio::spawn(link.close());
@@ -349,12 +350,12 @@ impl Replica {
 
     fn start(&mut self, task: Task) {
         let context = self.context.clone();
-        let happenings = context.happenings.clone();
+        let task_events = context.task_events.clone();
         match task {
             Task::Boot(primary) => {
                 let boot = boot::boot(context, primary.zip(self.primary));
                 tokio::spawn(async move {
-                    happenings.send(boot.await.unwrap_or_else(Happening::Failed)).await.ok()
+                    task_events.send(boot.await.unwrap_or_else(TaskEvent::Failed)).await.ok()
                 });
             }
             Task::Read(first) => {
@@ -364,16 +365,16 @@ impl Replica {
                     return;
                 };
                 let read = match self.storage.as_ref().expect("the guest has started").read(first) {
-                    Ok(entries) => Happening::Done(Done::Read(first, entries)),
-                    Err(_) => Happening::Unreadable(backup),
+                    Ok(entries) => TaskEvent::Done(Done::Read(first, entries)),
+                    Err(_) => TaskEvent::Unreadable(backup),
                 };
-                tokio::spawn(async move { happenings.send(read).await.ok() });
+                tokio::spawn(async move { task_events.send(read).await.ok() });
             }
             Task::Claim(epoch) => {
                 tokio::spawn(async move {
                     let Welcome { id, machine, arbiter, .. } = &context.welcome;
                     let answer = arbiter.claim(*machine, epoch, *id).await;
-                    happenings.send(Happening::Done(Done::Claimed(answer))).await.ok()
+                    task_events.send(TaskEvent::Done(Done::Claimed(answer))).await.ok()
                 });
             }
         }

@@ -38,8 +38,8 @@ pub(crate) const VALUE_BYTES: usize = (u32::MAX as usize).saturating_mul(4);
 /// Maximum size of a link's send queue, above all windows and the log buffer together. A link that
 /// exceeds it is closed.
 const QUEUE_BYTES: usize = 1 << 30;
-const MAX_STRANGERS: usize = 64;
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+const MAX_UNAUTHENTICATED: usize = 64;
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The credential and address for connecting to a relay: `KEY@HOST:PORT`.
 #[derive(Clone, Debug)]
@@ -97,7 +97,7 @@ pub(crate) struct Start {
 
 /// A message on a link.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Word {
+pub(crate) enum LinkMessage {
     Engine(Message),
     /// Before [`Message::Follow`]: where that primary listens.
     Primary(SocketAddr),
@@ -129,23 +129,23 @@ impl Decoder {
     pub(crate) fn take<T: DeserializeOwned>(&mut self, max_bytes: usize) -> io::Result<Option<T>> {
         let bad =
             |what: &dyn fmt::Display| io::Error::new(io::ErrorKind::InvalidData, what.to_string());
-        while let Some(frame) =
-            frame::read(&mut self.buffer, FRAME_BYTES.min(max_bytes)).map_err(|it| bad(&it))?
+        while let Some(frame) = frame::read(&mut self.buffer, FRAME_BYTES.min(max_bytes))
+            .map_err(|error| bad(&error))?
         {
             if !matches!(frame.kind, MORE | LAST)
                 || self.pieces.len() + frame.payload.len() > max_bytes
             {
-                return Err(bad(&"a frame that is none of a virtual machine"));
+                return Err(bad(&"a frame is too large or does not belong to a virtual machine"));
             }
             if frame.group != VERSION {
                 return Err(bad(&format!(
-                    "version {}, where this program has {VERSION}",
+                    "the data has version {}, but this program reads version {VERSION}",
                     frame.group
                 )));
             }
             self.pieces.extend_from_slice(&frame.payload);
             if frame.kind == LAST {
-                return decode(&mem::take(&mut self.pieces)).map(Some).map_err(|it| bad(&it));
+                return decode(&mem::take(&mut self.pieces)).map(Some).map_err(|error| bad(&error));
             }
         }
         Ok(None)
@@ -202,7 +202,7 @@ impl Connection {
     }
 
     pub(crate) async fn open(address: impl ToSocketAddrs) -> io::Result<Self> {
-        Self::new(timeout(PATIENCE, TcpStream::connect(address)).await??)
+        Self::new(timeout(TIMEOUT, TcpStream::connect(address)).await??)
     }
 
     pub(crate) async fn greet(&mut self, key: u128, hello: Hello) -> io::Result<()> {
@@ -214,17 +214,17 @@ impl Connection {
 pub(crate) async fn admit(
     listener: TcpListener,
     key: u128,
-    guests: mpsc::Sender<(Hello, Connection)>,
+    admitted: mpsc::Sender<(Hello, Connection)>,
 ) {
-    let strangers = Arc::new(Semaphore::new(MAX_STRANGERS));
-    while let Ok(place) = strangers.clone().acquire_owned().await {
-        let (stream, guests) = (accept(&listener).await, guests.clone());
+    let limit = Arc::new(Semaphore::new(MAX_UNAUTHENTICATED));
+    while let Ok(permit) = limit.clone().acquire_owned().await {
+        let (stream, admitted) = (accept(&listener).await, admitted.clone());
         tokio::spawn(async move {
             let mut connection = Connection::new(stream).ok()?;
-            let hello = timeout(PATIENCE, connection.reader.at_most::<(u128, Hello)>(HELLO_BYTES));
-            let (_, hello) = hello.await.ok()?.ok().filter(|(shown, _)| *shown == key)?;
-            drop(place);
-            guests.send((hello, connection)).await.ok()
+            let hello = timeout(TIMEOUT, connection.reader.at_most::<(u128, Hello)>(HELLO_BYTES));
+            let (_, hello) = hello.await.ok()?.ok().filter(|(presented, _)| *presented == key)?;
+            drop(permit);
+            admitted.send((hello, connection)).await.ok()
         });
     }
 }
@@ -240,7 +240,7 @@ pub(crate) async fn accept(listener: &TcpListener) -> TcpStream {
 }
 
 /// A link's peer and its next message, or `None` when the link ends.
-pub(crate) type Heard = (NodeId, Option<Word>);
+pub(crate) type LinkEvent = (NodeId, Option<LinkMessage>);
 
 /// A connection between two nodes, written in batches and never waited for. Dropping it closes it.
 pub(crate) struct Link {
@@ -251,15 +251,19 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) fn new(peer: NodeId, connection: Connection, heard: mpsc::Sender<Heard>) -> Self {
+    pub(crate) fn new(
+        peer: NodeId,
+        connection: Connection,
+        events: mpsc::Sender<LinkEvent>,
+    ) -> Self {
         let Connection { mut reader, writer: Writer(mut writer), .. } = connection;
         let (queue, mut batches) = mpsc::unbounded_channel::<Vec<u8>>();
         let (mut tasks, queued_bytes) = (JoinSet::new(), Arc::new(AtomicUsize::new(0)));
         tasks.spawn(async move {
-            while let Ok(word) = reader.receive().await {
-                heard.send((peer, Some(word))).await.ok();
+            while let Ok(message) = reader.receive().await {
+                events.send((peer, Some(message))).await.ok();
             }
-            heard.send((peer, None)).await.ok();
+            events.send((peer, None)).await.ok();
         });
         let queued = queued_bytes.clone();
         tasks.spawn(async move {
@@ -317,15 +321,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_who_shows_the_key_is_admitted() {
+    async fn only_a_peer_with_the_key_is_admitted() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, (sender, mut admitted)) = (listener.local_addr().unwrap(), mpsc::channel(1));
         tokio::spawn(admit(listener, 7, sender));
-        let mut stranger = Connection::open(address).await.unwrap();
-        stranger.greet(8, Hello::Command(Command::Stop)).await.unwrap();
-        assert!(stranger.reader.receive::<u8>().await.is_err());
-        let mut friend = Connection::open(address).await.unwrap();
-        friend.greet(7, Hello::Command(Command::Report)).await.unwrap();
+        let mut unknown = Connection::open(address).await.unwrap();
+        unknown.greet(8, Hello::Command(Command::Stop)).await.unwrap();
+        assert!(unknown.reader.receive::<u8>().await.is_err());
+        let mut known = Connection::open(address).await.unwrap();
+        known.greet(7, Hello::Command(Command::Report)).await.unwrap();
         assert!(matches!(admitted.recv().await, Some((Hello::Command(Command::Report), _))));
     }
 }

@@ -1,6 +1,6 @@
 //! Extracts the items to count from lines.
 
-use super::known_good;
+use super::compile_checked;
 use super::pattern::Pattern;
 use super::warnings::Warnings;
 use crate::Items;
@@ -19,7 +19,7 @@ impl Finder {
             Items::Words => Self::Words,
             Items::Lines => Self::Lines,
             Items::Field(number, separator) => Self::Field(*number as usize - 1, *separator),
-            Items::Matches(pattern) => Self::Matches(known_good(pattern)),
+            Items::Matches(pattern) => Self::Matches(compile_checked(pattern)),
         }
     }
 
@@ -96,6 +96,6 @@ fn space_after(text: &[u8], mut at: usize) -> usize {
 pub(super) fn field(line: &[u8], number: usize, separator: Option<u8>) -> Option<&[u8]> {
     match separator {
         Some(separator) => line.split(|byte| *byte == separator).nth(number),
-        None => line.split(|byte| is_space(*byte)).filter(|it| !it.is_empty()).nth(number),
+        None => line.split(|byte| is_space(*byte)).filter(|field| !field.is_empty()).nth(number),
     }
 }

@@ -1,4 +1,4 @@
-//! Jobs that need no code: counting, the most frequent, sorting, searching.
+//! Jobs that need no code: count, top, sort and grep.
 
 mod count;
 mod grep;
@@ -21,7 +21,7 @@ pub(crate) fn make(code: &Code, max_bytes: usize) -> Option<Box<dyn MapReduce>> 
         Code::Top(items, most) => Box::new(count::Count::new(items, Some(*most), max_bytes)),
         Code::Sort(order) => Box::new(sort::Sort::new(*order)),
         Code::Grep { pattern, is_inverted } => {
-            Box::new(grep::Grep::new(known_good(pattern), *is_inverted))
+            Box::new(grep::Grep::new(compile_checked(pattern), *is_inverted))
         }
     })
 }
@@ -42,7 +42,7 @@ pub(crate) fn check(code: &Code) -> Result<(), JobError> {
     Pattern::new(pattern).map(drop).map_err(|error| JobError::usage(error.to_string()))
 }
 
-fn known_good(pattern: &str) -> Pattern {
+fn compile_checked(pattern: &str) -> Pattern {
     Pattern::new(pattern).expect("the pattern was compiled before the job began")
 }
 

@@ -70,11 +70,12 @@ impl Table {
     fn add_long(&mut self, item: &[u8]) {
         let hash = hash(item);
         let bytes = &self.bytes;
-        let is_same = |it: &Long| it.hash == hash && bytes[it.begin..it.begin + it.length] == *item;
-        match self.long.entry(hash, is_same, |it| it.hash) {
-            Entry::Occupied(mut it) => it.get_mut().count += 1,
-            Entry::Vacant(place) => {
-                place.insert(Long { hash, begin: bytes.len(), length: item.len(), count: 1 });
+        let is_same =
+            |long: &Long| long.hash == hash && bytes[long.begin..long.begin + long.length] == *item;
+        match self.long.entry(hash, is_same, |long| long.hash) {
+            Entry::Occupied(mut long) => long.get_mut().count += 1,
+            Entry::Vacant(vacant) => {
+                vacant.insert(Long { hash, begin: bytes.len(), length: item.len(), count: 1 });
                 self.bytes.extend_from_slice(item);
             }
         }
@@ -97,8 +98,8 @@ impl Table {
             let (bytes, length) = slot.item.unpacked();
             put(&bytes[..length], slot.count);
         }
-        for it in self.long.drain() {
-            put(&self.bytes[it.begin..it.begin + it.length], it.count);
+        for long in self.long.drain() {
+            put(&self.bytes[long.begin..long.begin + long.length], long.count);
         }
         self.bytes.clear();
         self.taken = 0;
@@ -120,8 +121,9 @@ impl Packed {
     #[inline]
     fn new(item: &[u8]) -> Self {
         let length = item.len();
-        let eight = |bytes: Option<&[u8; 8]>| bytes.map_or(0, |it| u64::from_le_bytes(*it));
-        let four = |bytes: Option<&[u8; 4]>| bytes.map_or(0, |it| u32::from_le_bytes(*it).into());
+        let eight = |bytes: Option<&[u8; 8]>| bytes.map_or(0, |chunk| u64::from_le_bytes(*chunk));
+        let four =
+            |bytes: Option<&[u8; 4]>| bytes.map_or(0, |chunk| u32::from_le_bytes(*chunk).into());
         // The last bytes are read together with some of the first, which are shifted out.
         let (first, last) = match length {
             9.. => (eight(item.first_chunk()), eight(item.last_chunk()) >> (8 * (16 - length))),

@@ -17,7 +17,7 @@ pub(crate) struct KeyOptions {
     pub(crate) order: Vec<KeyPart>,
 }
 
-/// One `-k` option.
+/// A `-k` option.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct KeyPart {
     start: Position,

@@ -83,7 +83,7 @@ impl Spec {
     /// The value is invalid, or the setting could change the result and is not supported.
     pub fn define(&mut self, name: &str, value: &str) -> Result<(), String> {
         let setting = Setting { name, value };
-        if !self.obey(setting)? {
+        if !self.apply(setting)? {
             setting.check_harmless()?;
         }
         let name = name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
@@ -92,7 +92,7 @@ impl Spec {
     }
 
     /// Returns false if the setting is not one that changes the job.
-    fn obey(&mut self, setting: Setting<'_>) -> Result<bool, String> {
+    fn apply(&mut self, setting: Setting<'_>) -> Result<bool, String> {
         match setting.name {
             "mapreduce.job.reduces" | "mapred.reduce.tasks" => {
                 self.reduces = Some(setting.number()?);

@@ -17,7 +17,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 const XZ_MEMORY_KIB: u32 = 256 << 10;
 /// Length of the longest signature, that of bzip2.
 const SIGNATURE_BYTES: u64 = 10;
-/// Maximum number of skippable frames that are passed to tell zstd from lz4.
+/// Maximum number of skippable frames that are skipped to distinguish zstd from lz4.
 const MAX_LEADING_FRAMES: usize = 16;
 
 /// The compression of a file.

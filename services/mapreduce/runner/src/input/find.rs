@@ -27,7 +27,7 @@ pub(crate) fn find(spec: &Spec, cwd: &Path) -> Result<Vec<InputFile>, JobError> 
         paths.extend(resolve(name, cwd)?);
     }
     if paths.is_empty() {
-        return Err(JobError::usage("no input is named; --input FILE|FOLDER|PATTERN"));
+        return Err(JobError::usage("the job has no input; pass --input FILE|FOLDER|PATTERN"));
     }
     let mode = Mode::of(spec);
     let files = paths.iter().map(|path| examine(path, mode).map_err(JobError::unreadable(path)));
@@ -83,12 +83,12 @@ fn examine(path: &Path, mode: Mode) -> io::Result<InputFile> {
 fn regular_file(path: &Path) -> io::Result<PathBuf> {
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other(
-            "it is no regular file, and a task may have to read its input twice; write it to a \
+            "it is not a regular file, and a task may have to read its input twice; write it to a \
              file first",
         ));
     }
     match (path.parent(), path.file_name()) {
-        // A link keeps its own name, because mappers tell their inputs apart by name. Links such as
+        // A link keeps its own name, because mappers identify their inputs by name. Links such as
         // `/dev/stdin` are resolved, because they mean another file in a worker.
         (Some(folder), Some(name)) if !path.starts_with("/dev") && !path.starts_with("/proc") => {
             Ok(fs::canonicalize(folder)?.join(name))

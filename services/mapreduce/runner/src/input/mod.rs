@@ -1,4 +1,4 @@
-//! The input: which files, cut into which splits, and how a split is read.
+//! A job's input: finds its files, cuts them into splits, and reads a split.
 //!
 //! A split is what one map task reads: a piece of a large file, a whole compressed file, or several
 //! small files. A line belongs to the piece in which it begins.
@@ -34,7 +34,7 @@ trait Source: Read + Seek + Send {}
 
 impl<T: Read + Seek + Send> Source for T {}
 
-/// One stage of decoding.
+/// A stage of decoding.
 type Stream<'a> = Box<dyn Read + Send + 'a>;
 
 fn open(path: &Path) -> io::Result<Box<dyn Source>> {

@@ -50,7 +50,10 @@ pub(super) fn expand(
         return folders.try_for_each(|folder| expand(folder, pattern, files));
     }
     let matcher = Pattern::new(&text).map_err(|error| {
-        JobError::usage(format!("{} is no file, and no pattern: {error}", pattern.display()))
+        JobError::usage(format!(
+            "{} is neither a file nor a valid pattern: {error}",
+            pattern.display()
+        ))
     })?;
     let wants_hidden = is_hidden(component.as_os_str());
     let is_match = |name: &OsStr| {

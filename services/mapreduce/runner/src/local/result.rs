@@ -18,15 +18,15 @@ pub(crate) const RESULT_FOLDER: &str = "result";
 
 /// Publishes the outputs of the last phase. Returns their size in bytes.
 pub(super) fn publish(plan: &Plan, host: &Host) -> Result<u64, JobError> {
-    let tasks = host.node.tasks().expect("this node coordinates");
+    let tasks = host.node.tasks().expect("this node is the coordinator");
     let phase = if plan.reduces == 0 { Phase::Map } else { Phase::Reduce };
     let mapped: u64 = tasks.results(Phase::Map).flat_map(|(_, output)| &output.sizes).sum();
     let read: u64 = plan.files.iter().map(|file| file.bytes).sum();
     if plan.has_programs() && mapped == 0 && read > 0 && !plan.spec.may_be_empty {
         let map = plan.program(Phase::Map).unwrap_or_default();
         let what = format!(
-            "`{map}` printed nothing for {read} bytes of input; nothing was written. If that is right, \
-             --allow-empty"
+            "`{map}` printed nothing for {read} bytes of input; nothing was written. If empty \
+             output is expected, pass --allow-empty"
         );
         return Err(JobError::new(Kind::Failed, what));
     }
@@ -43,30 +43,30 @@ pub(super) fn publish(plan: &Plan, host: &Host) -> Result<u64, JobError> {
         }
         return Ok(bytes);
     };
-    let placing = || format!("put the result into {}", output.display());
+    let moving = || format!("move the result to {}", output.display());
     if let Some(remote) = Remote::named(output) {
-        return remote.publish(&results).map(|()| bytes).map_err(JobError::system(placing()));
+        return remote.publish(&results).map(|()| bytes).map_err(JobError::system(moving()));
     }
     let whole = plan.scratch.join(RESULT_FOLDER);
     if output.exists() && !whole.exists() && !results.iter().any(|path| path.exists()) {
         // An earlier coordinator has already published the result.
         return Ok(bytes);
     }
-    fs::create_dir_all(&whole).map_err(JobError::system(placing()))?;
+    fs::create_dir_all(&whole).map_err(JobError::system(moving()))?;
     for (from, number) in results.iter().zip(0..) {
         let to = whole.join(format!("mr-out-{number}"));
         match fs::rename(from, &to) {
             // An earlier coordinator has already moved this file.
             Err(error) if error.kind() == ErrorKind::NotFound && to.exists() => {}
-            moved => moved.map_err(JobError::system(placing()))?,
+            moved => moved.map_err(JobError::system(moving()))?,
         }
     }
-    place(&whole, output).map_err(JobError::system(placing()))?;
+    rename_new(&whole, output).map_err(JobError::system(moving()))?;
     Ok(bytes)
 }
 
 /// Renames a folder, and fails if the target exists.
-fn place(from: &Path, to: &Path) -> io::Result<()> {
+fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
     match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
         // Not every file system supports `NOREPLACE`.
         Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOSYS) if !to.exists() => {
@@ -101,8 +101,8 @@ pub(super) fn failed(plan: &Plan, attempt: Attempt, failure: &Failure) -> JobErr
         None => String::new(),
     };
     let what = format!(
-        "{failure}\nNothing was written. {again}`synod job resume {id}` goes on with what is done, `synod \
-         job cancel {id}` gives back its room"
+        "{failure}\nNothing was written. {again}`synod job resume {id}` continues the job and keeps \
+         its finished tasks; `synod job cancel {id}` frees its disk space"
     );
     JobError::new(Kind::Failed, what)
 }

@@ -13,7 +13,7 @@ use super::source::Source;
 
 /// The initial value of the tree's slots. It wins every comparison, and is gone once all runs have
 /// entered.
-const NOBODY: u32 = u32::MAX;
+const EMPTY: u32 = u32::MAX;
 
 /// Converts a run's index and read error to a failure.
 pub(crate) type Unreadable<'a> = Box<dyn Fn(usize, &std::io::Error) -> Failure + Send + 'a>;
@@ -31,8 +31,8 @@ pub(crate) struct Merge<'a> {
 impl<'a> Merge<'a> {
     /// Merges these runs. Nothing is read yet.
     pub(crate) fn new(runs: Vec<Cursor>, unreadable: Unreadable<'a>) -> Self {
-        let (heads, losers) = (vec![None; runs.len()], vec![NOBODY; runs.len()]);
-        Self { runs, heads, losers, winner: NOBODY, unreadable }
+        let (heads, losers) = (vec![None; runs.len()], vec![EMPTY; runs.len()]);
+        Self { runs, heads, losers, winner: EMPTY, unreadable }
     }
 
     fn step(&mut self, run: u32) -> Result<(), Failure> {
@@ -40,20 +40,20 @@ impl<'a> Merge<'a> {
         let is_more = cursor.advance().map_err(|error| (self.unreadable)(run as usize, &error))?;
         self.heads[run as usize] = is_more.then(|| prefix(cursor.key()));
         let mut winner = run;
-        let mut place = (run as usize + self.runs.len()) / 2;
-        while place > 0 {
-            if self.beats(self.losers[place], winner) {
-                std::mem::swap(&mut self.losers[place], &mut winner);
+        let mut slot = (run as usize + self.runs.len()) / 2;
+        while slot > 0 {
+            if self.beats(self.losers[slot], winner) {
+                std::mem::swap(&mut self.losers[slot], &mut winner);
             }
-            place /= 2;
+            slot /= 2;
         }
         self.winner = winner;
         Ok(())
     }
 
     fn beats(&self, one: u32, other: u32) -> bool {
-        if one == NOBODY || other == NOBODY {
-            return one == NOBODY;
+        if one == EMPTY || other == EMPTY {
+            return one == EMPTY;
         }
         let order = match (self.heads[one as usize], self.heads[other as usize]) {
             (None, _) => return false,
@@ -68,12 +68,12 @@ impl<'a> Merge<'a> {
 impl Source for Merge<'_> {
     #[inline]
     fn advance(&mut self) -> Result<bool, Failure> {
-        if self.winner == NOBODY {
+        if self.winner == EMPTY {
             (0..self.runs.len() as u32).try_for_each(|run| self.step(run))?;
         } else {
             self.step(self.winner)?;
         }
-        Ok(self.winner != NOBODY && self.heads[self.winner as usize].is_some())
+        Ok(self.winner != EMPTY && self.heads[self.winner as usize].is_some())
     }
 
     #[inline]

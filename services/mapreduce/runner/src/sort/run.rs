@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   block … block │ block … │ … │ index: for each partition where it begins, and its bytes before compression
-//!   └ partition 0 ┘                                                                     │ place of the index │
+//!   └ partition 0 ┘                                                                     │ offset of the index│
 //!
 //!   block: length │ stored length │ hash │ records, compressed unless that gains nothing     (u32, u32, u64)
 //!   record: length of the key │ length of the value │ key │ value                            (LEB128)

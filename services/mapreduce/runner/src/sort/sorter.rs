@@ -95,15 +95,14 @@ impl<'a> Sorter<'a> {
     #[cold]
     fn make_room(&mut self, needed: usize) -> Try<()> {
         if self.entries > 0 {
-            let path = beside(&self.path, &format!("spill{}", self.runs.len()));
+            let path = with_suffix(&self.path, &format!("spill{}", self.runs.len()));
             let run = self.write(&path)?;
             self.runs.push(run);
         }
         // A record larger than the memory limit is accepted alone, up to the limit of the file
         // format.
         let fits = needed < u32::MAX as usize / 2;
-        let what =
-            || Failure::Fatal(format!("a record of {needed} bytes, where 2 GiB are possible"));
+        let what = || Failure::Fatal(format!("a record has {needed} bytes; the limit is 2 GiB"));
         if fits { Ok(()) } else { Err(what()) }
     }
 
@@ -168,19 +167,20 @@ fn merge_runs(
     max_bytes: usize,
     mut combine: Option<&mut Combine<'_>>,
 ) -> Try<Run> {
-    let at_once = at_once(max_bytes);
-    let mut merge = |some: &[Run], to: &Path| {
-        let run = merge_into(some, to, partitions, combine.as_deref_mut())?;
-        some.iter()
+    let fan_in = fan_in(max_bytes);
+    let mut merge = |group: &[Run], to: &Path| {
+        let run = merge_into(group, to, partitions, combine.as_deref_mut())?;
+        group
+            .iter()
             .try_for_each(|old| fs::remove_file(&old.path).map_err(cannot_write(&old.path)))?;
         Ok(run)
     };
     let mut merged = 0;
-    while runs.len() > at_once {
+    while runs.len() > fan_in {
         // Merge adjacent runs, so that equal keys stay in input order.
-        let next = runs.chunks(at_once).map(|some| {
+        let next = runs.chunks(fan_in).map(|group| {
             merged += 1;
-            merge(some, &beside(path, &format!("merge{merged}")))
+            merge(group, &with_suffix(path, &format!("merge{merged}")))
         });
         runs = next.collect::<Try<_>>()?;
     }
@@ -188,7 +188,7 @@ fn merge_runs(
 }
 
 /// The path of a temporary file: `path` with the suffix `more`.
-pub(crate) fn beside(path: &Path, more: &str) -> PathBuf {
+pub(crate) fn with_suffix(path: &Path, more: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".");
     name.push(more);
@@ -196,7 +196,7 @@ pub(crate) fn beside(path: &Path, more: &str) -> PathBuf {
 }
 
 /// The number of runs that can be merged at once within `max_bytes`.
-pub(crate) fn at_once(max_bytes: usize) -> usize {
+pub(crate) fn fan_in(max_bytes: usize) -> usize {
     (max_bytes / CURSOR_BYTES).clamp(2, MAX_OPEN)
 }
 
@@ -211,8 +211,8 @@ pub(crate) fn merge_into(
     let unreadable = |run: usize, error: &std::io::Error| {
         Failure::Task(format!("cannot read {}: {error}", runs[run].path.display()))
     };
-    let open = |(run, it): (usize, &Run)| {
-        File::open(&it.path).map(Arc::new).map_err(|error| unreadable(run, &error))
+    let open = |(index, run): (usize, &Run)| {
+        File::open(&run.path).map(Arc::new).map_err(|error| unreadable(index, &error))
     };
     let files = runs.iter().enumerate().map(open).collect::<Try<Vec<_>>>()?;
     for part in 0..partitions {

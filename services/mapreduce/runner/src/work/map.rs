@@ -7,7 +7,7 @@ use synod_jobs::{Counters, Failure, Output};
 
 use super::lines::Lines;
 use super::window::Window;
-use super::{Desk, guarded, program};
+use super::{TaskContext, catch_panic, program};
 use crate::failure::{Try, bad_input};
 use crate::functions::{Emit, MapReduce, Sink};
 use crate::input::Mode;
@@ -18,26 +18,26 @@ use crate::sort::source::Values;
 /// Maximum length of a line.
 pub(super) const MAX_LINE_BYTES: usize = 64 << 20;
 
-pub(super) fn run(desk: &Desk<'_>) -> Try<Output> {
-    let Desk { plan, work, .. } = desk;
+pub(super) fn run(context: &TaskContext<'_>) -> Try<Output> {
+    let TaskContext { plan, work, .. } = context;
     let number = work.attempt.task.number;
-    desk.progress.total.store(plan.split_bytes(number), Ordering::Relaxed);
+    context.progress.total.store(plan.split_bytes(number), Ordering::Relaxed);
     let path = plan.output_of(work.attempt);
     if let Some(command) = plan.program(work.attempt.task.phase) {
-        return program::map(desk, command, &path);
+        return program::map(context, command, &path);
     }
     let mut counters = Counters::new();
     let sizes = if plan.reduces == 0 {
         let mut lines = Lines::create(&path)?;
-        read_all(desk, &mut lines, &mut counters)?;
+        read_all(context, &mut lines, &mut counters)?;
         vec![lines.finish()?]
     } else {
-        let code = desk.code();
-        let combiner = code.combines().then(|| combine_with(desk.code()));
-        let sorter = Sorter::new(&path, plan.reduces as usize, desk.memory(), combiner);
-        let mut dealer = Dealer { sorter, code, cuts: &plan.cuts, reduces: plan.reduces };
-        read_all(desk, &mut dealer, &mut counters)?;
-        sizes(&dealer.sorter.finish()?)
+        let code = context.code();
+        let combiner = code.combines().then(|| combine_with(context.code()));
+        let sorter = Sorter::new(&path, plan.reduces as usize, context.memory(), combiner);
+        let mut partitioner = Partitioner { sorter, code, cuts: &plan.cuts, reduces: plan.reduces };
+        read_all(context, &mut partitioner, &mut counters)?;
+        sizes(&partitioner.sorter.finish()?)
     };
     Ok(Output { sizes, counters })
 }
@@ -64,14 +64,14 @@ impl Sink for Writer {
 }
 
 /// Distributes records to partitions.
-struct Dealer<'a> {
+struct Partitioner<'a> {
     sorter: Sorter<'a>,
     code: Box<dyn MapReduce>,
     cuts: &'a [Vec<u8>],
     reduces: u32,
 }
 
-impl Sink for Dealer<'_> {
+impl Sink for Partitioner<'_> {
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), Failure> {
         let partition = match (self.reduces, self.cuts) {
             (1, _) => 0,
@@ -79,7 +79,10 @@ impl Sink for Dealer<'_> {
             (_, cuts) => cuts.partition_point(|cut| cut.as_slice() <= key) as u32,
         };
         if partition >= self.reduces {
-            let what = format!("the partition {partition} was chosen of {}", self.reduces);
+            let what = format!(
+                "`partition` returned {partition}, but there are only {} partitions",
+                self.reduces
+            );
             return Err(Failure::Fatal(what));
         }
         self.sorter.put(partition, key, value)
@@ -87,10 +90,10 @@ impl Sink for Dealer<'_> {
 }
 
 /// Runs the map function over the whole split.
-fn read_all(desk: &Desk<'_>, sink: &mut dyn Sink, counters: &mut Counters) -> Try<()> {
-    let plan = desk.plan;
-    let mut reader = plan.reader(desk.work.attempt.task.number, &desk.progress.read);
-    let mut code = desk.code();
+fn read_all(context: &TaskContext<'_>, sink: &mut dyn Sink, counters: &mut Counters) -> Try<()> {
+    let plan = context.plan;
+    let mut reader = plan.reader(context.work.attempt.task.number, &context.progress.read);
+    let mut code = context.code();
     let mut out = Emit::new(sink, counters);
     let mut window = Window::default();
     loop {
@@ -102,11 +105,11 @@ fn read_all(desk: &Desk<'_>, sink: &mut dyn Sink, counters: &mut Counters) -> Tr
             take(&mut *code, &mut out, reader.file(), window.text(), true)?;
             break;
         }
-        // One read never spans two files, and every file ends with a line end.
+        // A read never spans two files, and every file ends with a line end.
         let whole = if read == 0 { Some(window.text().len()) } else { window.whole_lines(read) };
         if let Some(whole) = whole {
             let text = &window.text()[..whole];
-            take_lines(desk, &mut *code, &mut out, reader.file(), text)?;
+            take_lines(context, &mut *code, &mut out, reader.file(), text)?;
             window.take(whole);
         } else if window.text().len() > MAX_LINE_BYTES {
             let file = reader.file().unwrap_or(Path::new("?")).display();
@@ -117,13 +120,13 @@ fn read_all(desk: &Desk<'_>, sink: &mut dyn Sink, counters: &mut Counters) -> Tr
             break;
         }
     }
-    guarded(|| code.end(&mut out).map_err(|error| Failure::Task(error.to_string())))?;
+    catch_panic(|| code.end(&mut out).map_err(|error| Failure::Task(error.to_string())))?;
     out.failure.take().map_or(Ok(()), Err)
 }
 
 /// Maps these lines, skipping those that fail as far as the job allows.
 fn take_lines<'a>(
-    desk: &Desk<'_>,
+    context: &TaskContext<'_>,
     code: &mut dyn MapReduce,
     out: &mut Emit<'a>,
     file: Option<&'a Path>,
@@ -137,7 +140,7 @@ fn take_lines<'a>(
             Err(failure) => failure,
         };
         let seen = out.records - before;
-        if seen == 0 || !desk.may_leave_out(out, &failure) {
+        if seen == 0 || !context.try_skip(out, &failure) {
             return Err(failure);
         }
         let ends = memchr::memchr_iter(b'\n', rest);
@@ -155,7 +158,7 @@ fn take<'a>(
     is_whole: bool,
 ) -> Try<()> {
     out.set_file(file);
-    let taken = guarded(|| {
+    let taken = catch_panic(|| {
         let taken = if is_whole { code.map(bytes, out) } else { code.map_lines(bytes, out) };
         taken.map_err(|error| Failure::Task(error.to_string()))
     });

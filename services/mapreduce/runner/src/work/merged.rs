@@ -1,4 +1,4 @@
-//! One partition of every map's output, read as one.
+//! The input of a reduce task: its partition of every map's output, merged.
 
 use std::fs;
 use std::sync::Arc;
@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use synod_jobs::{Attempt, Failure};
 
-use super::Desk;
+use super::TaskContext;
 use crate::failure::{Try, cannot_read, cannot_write};
 use crate::sort::merge::Merge;
 use crate::sort::run::{Cursor, Run, Writer};
-use crate::sort::sorter::{at_once, beside};
+use crate::sort::sorter::{fan_in, with_suffix};
 use crate::sort::source::Source;
 
 /// A sorted run of this partition, and the map attempt that made it. Intermediate merges have none.
@@ -21,8 +21,8 @@ struct Part {
 }
 
 /// The records of this reduce task, in order. Where there are too many runs for the memory, some are merged first.
-pub(super) fn open(desk: &Desk<'_>) -> Try<Merge<'static>> {
-    let Desk { plan, work, progress, .. } = desk;
+pub(super) fn open(context: &TaskContext<'_>) -> Try<Merge<'static>> {
+    let TaskContext { plan, work, progress, .. } = context;
     let number = work.attempt.task.number as usize;
     let mut parts = Vec::new();
     for source in &*work.sources {
@@ -33,17 +33,18 @@ pub(super) fn open(desk: &Desk<'_>) -> Try<Merge<'static>> {
             parts.push(Part { run, number, made_by: Some(source.attempt) });
         }
     }
-    let bytes = |parts: &[Part]| parts.iter().map(|it| it.run.parts[it.number].bytes).sum::<u64>();
-    let at_once = at_once(desk.memory());
+    let bytes =
+        |parts: &[Part]| parts.iter().map(|part| part.run.parts[part.number].bytes).sum::<u64>();
+    let fan_in = fan_in(context.memory());
     let mut steps = 0;
     progress.total.store(bytes(&parts), Ordering::Relaxed);
-    while parts.len() > at_once {
+    while parts.len() > fan_in {
         progress.total.fetch_add(bytes(&parts), Ordering::Relaxed);
         let mut merged = Vec::new();
-        for some in parts.chunks(at_once) {
+        for group in parts.chunks(fan_in) {
             steps += 1;
-            let path = beside(&plan.output_of(work.attempt), &format!("merge{steps}"));
-            let mut merge = merge(some, &progress.read)?;
+            let path = with_suffix(&plan.output_of(work.attempt), &format!("merge{steps}"));
+            let mut merge = merge(group, &progress.read)?;
             let mut writer = Writer::create(&path)?;
             while merge.advance()? {
                 writer.put(merge.key(), merge.value())?;
@@ -74,7 +75,7 @@ fn merge(parts: &[Part], read: &Arc<AtomicU64>) -> Try<Merge<'static>> {
     let made_by: Vec<_> = parts.iter().map(|part| part.made_by).collect();
     let unreadable = move |run: usize, error: &std::io::Error| match made_by[run] {
         Some(attempt) => Failure::Missing(attempt),
-        None => Failure::Task(format!("cannot read what was merged: {error}")),
+        None => Failure::Task(format!("cannot read an intermediate merge file: {error}")),
     };
     Ok(Merge::new(cursors, Box::new(unreadable)))
 }

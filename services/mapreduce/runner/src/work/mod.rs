@@ -24,15 +24,15 @@ use crate::failure::Try;
 use crate::functions::{Emit, MapReduce};
 use crate::plan::Plan;
 
-/// Makes the code of a task.
-pub(crate) type Maker<'a> = dyn Fn() -> Box<dyn MapReduce> + Sync + 'a;
+/// Creates the user's map and reduce functions for one task.
+pub(crate) type Factory<'a> = dyn Fn() -> Box<dyn MapReduce> + Sync + 'a;
 
 /// The context of a running attempt.
-pub(crate) struct Desk<'a> {
+pub(crate) struct TaskContext<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) work: &'a Work,
     /// The factory of the user's Rust functions, if the job has them.
-    pub(crate) maker: Option<&'a Maker<'a>>,
+    pub(crate) factory: Option<&'a Factory<'a>>,
     pub(crate) progress: &'a Progress,
     /// The path of the log for a program's standard error.
     pub(crate) log: PathBuf,
@@ -82,9 +82,9 @@ impl Progress {
     }
 }
 
-impl Desk<'_> {
+impl TaskContext<'_> {
     /// Runs the attempt.
-    pub(crate) fn make(&self) -> Try<Output> {
+    pub(crate) fn run(&self) -> Try<Output> {
         timeout::supervise(self, || match self.work.attempt.task.phase {
             Phase::Map => map::run(self),
             Phase::Reduce => reduce::run(self),
@@ -97,10 +97,10 @@ impl Desk<'_> {
     }
 
     /// Skips the record at which a function has just failed, if the job allows another skip.
-    fn may_leave_out(&self, out: &mut Emit<'_>, failure: &Failure) -> bool {
-        let may = matches!(failure, Failure::Task(_)) && out.left_out < self.plan.spec.skip_records;
+    fn try_skip(&self, out: &mut Emit<'_>, failure: &Failure) -> bool {
+        let may = matches!(failure, Failure::Task(_)) && out.skipped < self.plan.spec.skip_records;
         if may {
-            out.left_out += 1;
+            out.skipped += 1;
             out.count("records left out", 1);
             // Standard error is the task's log. A full disk loses the line but does not fail the
             // task.
@@ -112,8 +112,8 @@ impl Desk<'_> {
     /// Creates a new instance of the job's code.
     fn code(&self) -> Box<dyn MapReduce> {
         let built_in = builtin::make(&self.plan.spec.code, self.memory() / 4);
-        let own = || self.maker.map(|make| make());
-        built_in.or_else(own).expect("a program that runs functions has them")
+        let own = || self.factory.map(|make| make());
+        built_in.or_else(own).expect("the worker of a job of functions has a factory")
     }
 
     /// Bytes for sorting.
@@ -123,10 +123,10 @@ impl Desk<'_> {
 }
 
 /// Runs user code: a panic is a failure of the task.
-fn guarded<T>(run: impl FnOnce() -> Try<T>) -> Try<T> {
+fn catch_panic<T>(run: impl FnOnce() -> Try<T>) -> Try<T> {
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-        Err(Failure::Task(format!("panicked: {}", text.unwrap_or("without a word"))))
+        Err(Failure::Task(format!("panicked: {}", text.unwrap_or("no message"))))
     })
 }

@@ -1,9 +1,9 @@
 //! Tasks run by an external program, as with Hadoop Streaming. Lines go to its standard input and
 //! come from its standard output. Standard error is logged, except for `reporter:` lines.
 
-mod hunt;
-mod listen;
+mod bisect;
 mod records;
+mod stderr;
 
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
@@ -15,13 +15,13 @@ use synod_jobs::{Counters, Failure, Output, Phase};
 
 use super::map::{MAX_LINE_BYTES, sizes};
 use super::window::Window;
-use super::{Desk, merged};
+use super::{TaskContext, merged};
 use crate::failure::{Try, bad_input, cannot_write};
 use crate::sort::run::Run;
-use crate::sort::sorter::{Sorter, beside};
+use crate::sort::sorter::{Sorter, with_suffix};
 use crate::sort::source::Source;
 use crate::{Code, Spec};
-use hunt::Ration;
+use bisect::Selection;
 use records::LineParser;
 pub(super) use records::line_of;
 
@@ -42,18 +42,18 @@ struct Ran<T> {
 
 /// Runs `command`: `feed` writes its input, `take` reads its output, both at once.
 fn run<T>(
-    desk: &Desk<'_>,
+    context: &TaskContext<'_>,
     command: &str,
     stdout: Stdio,
     feed: impl FnOnce(&mut ChildStdin) -> Try<Fed> + Send,
     take: impl FnOnce(Option<ChildStdout>) -> Try<T>,
 ) -> Try<Ran<T>> {
-    let mut child = start(desk, command, stdout)?;
-    desk.progress.note_event();
+    let mut child = start(context, command, stdout)?;
+    context.progress.note_event();
     let (stdin, output, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
-    let (taken, fed, heard, status) = thread::scope(|scope| {
-        let listener = scope
-            .spawn(move || stderr.map(|stderr| listen::listen(stderr, &desk.log, desk.progress)));
+    let (taken, fed, errors, status) = thread::scope(|scope| {
+        let logger = scope
+            .spawn(move || stderr.map(|pipe| stderr::read(pipe, &context.log, context.progress)));
         let feeder = scope.spawn(move || match stdin {
             Some(mut stdin) => feed(&mut stdin),
             None => Ok(Fed::All),
@@ -64,30 +64,30 @@ fn run<T>(
             child.kill().ok();
         }
         let status = child.wait();
-        let fed = feeder.join().expect("feeding does not panic");
-        let heard = listener.join().expect("listening does not panic");
-        (taken, fed, heard.unwrap_or_default(), status)
+        let fed = feeder.join().expect("the input thread does not panic");
+        let errors = logger.join().expect("the logging thread does not panic");
+        (taken, fed, errors.unwrap_or_default(), status)
     });
     let failed = |what: String| {
-        let last = heard.last.trim_end();
+        let last = errors.last.trim_end();
         Failure::Task(if last.is_empty() { what } else { format!("{what}; it printed:\n{last}") })
     };
     let (taken, fed) = (taken?, fed?);
     let status = status.map_err(|error| failed(format!("cannot wait for `{command}`: {error}")))?;
     if !status.success() {
-        return Err(failed(format!("`{command}` {}", how(status))));
+        return Err(failed(format!("`{command}` {}", describe(status))));
     }
     if let Fed::Part(bytes) = fed {
         let what = format!(
-            "`{command}` ended after it had read {bytes} bytes of its input, and there was more: what \
-             it printed would be half a result; let it read to the end"
+            "`{command}` exited after reading {bytes} bytes of its input, and there was more. Its \
+             output would be incomplete; make it read all of its input"
         );
         return Err(Failure::Fatal(what));
     }
-    Ok(Ran { taken, counters: heard.counters })
+    Ok(Ran { taken, counters: errors.counters })
 }
 
-fn how(status: ExitStatus) -> String {
+fn describe(status: ExitStatus) -> String {
     match (status.code(), std::os::unix::process::ExitStatusExt::signal(&status)) {
         (Some(code), _) => format!("ended with exit code {code}"),
         (None, Some(signal)) => format!("was ended by signal {signal}"),
@@ -95,8 +95,8 @@ fn how(status: ExitStatus) -> String {
     }
 }
 
-fn start(desk: &Desk<'_>, command: &str, stdout: Stdio) -> Try<Child> {
-    let Desk { plan, work, .. } = desk;
+fn start(context: &TaskContext<'_>, command: &str, stdout: Stdio) -> Try<Child> {
+    let TaskContext { plan, work, .. } = context;
     let task = work.attempt.task;
     let mut program = if crate::command::is_plain(command) {
         let mut words = command.split_whitespace();
@@ -135,26 +135,32 @@ fn start(desk: &Desk<'_>, command: &str, stdout: Stdio) -> Try<Child> {
 }
 
 /// Feeds a program the input of its task, or only some records of it.
-fn feed(desk: &Desk<'_>, out: &mut dyn Write, ration: Option<&Ration<'_>>) -> Try<Fed> {
-    let mut out = Offer { out, offered: 0 };
-    match desk.work.attempt.task.phase {
-        Phase::Map => feed_split(desk, &mut out, ration),
-        Phase::Reduce => feed_sorted(&desk.plan.spec, &mut merged::open(desk)?, &mut out, ration),
+fn feed(
+    context: &TaskContext<'_>,
+    out: &mut dyn Write,
+    selection: Option<&Selection<'_>>,
+) -> Try<Fed> {
+    let mut out = ProgramInput { out, written_bytes: 0 };
+    match context.work.attempt.task.phase {
+        Phase::Map => feed_split(context, &mut out, selection),
+        Phase::Reduce => {
+            feed_sorted(&context.plan.spec, &mut merged::open(context)?, &mut out, selection)
+        }
     }
 }
 
 /// A writer to a program that may stop reading.
-struct Offer<'a> {
+struct ProgramInput<'a> {
     out: &'a mut dyn Write,
-    offered: u64,
+    written_bytes: u64,
 }
 
-impl Offer<'_> {
+impl ProgramInput<'_> {
     /// Writes bytes. Returns false if the program has stopped reading.
-    fn offer(&mut self, bytes: &[u8]) -> Try<bool> {
+    fn write(&mut self, bytes: &[u8]) -> Try<bool> {
         match self.out.write_all(bytes) {
             Ok(()) => {
-                self.offered += bytes.len() as u64;
+                self.written_bytes += bytes.len() as u64;
                 Ok(true)
             }
             Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
@@ -164,8 +170,12 @@ impl Offer<'_> {
 }
 
 /// Feeds a program the lines of a split.
-fn feed_split(desk: &Desk<'_>, out: &mut Offer<'_>, ration: Option<&Ration<'_>>) -> Try<Fed> {
-    let mut reader = desk.plan.reader(desk.work.attempt.task.number, &desk.progress.read);
+fn feed_split(
+    context: &TaskContext<'_>,
+    out: &mut ProgramInput<'_>,
+    selection: Option<&Selection<'_>>,
+) -> Try<Fed> {
+    let mut reader = context.plan.reader(context.work.attempt.task.number, &context.progress.read);
     let mut buffer = vec![0; CHUNK_BYTES];
     let mut line = 0;
     loop {
@@ -175,12 +185,12 @@ fn feed_split(desk: &Desk<'_>, out: &mut Offer<'_>, ration: Option<&Ration<'_>>)
             Err(error) if error.kind() == ErrorKind::Interrupted => continue,
             Err(error) => return Err(bad_input(&error)),
         };
-        let is_taken = match ration {
-            None => out.offer(read)?,
-            Some(ration) => ration.lines(read, &mut line, |part| out.offer(part))?,
+        let is_taken = match selection {
+            None => out.write(read)?,
+            Some(selection) => selection.lines(read, &mut line, |part| out.write(part))?,
         };
         if !is_taken {
-            return Ok(Fed::Part(out.offered));
+            return Ok(Fed::Part(out.written_bytes));
         }
     }
 }
@@ -189,20 +199,20 @@ fn feed_split(desk: &Desk<'_>, out: &mut Offer<'_>, ration: Option<&Ration<'_>>)
 fn feed_sorted(
     spec: &Spec,
     source: &mut dyn Source,
-    out: &mut Offer<'_>,
-    ration: Option<&Ration<'_>>,
+    out: &mut ProgramInput<'_>,
+    selection: Option<&Selection<'_>>,
 ) -> Try<Fed> {
     let mut buffer = Vec::with_capacity(CHUNK_BYTES * 2);
     let (mut key, mut number): (Option<Vec<u8>>, u64) = (None, 0);
     let mut is_more = true;
     while is_more {
         is_more = source.advance()?;
-        if let Some(ration) = ration.filter(|_| is_more) {
+        if let Some(selection) = selection.filter(|_| is_more) {
             // The records of a reduce are keys with all of their values.
             let is_new = key.as_deref() != Some(source.key());
             number += u64::from(is_new && key.is_some());
             key = Some(source.key().to_vec());
-            if !ration.has(number) {
+            if !selection.has(number) {
                 continue;
             }
         }
@@ -213,8 +223,8 @@ fn feed_sorted(
             buffer.push(b'\n');
         }
         if buffer.len() >= CHUNK_BYTES || !is_more {
-            if !out.offer(&buffer)? {
-                return Ok(Fed::Part(out.offered));
+            if !out.write(&buffer)? {
+                return Ok(Fed::Part(out.written_bytes));
             }
             buffer.clear();
         }
@@ -223,23 +233,24 @@ fn feed_sorted(
 }
 
 /// Runs a map task: the program reads the split's lines, and its output is sorted.
-pub(super) fn map(desk: &Desk<'_>, command: &str, path: &Path) -> Try<Output> {
-    hunt::or_without(desk, command, |ration| {
-        if desk.plan.reduces == 0 {
-            return straight_to_file(desk, command, path, ration);
+pub(super) fn map(context: &TaskContext<'_>, command: &str, path: &Path) -> Try<Output> {
+    bisect::run_skipping_bad_records(context, command, |selection| {
+        if context.plan.reduces == 0 {
+            return straight_to_file(context, command, path, selection);
         }
-        let combine = match &desk.plan.spec.code {
+        let combine = match &context.plan.spec.code {
             Code::Programs { combine, .. } => combine.as_deref(),
             _ => None,
         };
-        let gathered = if combine.is_some() { beside(path, "raw") } else { path.into() };
-        let feed = |stdin: &mut ChildStdin| feed(desk, stdin, ration);
-        let parser = LineParser::for_mapper(&desk.plan.spec, desk.plan.reduces);
-        let take = |output| take_lines(desk, parser, output, &gathered);
-        let Ran { taken: mut run, mut counters } = run(desk, command, Stdio::piped(), feed, take)?;
+        let gathered = if combine.is_some() { with_suffix(path, "raw") } else { path.into() };
+        let feed = |stdin: &mut ChildStdin| feed(context, stdin, selection);
+        let parser = LineParser::for_mapper(&context.plan.spec, context.plan.reduces);
+        let take = |output| take_lines(context, parser, output, &gathered);
+        let Ran { taken: mut run, mut counters } =
+            run(context, command, Stdio::piped(), feed, take)?;
         if let Some(combine) = combine {
             let more;
-            (run, more) = self::combine(desk, combine, &run, path)?;
+            (run, more) = self::combine(context, combine, &run, path)?;
             std::fs::remove_file(&gathered).map_err(cannot_write(&gathered))?;
             more.into_iter().for_each(|(name, count)| *counters.entry(name).or_default() += count);
         }
@@ -249,13 +260,13 @@ pub(super) fn map(desk: &Desk<'_>, command: &str, path: &Path) -> Try<Output> {
 
 /// Sorts the lines that a program prints.
 fn take_lines(
-    desk: &Desk<'_>,
+    context: &TaskContext<'_>,
     mut parser: LineParser<'_>,
     output: Option<ChildStdout>,
     path: &Path,
 ) -> Try<Run> {
-    let plan = desk.plan;
-    let mut sorter = Sorter::new(path, plan.reduces as usize, desk.memory(), None);
+    let plan = context.plan;
+    let mut sorter = Sorter::new(path, plan.reduces as usize, context.memory(), None);
     let Some(mut output) = output else { return sorter.finish() };
     let mut window = Window::default();
     loop {
@@ -264,7 +275,7 @@ fn take_lines(
             read.map_err(|error| Failure::Task(format!("cannot read from a program: {error}")))?;
         let whole = if read == 0 { Some(window.text().len()) } else { window.whole_lines(read) };
         if let Some(whole) = whole {
-            desk.progress.sorting(|| parser.put_lines(&window.text()[..whole], &mut sorter))?;
+            context.progress.sorting(|| parser.put_lines(&window.text()[..whole], &mut sorter))?;
             window.take(whole);
         } else if window.text().len() > MAX_LINE_BYTES {
             let what = format!(
@@ -275,39 +286,47 @@ fn take_lines(
             return Err(Failure::Fatal(what));
         }
         if read == 0 {
-            return desk.progress.sorting(|| sorter.finish());
+            return context.progress.sorting(|| sorter.finish());
         }
     }
 }
 
 /// Runs a combiner program over a map's sorted output, and writes the final run.
-fn combine(desk: &Desk<'_>, command: &str, run: &Run, path: &Path) -> Try<(Run, Counters)> {
+fn combine(
+    context: &TaskContext<'_>,
+    command: &str,
+    run: &Run,
+    path: &Path,
+) -> Try<(Run, Counters)> {
     let feed = |stdin: &mut ChildStdin| {
         for part in 0..run.parts.len() {
             let cursor = run.read(part).map_err(crate::failure::cannot_read(&run.path))?;
-            let mut cursor = cursor.counting(desk.progress.events.clone());
-            let mut out = Offer { out: &mut *stdin, offered: 0 };
-            if let Fed::Part(bytes) = feed_sorted(&desk.plan.spec, &mut cursor, &mut out, None)? {
+            let mut cursor = cursor.counting(context.progress.events.clone());
+            let mut out = ProgramInput { out: &mut *stdin, written_bytes: 0 };
+            if let Fed::Part(bytes) = feed_sorted(&context.plan.spec, &mut cursor, &mut out, None)?
+            {
                 return Ok(Fed::Part(bytes));
             }
         }
         Ok(Fed::All)
     };
-    let parser = LineParser::for_combiner(&desk.plan.spec, desk.plan.reduces);
-    let take = |output| take_lines(desk, parser, output, path);
-    let ran = self::run(desk, command, Stdio::piped(), feed, take)?;
+    let parser = LineParser::for_combiner(&context.plan.spec, context.plan.reduces);
+    let take = |output| take_lines(context, parser, output, path);
+    let ran = self::run(context, command, Stdio::piped(), feed, take)?;
     Ok((ran.taken, ran.counters))
 }
 
 /// Runs a reduce task: the program reads sorted lines, and its output is the result.
-pub(super) fn reduce(desk: &Desk<'_>, command: &str, path: &Path) -> Try<Output> {
-    hunt::or_without(desk, command, |ration| straight_to_file(desk, command, path, ration))
+pub(super) fn reduce(context: &TaskContext<'_>, command: &str, path: &Path) -> Try<Output> {
+    bisect::run_skipping_bad_records(context, command, |selection| {
+        straight_to_file(context, command, path, selection)
+    })
 }
 
 /// Runs the task's program with its output on standard output.
-pub(super) fn show(desk: &Desk<'_>, command: &str) -> Try<()> {
-    let feed = |stdin: &mut ChildStdin| feed(desk, stdin, None);
-    run(desk, command, Stdio::inherit(), feed, |_| Ok(())).map(drop)
+pub(super) fn show(context: &TaskContext<'_>, command: &str) -> Try<()> {
+    let feed = |stdin: &mut ChildStdin| feed(context, stdin, None);
+    run(context, command, Stdio::inherit(), feed, |_| Ok(())).map(drop)
 }
 
 /// Whether the disk that a file is on is full.
@@ -318,15 +337,15 @@ fn has_no_room(file: &File) -> bool {
 
 /// Runs a program whose output is a part of the result as it is.
 fn straight_to_file(
-    desk: &Desk<'_>,
+    context: &TaskContext<'_>,
     command: &str,
     path: &Path,
-    ration: Option<&Ration<'_>>,
+    selection: Option<&Selection<'_>>,
 ) -> Try<Output> {
     let file = File::create(path).map_err(cannot_write(path))?;
     let ours = file.try_clone().map_err(cannot_write(path))?;
-    let feed = |stdin: &mut ChildStdin| feed(desk, stdin, ration);
-    let ran = run(desk, command, file.into(), feed, |_| Ok(()));
+    let feed = |stdin: &mut ChildStdin| feed(context, stdin, selection);
+    let ran = run(context, command, file.into(), feed, |_| Ok(()));
     let ran = ran.map_err(|failure| match failure {
         // The program hit a full disk, and may not have reported that.
         Failure::Task(what) if has_no_room(&ours) => {

@@ -3,20 +3,20 @@
 use synod_jobs::{Counters, Failure, Output};
 
 use super::lines::Lines;
-use super::{Desk, guarded, merged, program};
+use super::{TaskContext, catch_panic, merged, program};
 use crate::Code;
 use crate::failure::Try;
 use crate::functions::Emit;
 use crate::sort::source::{Source, by_key};
 
-pub(super) fn run(desk: &Desk<'_>) -> Try<Output> {
-    let Desk { plan, work, .. } = desk;
+pub(super) fn run(context: &TaskContext<'_>) -> Try<Output> {
+    let TaskContext { plan, work, .. } = context;
     let path = plan.output_of(work.attempt);
     if let Some(command) = plan.program(work.attempt.task.phase) {
-        return program::reduce(desk, command, &path);
+        return program::reduce(context, command, &path);
     }
     let mut lines = Lines::create(&path)?;
-    let mut merge = merged::open(desk)?;
+    let mut merge = merged::open(context)?;
     let mut counters = Counters::new();
     let is_copied = match plan.spec.code {
         // The lines of a mapper without a reducer.
@@ -31,10 +31,10 @@ pub(super) fn run(desk: &Desk<'_>) -> Try<Output> {
         }
         return Ok(Output { sizes: vec![lines.finish()?], counters });
     }
-    let mut code = desk.code();
+    let mut code = context.code();
     let mut out = Emit::new(&mut lines, &mut counters);
     by_key(&mut merge, |key, values| {
-        let reduced = guarded(|| {
+        let reduced = catch_panic(|| {
             let reduced = code.reduce(key, values, &mut out);
             reduced.map_err(|error| Failure::Task(error.to_string()))
         });
@@ -44,9 +44,9 @@ pub(super) fn run(desk: &Desk<'_>) -> Try<Output> {
         let Err(failure) = reduced else { return Ok(()) };
         let key = String::from_utf8_lossy(&key[..key.len().min(80)]);
         let failure = Failure::Task(format!("{failure}, at the key {key:?}"));
-        if desk.may_leave_out(&mut out, &failure) { Ok(()) } else { Err(failure) }
+        if context.try_skip(&mut out, &failure) { Ok(()) } else { Err(failure) }
     })?;
-    guarded(|| code.end(&mut out).map_err(|error| Failure::Task(error.to_string())))?;
+    catch_panic(|| code.end(&mut out).map_err(|error| Failure::Task(error.to_string())))?;
     if let Some(failure) = out.failure.take() {
         return Err(failure);
     }

@@ -8,7 +8,7 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::Desk;
+use super::TaskContext;
 
 /// Exit code of a worker whose task has timed out.
 pub(crate) const EXIT_CODE: i32 = 124;
@@ -16,10 +16,12 @@ pub(crate) const EXIT_CODE: i32 = 124;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs `task`, and exits the process if the task times out.
-pub(super) fn supervise<T>(desk: &Desk<'_>, task: impl FnOnce() -> T) -> T {
-    let Some(timeout) = desk.plan.spec.timeout_ms.map(Duration::from_millis) else { return task() };
-    let output = desk.plan.output_of(desk.work.attempt);
-    let progress = desk.progress;
+pub(super) fn supervise<T>(context: &TaskContext<'_>, task: impl FnOnce() -> T) -> T {
+    let Some(timeout) = context.plan.spec.timeout_ms.map(Duration::from_millis) else {
+        return task();
+    };
+    let output = context.plan.output_of(context.work.attempt);
+    let progress = context.progress;
     let sample = move || {
         let written = std::fs::metadata(&output).map_or(0, |file| file.len());
         (progress.read.load(Ordering::Relaxed), progress.events.load(Ordering::Relaxed), written)

@@ -8,66 +8,66 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::desk::{Client, Desk, signal};
+use crate::sandbox::{Client, Sandbox, signal};
 
 /// Starts a counter whose replicas join, and returns its ticket.
-fn start_relay(desk: &Desk) -> String {
+fn start_relay(sandbox: &Sandbox) -> String {
     let run = "run -d --listen 127.0.0.1:0 --arbiter . --tcplisten 127.0.0.1:0 COUNTER";
-    desk.expect(run, 0, "vm join").err.split_whitespace().last().unwrap().to_owned()
+    sandbox.expect(run, 0, "vm join").err.split_whitespace().last().unwrap().to_owned()
 }
 
-fn join(desk: &Desk, arguments: &str) -> Child {
-    desk.command(&format!("join {arguments}")).stderr(Stdio::piped()).spawn().unwrap()
+fn join(sandbox: &Sandbox, arguments: &str) -> Child {
+    sandbox.command(&format!("join {arguments}")).stderr(Stdio::piped()).spawn().unwrap()
 }
 
 /// Waits for a successful end, and returns the standard error.
 fn finish(child: Child) -> String {
     let output = child.wait_with_output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.success(), "{said}");
-    said
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success(), "{stderr}");
+    stderr
 }
 
-fn joined_logs(desk: &Desk) -> Vec<PathBuf> {
-    let entries = fs::read_dir(desk.path("state/synod/vm")).unwrap();
+fn joined_logs(sandbox: &Sandbox) -> Vec<PathBuf> {
+    let entries = fs::read_dir(sandbox.path("state/synod/vm")).unwrap();
     entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file()).collect()
 }
 
-fn replayed_outputs(desk: &Desk, log: &str) -> u64 {
-    let replayed = desk.expect(&format!("replay --json {log}"), 0, "");
+fn replayed_outputs(sandbox: &Sandbox, log: &str) -> u64 {
+    let replayed = sandbox.expect(&format!("replay --json {log}"), 0, "");
     serde_json::from_str::<Value>(&replayed.out).unwrap()["position"]["outputs"].as_u64().unwrap()
 }
 
 #[test]
 fn joined_machines_keep_their_logs_when_the_relay_dies() {
-    let desk = Desk::new();
-    let ticket = start_relay(&desk);
-    let joined = [join(&desk, &ticket), join(&desk, &format!("{ticket} --log named"))];
-    let machine = desk.wait_until("protected");
+    let sandbox = Sandbox::new();
+    let ticket = start_relay(&sandbox);
+    let joined = [join(&sandbox, &ticket), join(&sandbox, &format!("{ticket} --log named"))];
+    let machine = sandbox.wait_until("protected");
     Client::new(&machine).ask();
     signal(&machine, Signal::KILL);
     for child in joined {
         assert!(finish(child).contains("--save DIR` recovers them"));
     }
-    let unnamed = joined_logs(&desk).pop().unwrap();
-    let outputs = [unnamed.to_str().unwrap(), "named"].map(|log| replayed_outputs(&desk, log));
+    let unnamed = joined_logs(&sandbox).pop().unwrap();
+    let outputs = [unnamed.to_str().unwrap(), "named"].map(|log| replayed_outputs(&sandbox, log));
     assert!(outputs.contains(&1), "{outputs:?}");
-    desk.expect(&format!("join {ticket} --log named"), 2, "may hold the last copy");
+    sandbox.expect(&format!("join {ticket} --log named"), 2, "may hold the last copy");
 }
 
 #[test]
 fn a_joined_machine_keeps_its_log_when_it_is_stopped_and_removes_it_when_the_guest_has_ended() {
-    let desk = Desk::new();
-    let ticket = start_relay(&desk);
-    let [stopped, staying] = [(); 2].map(|()| join(&desk, &ticket));
-    let mut client = Client::new(&desk.wait_until("protected"));
+    let sandbox = Sandbox::new();
+    let ticket = start_relay(&sandbox);
+    let [stopped, staying] = [(); 2].map(|()| join(&sandbox, &ticket));
+    let mut client = Client::new(&sandbox.wait_until("protected"));
     client.ask();
     kill_process(Pid::from_child(&stopped), Signal::TERM).unwrap();
     let advice = finish(stopped);
     client.ask();
-    desk.expect("kill counter", 0, "was stopped");
+    sandbox.expect("kill counter", 0, "was stopped");
     assert_eq!(finish(staying), "");
-    let [kept] = &joined_logs(&desk)[..] else { panic!("one log is kept") };
+    let [kept] = &joined_logs(&sandbox)[..] else { panic!("one log is kept") };
     assert!(advice.contains(kept.to_str().unwrap()), "{advice}");
 }
 
@@ -94,33 +94,33 @@ fn snapshots_keep_the_log_short_and_a_cut_log_still_serves_backups_and_replays()
     if Command::new("wasm-opt").arg("--version").output().is_err() {
         return eprintln!("skipped: wasm-opt (of binaryen) is not installed");
     }
-    let desk = Desk::new();
-    copy_through(desk.command("run --snapshots GUEST cat"), 100, |count| {
-        let size_bytes = fs::metadata(desk.path("state/synod/vm/guest/log")).unwrap().len();
+    let sandbox = Sandbox::new();
+    copy_through(sandbox.command("run --snapshots GUEST cat"), 100, |count| {
+        let size_bytes = fs::metadata(sandbox.path("state/synod/vm/guest/log")).unwrap().len();
         assert!(size_bytes < 50 << 20, "{size_bytes} bytes after {count} MiB");
         if count == 45 {
-            let machine = desk.wait_until("protected");
+            let machine = sandbox.wait_until("protected");
             signal(&machine["primary"], Signal::KILL);
-            desk.new_backup(&machine);
+            sandbox.new_backup(&machine);
         }
     });
-    desk.replays_alike();
+    sandbox.assert_replay_matches();
 }
 
 #[test]
 fn a_guest_outlives_a_log_that_cannot_be_written_and_still_fails_over() {
-    let desk = Desk::new();
+    let sandbox = Sandbox::new();
     // A limit on the size of files fails writes as a full disk does, and needs no root.
-    let run = desk.command("run GUEST cat");
+    let run = sandbox.command("run GUEST cat");
     let mut limited = Command::new("sh");
     limited.args(["-c", r#"trap '' XFSZ; ulimit -f 4096; exec "$@""#, "sh"]);
-    limited.arg(run.get_program()).args(run.get_args()).current_dir(desk.path(""));
+    limited.arg(run.get_program()).args(run.get_args()).current_dir(sandbox.path(""));
     limited.envs(run.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    let said = copy_through(limited, 8, |count| {
+    let stderr = copy_through(limited, 8, |count| {
         if count == 6 {
-            signal(&desk.wait_until("protected")["primary"], Signal::KILL);
+            signal(&sandbox.wait_until("protected")["primary"], Signal::KILL);
         }
     });
-    assert!(said.contains("stops its stored log"), "{said}");
-    desk.expect("replay --json guest", 0, "what the guest did later is missing");
+    assert!(stderr.contains("stops its stored log"), "{stderr}");
+    sandbox.expect("replay --json guest", 0, "what the guest did later is missing");
 }

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-mod desk;
 mod failover;
 mod guests;
 mod logs;
+mod sandbox;

@@ -13,7 +13,7 @@ const MAX_SYMLINKS: u32 = 40;
 
 /// The result of resolving a path.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct Resolved {
     /// The directory and the name in it; `None` if the path ends in `.` or `..`.
     name: Option<(u64, String)>,
     pub(crate) inode: Option<u64>,
@@ -21,7 +21,7 @@ pub(crate) struct Place {
     wants_directory: bool,
 }
 
-impl Place {
+impl Resolved {
     pub(crate) fn existing(&self) -> Result<u64, Errno> {
         self.inode.ok_or(Errno::Noent)
     }
@@ -49,7 +49,7 @@ fn push<'a>(rest: &mut Vec<&'a str>, path: &'a str) -> Result<(), Errno> {
 
 impl Disk {
     /// Resolves a path from the directory `base`. `follow` also follows a symbolic link at the end.
-    pub(crate) fn resolve(&self, base: u64, path: &str, follow: bool) -> Result<Place, Errno> {
+    pub(crate) fn resolve(&self, base: u64, path: &str, follow: bool) -> Result<Resolved, Errno> {
         let wants_directory = path.ends_with('/');
         let (mut above, mut here, mut rest, mut symlinks) = (vec![], base, vec![], 0);
         push(&mut rest, path)?;
@@ -76,7 +76,7 @@ impl Disk {
                 }
                 Some(Body::File(_)) if wants_directory => return Err(Errno::Notdir),
                 _ if is_last => {
-                    return Ok(Place {
+                    return Ok(Resolved {
                         name: Some((here, part.to_string())),
                         inode,
                         wants_directory,
@@ -85,12 +85,12 @@ impl Disk {
                 _ => above.push(core::mem::replace(&mut here, inode.ok_or(Errno::Noent)?)),
             }
         }
-        Ok(Place { name: None, inode: Some(here), wants_directory })
+        Ok(Resolved { name: None, inode: Some(here), wants_directory })
     }
 
-    pub(crate) fn create(&mut self, place: &Place, body: Body) -> Result<u64, Errno> {
-        let (directory, name) = place.vacant()?;
-        if place.wants_directory && !matches!(body, Body::Directory(_)) {
+    pub(crate) fn create(&mut self, resolved: &Resolved, body: Body) -> Result<u64, Errno> {
+        let (directory, name) = resolved.vacant()?;
+        if resolved.wants_directory && !matches!(body, Body::Directory(_)) {
             return Err(Errno::Noent);
         }
         if let Body::Symlink(target) = &body {
@@ -102,8 +102,8 @@ impl Disk {
         Ok(inode)
     }
 
-    pub(crate) fn link(&mut self, inode: u64, place: &Place) -> Result<(), Errno> {
-        let (directory, name) = place.vacant()?;
+    pub(crate) fn link(&mut self, inode: u64, resolved: &Resolved) -> Result<(), Errno> {
+        let (directory, name) = resolved.vacant()?;
         if self.directory(inode).is_ok() {
             return Err(Errno::Perm);
         }
@@ -112,19 +112,19 @@ impl Disk {
         Ok(())
     }
 
-    pub(crate) fn remove(&mut self, place: &Place, is_directory: bool) -> Result<(), Errno> {
-        match (self.directory(place.existing()?), is_directory) {
+    pub(crate) fn remove(&mut self, resolved: &Resolved, is_directory: bool) -> Result<(), Errno> {
+        match (self.directory(resolved.existing()?), is_directory) {
             (Ok(_), false) => return Err(Errno::Isdir),
             (Err(errno), true) => return Err(errno),
             (Ok(directory), true) if !directory.entries.is_empty() => return Err(Errno::Notempty),
             (Ok(_), true) | (Err(_), false) => {}
         }
-        let (directory, name) = place.named()?;
+        let (directory, name) = resolved.named()?;
         self.detach(directory, name);
         Ok(())
     }
 
-    pub(crate) fn rename(&mut self, from: &Place, to: &Place) -> Result<(), Errno> {
+    pub(crate) fn rename(&mut self, from: &Resolved, to: &Resolved) -> Result<(), Errno> {
         let (inode, old, new) = (from.existing()?, from.named()?, to.named()?);
         if to.inode == Some(inode) {
             return Ok(());
@@ -170,8 +170,9 @@ impl Disk {
 
     fn detach(&mut self, parent: u64, name: &str) {
         let directory = self.modify(parent);
-        let entry = directory.cookies.remove(name).and_then(|it| directory.entries.remove(&it));
-        let (_, number) = entry.expect("it was just resolved");
+        let entry =
+            directory.cookies.remove(name).and_then(|cookie| directory.entries.remove(&cookie));
+        let (_, number) = entry.expect("the name was just resolved");
         self.used_bytes -= INODE_BYTES;
         self.inode_mut(number).links -= 1;
         self.reclaim(number);
@@ -181,7 +182,9 @@ impl Disk {
         let now_ns = self.now_ns;
         let inode = self.inode_mut(number);
         inode.modified_ns = now_ns;
-        let Body::Directory(directory) = &mut inode.body else { unreachable!("it holds names") };
+        let Body::Directory(directory) = &mut inode.body else {
+            unreachable!("a parent is a directory")
+        };
         directory
     }
 }

@@ -55,6 +55,8 @@ impl Backup {
         match (self.stage, input) {
             (_, Input::Request { request: Request::Ran(progress), .. }) => {
                 self.ledger.record(progress);
+                let replayed = self.ledger.position.entries;
+                assert!(replayed <= self.received, "a backup's guest has made an entry of its own");
                 self.owes_ack = true;
             }
             (Stage::Won(_), _) => {}
@@ -62,7 +64,7 @@ impl Backup {
                 return self.suspect(core, cx, Suspicion::Moved);
             }
             (_, Input::Message { from, message }) if from == self.primary.id => {
-                return self.hear(core, cx, message);
+                return self.on_message(core, cx, message);
             }
             (_, Input::Link { peer, state: LinkState::Closed }) if peer == self.primary.id => {
                 return self.suspect(core, cx, Suspicion::Closed);
@@ -95,8 +97,13 @@ impl Backup {
         }
     }
 
-    fn hear<R: Rules>(&mut self, core: &mut Core<R>, cx: &mut Cx<'_, R>, message: Message) -> Next {
-        self.primary.heard(&message);
+    fn on_message<R: Rules>(
+        &mut self,
+        core: &mut Core<R>,
+        cx: &mut Cx<'_, R>,
+        message: Message,
+    ) -> Next {
+        self.primary.on_received(&message);
         match message {
             Message::Log { first, .. } if first != self.received => {
                 return self.suspect(core, cx, Suspicion::Closed);
@@ -105,7 +112,7 @@ impl Backup {
                 self.ledger.outputs.acknowledge(delivered);
                 self.receive(cx, entries, epoch);
             }
-            Message::Dismiss => return Next::Halt("the primary goes on without it".into()),
+            Message::Dismiss => return Next::Halt("the primary continues without it".into()),
             _ => {}
         }
         Next::Stay

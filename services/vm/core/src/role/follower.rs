@@ -14,7 +14,7 @@ use crate::node::{Core, Cx};
 use crate::{Config, Entry, Message, Position, Rules, Task};
 
 /// Ticks between checks of whether a new backup gains on the primary.
-const RACE_TICKS: u32 = 4 * TICKS_PER_TIMEOUT;
+const GAIN_CHECK_TICKS: u32 = 4 * TICKS_PER_TIMEOUT;
 
 #[derive(Clone, Debug)]
 pub(super) struct Follower {
@@ -35,8 +35,10 @@ pub(super) struct Follower {
     /// The end of the batch whose acknowledgement is being timed, and its send time.
     probe: Option<(u64, Instant)>,
     ticks: u32,
-    /// The backup's lag in entries at the last check, and whether it ever failed to shrink.
-    race: (u64, bool),
+    /// The backup's lag in entries at the last check.
+    checked_lag: u64,
+    /// Whether that lag has ever failed to shrink between two checks.
+    has_failed_to_gain: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -64,7 +66,8 @@ impl Follower {
             is_reading: false,
             probe: None,
             ticks: 0,
-            race: (u64::MAX, false),
+            checked_lag: u64::MAX,
+            has_failed_to_gain: false,
         }
     }
 
@@ -75,7 +78,8 @@ impl Follower {
         core: &Core<R>,
         cx: &mut Cx<'_, R>,
         ledger: &Ledger,
-        (first, mut entries): (u64, Vec<Entry>),
+        first: u64,
+        mut entries: Vec<Entry>,
         is_old: bool,
     ) {
         self.is_reading &= !is_old;
@@ -137,18 +141,19 @@ impl Follower {
     pub(super) fn tick<R: Rules>(&mut self, cx: &mut Cx<'_, R>, ledger: &Ledger) {
         self.send(cx, ledger, Vec::new());
         self.ticks = self.ticks.wrapping_add(1);
-        if self.ticks.is_multiple_of(RACE_TICKS) {
+        if self.ticks.is_multiple_of(GAIN_CHECK_TICKS) {
             let behind = ledger.position.entries.saturating_sub(self.replayed);
-            self.race = (behind, self.race.1 || behind >= self.race.0);
+            self.has_failed_to_gain |= behind >= self.checked_lag;
+            self.checked_lag = behind;
         }
     }
 
     /// Whether the guest must wait for the backup. A guest that never idles could outrun a new
     /// backup forever, so it waits every other tick once the backup has failed to gain on it.
-    pub(super) fn holds_up(&self, config: &Config, now: Instant) -> bool {
+    pub(super) fn must_pause_guest(&self, config: &Config, now: Instant) -> bool {
         match self.epoch {
             Some(_) => self.is_full(config) || self.lags(config, now),
-            None => self.race.1 && self.ticks.is_multiple_of(2),
+            None => self.has_failed_to_gain && self.ticks.is_multiple_of(2),
         }
     }
 

@@ -65,6 +65,7 @@ impl<T: Clone> Unacknowledged<T> {
     /// Returns one message's worth of items between `sent` and `until`, with the number of the
     /// first. Advances `sent`.
     fn batch(&self, sent: &mut u64, until: u64, size: fn(&T) -> usize) -> (u64, Vec<T>) {
+        assert!(*sent <= self.end, "item {sent} was sent before it existed");
         let first = (*sent).max(self.first());
         let mut bytes = 0;
         let unsent = self.items.range((first - self.first()) as usize..);
@@ -98,8 +99,12 @@ impl Ledger {
     fn record(&mut self, Progress { entries, outputs, position }: Progress) -> Vec<Entry> {
         self.has_ended |= matches!(outputs.last(), Some(Outbound::Exit(_)));
         outputs.into_iter().for_each(|output| self.outputs.push(output));
-        assert_eq!(self.outputs.end, position.outputs, "no output is left out");
-        assert_eq!(self.position.entries + entries.len() as u64, position.entries, "nor an entry");
+        assert_eq!(self.outputs.end, position.outputs, "the guest's progress skips an output");
+        assert_eq!(
+            self.position.entries + entries.len() as u64,
+            position.entries,
+            "the guest's progress skips an entry"
+        );
         self.position = position;
         self.log_bytes += size_bytes(&entries);
         entries

@@ -29,7 +29,7 @@ pub(super) struct Peer {
 #[derive(Clone, Debug)]
 struct Claim {
     epoch: u64,
-    is_under_way: bool,
+    is_in_flight: bool,
     has_failed: bool,
 }
 
@@ -38,7 +38,7 @@ impl Peer {
         Self { id, silent_ticks: 0, log_silent_ticks: 0, claim: None }
     }
 
-    pub(super) fn heard(&mut self, message: &Message) {
+    pub(super) fn on_received(&mut self, message: &Message) {
         self.silent_ticks = 0;
         if !matches!(message, Message::Heartbeat) {
             self.log_silent_ticks = 0;
@@ -51,7 +51,7 @@ impl Peer {
         cx: &mut Cx<'_, R>,
     ) -> Option<Suspicion> {
         cx.send(self.id, Message::Heartbeat);
-        self.ask(core, cx);
+        self.start_claim(core, cx);
         self.silent_ticks += 1;
         self.log_silent_ticks += 1;
         if self.silent_ticks > TICKS_PER_TIMEOUT {
@@ -75,14 +75,14 @@ impl Peer {
     ) {
         if self.claim.is_none() {
             notify(cx, Notice::Suspects(self.id, why));
-            self.claim = Some(Claim { epoch: epoch + 1, is_under_way: false, has_failed: false });
-            self.ask(core, cx);
+            self.claim = Some(Claim { epoch: epoch + 1, is_in_flight: false, has_failed: false });
+            self.start_claim(core, cx);
         }
     }
 
-    fn ask<R: Rules>(&mut self, core: &mut Core<R>, cx: &mut Cx<'_, R>) {
-        if let Some(claim) = self.claim.as_mut().filter(|claim| !claim.is_under_way) {
-            claim.is_under_way = true;
+    fn start_claim<R: Rules>(&mut self, core: &mut Core<R>, cx: &mut Cx<'_, R>) {
+        if let Some(claim) = self.claim.as_mut().filter(|claim| !claim.is_in_flight) {
+            claim.is_in_flight = true;
             core.start(cx, Task::Claim(claim.epoch));
         }
     }
@@ -102,7 +102,7 @@ impl Peer {
             }
             Ok(_) => Some(false),
             Err(why) => {
-                claim.is_under_way = false;
+                claim.is_in_flight = false;
                 if !core::mem::replace(&mut claim.has_failed, true) {
                     notify(cx, Notice::NoArbiter(why));
                 }

@@ -18,9 +18,9 @@ use crate::{
 };
 
 /// A backup that holds up the guest for this many consecutive ticks is given up.
-const PATIENCE_TICKS: u32 = 20 * TICKS_PER_TIMEOUT;
+const MAX_PAUSE_TICKS: u32 = 20 * TICKS_PER_TIMEOUT;
 /// The total wait for one backup after which the user is notified.
-const SLOW: Duration = Duration::from_secs(2);
+const NOTIFY_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Primary {
@@ -38,10 +38,10 @@ pub(crate) struct Primary {
     /// The start of the guest's current wait for the backup, and its length in ticks.
     pause: Option<(Instant, u32)>,
     /// The value of `slowed_us` at which the user is notified.
-    complain_at_us: Option<u64>,
+    notify_at_us: Option<u64>,
     metrics: Metrics,
     /// The start of the current bandwidth sample, and the size of the log then.
-    second: (Instant, u64),
+    bandwidth_sample: (Instant, u64),
 }
 
 impl Primary {
@@ -62,9 +62,9 @@ impl Primary {
             sent_outputs: 0,
             awaits_first_backup,
             pause: None,
-            complain_at_us: None,
+            notify_at_us: None,
             metrics: Metrics::default(),
-            second: (cx.now(), ledger.log_bytes),
+            bandwidth_sample: (cx.now(), ledger.log_bytes),
             ledger,
         }
     }
@@ -85,21 +85,22 @@ impl Primary {
     ) -> Next {
         let backup = self.follower.as_ref().map(|follower| follower.peer.id);
         match input {
-            Input::Message { from, message } => return self.hear(cx, from, message),
+            Input::Message { from, message } => return self.on_message(cx, from, message),
             Input::Request { request: Request::Ran(progress), .. } => {
-                let entries = (self.ledger.position.entries, self.ledger.record(progress));
+                let first = self.ledger.position.entries;
+                let entries = self.ledger.record(progress);
                 self.held.push_back(self.ledger.position);
                 if let Some(follower) = &mut self.follower {
-                    follower.offer(core, cx, &self.ledger, entries, false);
+                    follower.offer(core, cx, &self.ledger, first, entries, false);
                 }
             }
             Input::TaskDone { output: Done::Read(first, entries), .. } => {
                 if let Some(follower) = &mut self.follower {
-                    follower.offer(core, cx, &self.ledger, (first, entries), true);
+                    follower.offer(core, cx, &self.ledger, first, entries, true);
                 }
             }
             Input::TaskDone { output: Done::Claimed(answer), .. } => {
-                let follower = self.follower.as_mut().expect("it is kept while there is a claim");
+                let follower = self.follower.as_mut().expect("the follower is kept during a claim");
                 match follower.peer.answered(core, cx, answer) {
                     Some(true) => {
                         (self.epoch, self.follower) = (self.epoch + 1, None);
@@ -126,10 +127,10 @@ impl Primary {
         Next::Stay
     }
 
-    fn hear<R: Rules>(&mut self, cx: &mut Cx<'_, R>, from: NodeId, message: Message) -> Next {
+    fn on_message<R: Rules>(&mut self, cx: &mut Cx<'_, R>, from: NodeId, message: Message) -> Next {
         let mut follower = self.follower.as_mut().filter(|follower| follower.peer.id == from);
         if let Some(follower) = &mut follower {
-            follower.peer.heard(&message);
+            follower.peer.on_received(&message);
         }
         match (message, follower) {
             (Message::Inputs { first, inputs, delivered }, _) => {
@@ -145,7 +146,8 @@ impl Primary {
                 Some(_) => cx.send(from, Message::Dismiss),
                 None => {
                     self.follower = Some(Follower::new(from, position));
-                    self.complain_at_us = Some(self.metrics.slowed_us + SLOW.as_micros() as u64);
+                    self.notify_at_us =
+                        Some(self.metrics.slowed_us + NOTIFY_AFTER.as_micros() as u64);
                 }
             },
             _ => {}
@@ -193,7 +195,8 @@ impl Primary {
             }
             return;
         }
-        let must_wait = follower.is_some_and(|follower| follower.holds_up(&core.config, now));
+        let must_wait =
+            follower.is_some_and(|follower| follower.must_pause_guest(&core.config, now));
         match (self.pause, must_wait) {
             (None, true) => self.pause = Some((now, 0)),
             (Some((since, _)), false) => {
@@ -212,13 +215,13 @@ impl Primary {
         cx.send(RELAY, Message::Outputs { epoch, first, outputs: Vec::new(), stable });
         let Some(follower) = &mut self.follower else { return };
         follower.tick(cx, &self.ledger);
-        if self.complain_at_us.take_if(|at_us| self.metrics.slowed_us >= *at_us).is_some() {
+        if self.notify_at_us.take_if(|at_us| self.metrics.slowed_us >= *at_us).is_some() {
             notify(cx, Notice::Slowed(follower.peer.id));
         }
         let mut why = follower.peer.tick(core, cx);
         if let Some((_, ticks)) = &mut self.pause {
             *ticks += 1;
-            why = why.or((*ticks > PATIENCE_TICKS).then_some(Suspicion::TooSlow));
+            why = why.or((*ticks > MAX_PAUSE_TICKS).then_some(Suspicion::TooSlow));
         }
         if let Some(why) = why {
             self.suspect(core, cx, why);
@@ -227,13 +230,13 @@ impl Primary {
 
     fn measure(&mut self, now: Instant) {
         let follower = self.follower.as_ref();
-        self.metrics.lag_us = follower.map_or(0, |it| it.lag(now).as_micros() as u64);
-        self.metrics.ack_us = follower.map_or(0, |it| it.ack_us);
-        let (since, bytes) = self.second;
+        self.metrics.lag_us = follower.map_or(0, |follower| follower.lag(now).as_micros() as u64);
+        self.metrics.ack_us = follower.map_or(0, |follower| follower.ack_us);
+        let (since, bytes) = self.bandwidth_sample;
         let passed_ms = now.since(since).as_millis() as u64;
         if passed_ms >= 1_000 {
             self.metrics.log_bytes_per_second = (self.ledger.log_bytes - bytes) * 1_000 / passed_ms;
-            self.second = (now, self.ledger.log_bytes);
+            self.bandwidth_sample = (now, self.ledger.log_bytes);
         }
     }
 

@@ -13,7 +13,7 @@ use crate::node::{Core, Cx};
 use crate::{Event, Inbound, Message, Request, Rules, Standing, Status, Vm};
 
 /// Ticks of silence after which a replica is retired, unless it is the primary's backup.
-const PATIENCE_TICKS: u32 = 20 * TICKS_PER_TIMEOUT;
+const RETIRE_TICKS: u32 = 20 * TICKS_PER_TIMEOUT;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Relay {
@@ -64,7 +64,7 @@ impl Relay {
                     cx.send(backup, Message::TakeOver);
                 }
             }
-            Input::Message { from, message } => self.hear(core, cx, from, message),
+            Input::Message { from, message } => self.on_message(core, cx, from, message),
             Input::Link { peer, state: LinkState::Opened } if Some(peer) == self.primary() => {
                 self.sent_inputs = 0;
             }
@@ -95,7 +95,7 @@ impl Relay {
         true
     }
 
-    fn hear<R: Rules>(
+    fn on_message<R: Rules>(
         &mut self,
         core: &Core<R>,
         cx: &mut Cx<'_, R>,
@@ -107,13 +107,16 @@ impl Relay {
             Message::Status(status) => {
                 self.replicas.insert(from, Replica { status, silent_ticks: 0 });
                 if let Standing::Primary { epoch, follower, .. } = status.standing {
-                    self.believe(cx, Pair { primary: from, epoch: Some(epoch), follower });
+                    self.update_pair(cx, Pair { primary: from, epoch: Some(epoch), follower });
                 }
-                self.recruit(core, cx);
+                self.assign_spare(core, cx);
             }
             Message::Outputs { epoch, first, outputs, stable } => {
                 if self.pair.is_some_and(|pair| pair.epoch < Some(epoch)) {
-                    self.believe(cx, Pair { primary: from, epoch: Some(epoch), follower: None });
+                    self.update_pair(
+                        cx,
+                        Pair { primary: from, epoch: Some(epoch), follower: None },
+                    );
                 }
                 // After a gap the primary sends them all again.
                 if self.primary() == Some(from) && first <= self.delivered {
@@ -128,7 +131,7 @@ impl Relay {
         }
     }
 
-    fn believe<R: Rules>(&mut self, cx: &mut Cx<'_, R>, new: Pair) {
+    fn update_pair<R: Rules>(&mut self, cx: &mut Cx<'_, R>, new: Pair) {
         let Some(old) = self.pair.filter(|old| old.epoch <= new.epoch) else { return };
         self.pair = Some(new);
         if old.primary != new.primary {
@@ -149,11 +152,13 @@ impl Relay {
 
     /// Assigns a vacant role to a spare. Repeating this is safe: only a spare obeys, and a primary
     /// accepts one backup.
-    fn recruit<R: Rules>(&mut self, core: &Core<R>, cx: &mut Cx<'_, R>) {
+    fn assign_spare<R: Rules>(&mut self, core: &Core<R>, cx: &mut Cx<'_, R>) {
         let first = |standing| {
-            let mut heard =
-                self.replicas.iter().filter(|(_, it)| it.silent_ticks <= TICKS_PER_TIMEOUT);
-            heard.find(|(_, replica)| replica.status.standing == standing).map(|(id, _)| *id)
+            let mut responsive = self
+                .replicas
+                .iter()
+                .filter(|(_, replica)| replica.silent_ticks <= TICKS_PER_TIMEOUT);
+            responsive.find(|(_, replica)| replica.status.standing == standing).map(|(id, _)| *id)
         };
         let Some(spare) = first(Standing::Spare) else { return };
         match self.pair {
@@ -175,8 +180,13 @@ impl Relay {
         self.send(cx);
         self.replicas.values_mut().for_each(|replica| replica.silent_ticks += 1);
         let Some(Pair { primary, follower, .. }) = self.pair else { return };
-        if self.replicas.get(&primary).is_some_and(|it| it.silent_ticks <= TICKS_PER_TIMEOUT) {
-            let silent = self.replicas.iter().filter(|(_, it)| it.silent_ticks > PATIENCE_TICKS);
+        if self
+            .replicas
+            .get(&primary)
+            .is_some_and(|replica| replica.silent_ticks <= TICKS_PER_TIMEOUT)
+        {
+            let silent =
+                self.replicas.iter().filter(|(_, replica)| replica.silent_ticks > RETIRE_TICKS);
             let silent: Vec<_> =
                 silent.map(|(id, _)| *id).filter(|id| Some(*id) != follower).collect();
             silent.into_iter().for_each(|id| self.retire(cx, id));

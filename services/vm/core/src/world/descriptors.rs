@@ -59,7 +59,7 @@ impl World {
     }
 
     /// The lowest descriptor that is free.
-    pub(super) fn vacancy(&mut self) -> Result<usize, Errno> {
+    pub(super) fn free_descriptor(&mut self) -> Result<usize, Errno> {
         match self.descriptors.iter().position(Option::is_none) {
             Some(fd) => Ok(fd),
             None if self.descriptors.len() >= MAX_DESCRIPTORS => Err(Errno::Mfile),
@@ -201,7 +201,7 @@ impl World {
         let choose = |bits: u64, given: u64, old: u64| match bits & 3 {
             0 => Ok(old),
             1 => Ok(given),
-            2 => self.look().map(|()| self.time.wall_ns),
+            2 => self.require_entry().map(|()| self.time.wall_ns),
             _ => Err(Errno::Inval.into()),
         };
         let old = self.disk.inode(inode);
@@ -244,13 +244,14 @@ impl World {
         &mut self,
         memory: &mut Memory<'_>,
         fd: u64,
-        (vectors_at, count): (u64, u64),
+        vectors_at: u64,
+        count: u64,
         position: Option<u64>,
         size_at: u64,
     ) -> Result<(), Stop> {
         let vectors = memory.vectors(vectors_at, count)?;
         let size = if let (&Target::Stream(id), None) = (self.target(fd)?, position) {
-            self.read_stream(memory, (fd, id), &vectors, 0)?
+            self.read_stream(memory, fd, id, &vectors, 0)?
         } else {
             let (inode, offset) = self.file(fd, rights::READ)?;
             let rest = self.disk.content(inode)?.get(position.unwrap_or(offset) as usize..);
@@ -266,13 +267,14 @@ impl World {
         &mut self,
         memory: &mut Memory<'_>,
         fd: u64,
-        (vectors_at, count): (u64, u64),
+        vectors_at: u64,
+        count: u64,
         position: Option<u64>,
         size_at: u64,
     ) -> Result<(), Stop> {
         let vectors = memory.vectors(vectors_at, count)?;
         if let (&Target::Stream(id), None) = (self.target(fd)?, position) {
-            let size = self.write_stream(memory, (fd, id), &vectors)?;
+            let size = self.write_stream(memory, fd, id, &vectors)?;
             return Ok(memory.write_u32(size_at, size)?);
         }
         let (inode, offset) = self.file(fd, rights::WRITE)?;

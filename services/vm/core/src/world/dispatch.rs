@@ -35,9 +35,9 @@ impl World {
             Function::ClockResGet => m.write_u64(b, 1),
             Function::ClockTimeGet => m.write_u64(c, self.clock(a)?),
             Function::RandomGet => return self.random(m, a, b),
-            Function::PollOneoff => return self.poll(dialect, m, (a, c), b, d),
+            Function::PollOneoff => return self.poll(dialect, m, a, b, c, d),
             Function::SchedYield => Ok(()),
-            Function::ProcExit => unreachable!("it does not return"),
+            Function::ProcExit => unreachable!("`World::call` handles proc_exit"),
             Function::ProcRaise | Function::FdFdstatSetRights => Err(Errno::Notsup),
             // Syncing is a no-op: writes reach the virtual disk at once, and it is as durable as
             // the guest.
@@ -45,7 +45,9 @@ impl World {
             Function::FdAllocate => self.grow(a, b.saturating_add(c)),
             Function::FdClose => self.close(a),
             Function::FdFdstatGet => self.fdstat(m, a, b),
-            Function::FdFdstatSetFlags => self.descriptor(a).map(|it| it.flags = b as u16),
+            Function::FdFdstatSetFlags => {
+                self.descriptor(a).map(|descriptor| descriptor.flags = b as u16)
+            }
             Function::FdFilestatGet => self.filestat(dialect, m, a, b),
             Function::FdFilestatSetSize => self.truncate(a, b),
             Function::FdFilestatSetTimes => return self.set_times(self.inode(a)?, b, c, d),
@@ -54,10 +56,10 @@ impl World {
                 name if name.len() as u64 > c => Err(Errno::Nametoolong),
                 name => m.write(b, name.as_bytes()),
             },
-            Function::FdRead => return self.read(m, a, (b, c), None, d),
-            Function::FdPread => return self.read(m, a, (b, c), Some(d), e),
-            Function::FdWrite => return self.write(m, a, (b, c), None, d),
-            Function::FdPwrite => return self.write(m, a, (b, c), Some(d), e),
+            Function::FdRead => return self.read(m, a, b, c, None, d),
+            Function::FdPread => return self.read(m, a, b, c, Some(d), e),
+            Function::FdWrite => return self.write(m, a, b, c, None, d),
+            Function::FdPwrite => return self.write(m, a, b, c, Some(d), e),
             Function::FdReaddir => self.list(m, a, (b, c), d, e),
             Function::FdRenumber => self.renumber(a, b),
             Function::FdSeek => m.write_u64(d, self.seek(dialect, a, b as i64, c)?),
@@ -66,11 +68,11 @@ impl World {
                 self.create(m, [a, b, c], Body::Directory(Directory::default()))
             }
             Function::PathFilestatGet => {
-                let inode = self.place(m, [a, c, d], b)?.existing()?;
+                let inode = self.resolved(m, [a, c, d], b)?.existing()?;
                 self.write_filestat(dialect, m, inode, e)
             }
             Function::PathFilestatSetTimes => {
-                return self.set_times(self.place(m, [a, c, d], b)?.existing()?, e, f, g);
+                return self.set_times(self.resolved(m, [a, c, d], b)?.existing()?, e, f, g);
             }
             Function::PathLink => self.link(m, [a, c, d], b, [e, f, g]),
             Function::PathOpen => self.open(m, args),
@@ -82,10 +84,10 @@ impl World {
                 m.path(a, b).and_then(|to| self.create(m, [c, d, e], Body::Symlink(to)))
             }
             Function::SockAccept => return self.accept(m, a, b, c),
-            Function::SockRecv => return self.sock_recv(m, a, (b, c), d, (e, f)),
+            Function::SockRecv => return self.sock_recv(m, args),
             Function::SockSend => {
                 self.socket(a)?;
-                return self.write(m, a, (b, c), None, e);
+                return self.write(m, a, b, c, None, e);
             }
             Function::SockShutdown => self.shutdown(a, b),
         };
@@ -93,7 +95,7 @@ impl World {
     }
 
     fn clock(&self, id: u64) -> Result<u64, Stop> {
-        self.look()?;
+        self.require_entry()?;
         Ok(if id == REALTIME { self.time.wall_ns } else { self.time.monotonic_ns })
     }
 

@@ -62,7 +62,8 @@ impl<'a> Memory<'a> {
             return Err(Errno::Inval);
         }
         let vectors = self.read(at, 8 * count)?.chunks(8);
-        let vectors: Vec<_> = vectors.map(|it| (field(it, 0, 4), field(it, 4, 4))).collect();
+        let vectors: Vec<_> =
+            vectors.map(|vector| (field(vector, 0, 4), field(vector, 4, 4))).collect();
         vectors.iter().try_for_each(|(at, length)| self.check(*at, *length).map(drop))?;
         u32::try_from(total(&vectors)).map_err(|_| Errno::Inval)?;
         Ok(vectors)

@@ -6,7 +6,7 @@ use super::abi::{filetype, rights};
 use super::descriptors::{Descriptor, Target, filetype_of};
 use super::memory::Memory;
 use super::{Errno, World};
-use crate::disk::{Body, Place};
+use crate::disk::{Body, Resolved};
 
 /// The descriptor of a directory, and the address and length of a path below it.
 type Path = [u64; 3];
@@ -28,12 +28,12 @@ impl World {
         }
     }
 
-    pub(super) fn place(
+    pub(super) fn resolved(
         &self,
         memory: &mut Memory<'_>,
         [fd, at, length]: Path,
         lookup: u64,
-    ) -> Result<Place, Errno> {
+    ) -> Result<Resolved, Errno> {
         self.disk.resolve(self.base(fd)?, &memory.path(at, length)?, lookup & SYMLINK_FOLLOW != 0)
     }
 
@@ -43,8 +43,8 @@ impl World {
         path: Path,
         body: Body,
     ) -> Result<(), Errno> {
-        let place = self.place(memory, path, 0)?;
-        self.disk.create(&place, body).map(drop)
+        let resolved = self.resolved(memory, path, 0)?;
+        self.disk.create(&resolved, body).map(drop)
     }
 
     pub(super) fn link(
@@ -54,7 +54,7 @@ impl World {
         lookup: u64,
         new: Path,
     ) -> Result<(), Errno> {
-        let (old, new) = (self.place(memory, old, lookup)?, self.place(memory, new, 0)?);
+        let (old, new) = (self.resolved(memory, old, lookup)?, self.resolved(memory, new, 0)?);
         self.disk.link(old.existing()?, &new)
     }
 
@@ -64,8 +64,8 @@ impl World {
         path: Path,
         is_directory: bool,
     ) -> Result<(), Errno> {
-        let place = self.place(memory, path, 0)?;
-        self.disk.remove(&place, is_directory)
+        let resolved = self.resolved(memory, path, 0)?;
+        self.disk.remove(&resolved, is_directory)
     }
 
     pub(super) fn rename(
@@ -74,7 +74,7 @@ impl World {
         old: Path,
         new: Path,
     ) -> Result<(), Errno> {
-        let (old, new) = (self.place(memory, old, 0)?, self.place(memory, new, 0)?);
+        let (old, new) = (self.resolved(memory, old, 0)?, self.resolved(memory, new, 0)?);
         self.disk.rename(&old, &new)
     }
 
@@ -85,7 +85,7 @@ impl World {
         buffer: (u64, u64),
         size_at: u64,
     ) -> Result<(), Errno> {
-        let inode = self.place(memory, path, 0)?.existing()?;
+        let inode = self.resolved(memory, path, 0)?.existing()?;
         let Body::Symlink(target) = &self.disk.inode(inode).body else { return Err(Errno::Inval) };
         let size = memory.scatter(&[buffer], target.as_bytes())?;
         memory.write_u32(size_at, size)
@@ -99,13 +99,13 @@ impl World {
         }
         memory.check(fd_at, 4)?;
         let is_exclusive = has(oflags::CREAT | oflags::EXCL);
-        let place =
-            self.place(memory, [base, path_at, length], if is_exclusive { 0 } else { lookup })?;
-        let fd = self.vacancy()?;
-        let inode = match place.inode {
+        let resolved =
+            self.resolved(memory, [base, path_at, length], if is_exclusive { 0 } else { lookup })?;
+        let fd = self.free_descriptor()?;
+        let inode = match resolved.inode {
             Some(_) if is_exclusive => return Err(Errno::Exist),
-            None if has(oflags::CREAT) => self.disk.create(&place, Body::File(Vec::new()))?,
-            _ => place.existing()?,
+            None if has(oflags::CREAT) => self.disk.create(&resolved, Body::File(Vec::new()))?,
+            _ => resolved.existing()?,
         };
         let target = match self.disk.inode(inode).body {
             Body::Symlink(_) => return Err(Errno::Loop),
@@ -135,7 +135,7 @@ impl World {
         let own = self.base(fd)?;
         let directory = self.disk.directory(own)?;
         let dots = [(0, ".", own), (1, "..", directory.parent)].into_iter();
-        let dots = dots.filter(|(at, ..)| *at >= cookie).map(|it| (it, filetype::DIRECTORY));
+        let dots = dots.filter(|(at, ..)| *at >= cookie).map(|dot| (dot, filetype::DIRECTORY));
         let named = directory.entries.range(cookie..).map(|(cookie, (name, inode))| {
             ((*cookie, name.as_str(), *inode), filetype_of(&self.disk.inode(*inode).body))
         });

@@ -60,8 +60,9 @@ impl World {
         &mut self,
         dialect: Dialect,
         memory: &mut Memory<'_>,
-        (subscriptions_at, count): (u64, u64),
+        subscriptions_at: u64,
         events_at: u64,
+        count: u64,
         count_at: u64,
     ) -> Result<(), Stop> {
         if !(1..=MAX_SUBSCRIPTIONS).contains(&count) {
@@ -74,7 +75,7 @@ impl World {
         for subscription in &subscriptions {
             let state = match subscription.kind {
                 CLOCK if subscription.subject <= LAST_CLOCK => {
-                    self.look()?;
+                    self.require_entry()?;
                     let due_ns =
                         subscription.deadline_ns(*self.attempt.began.get_or_insert(self.time));
                     until_ns = Some(due_ns.min(until_ns.unwrap_or(u64::MAX)));
@@ -100,7 +101,7 @@ impl World {
         }
         // Require a new entry, so that an always-ready descriptor does not hide input for the
         // others.
-        self.look()?;
+        self.require_entry()?;
         for (event, index) in events.iter().zip(0..) {
             memory.write_words(events_at + index * EVENT_BYTES, event)?;
         }
@@ -124,7 +125,8 @@ impl World {
             },
             Target::Listener(index) => {
                 let backlog = self.backlogs[index as usize].as_ref();
-                (kind == FD_READ && backlog.is_some_and(|it| !it.is_empty())).then_some((0, 0))
+                (kind == FD_READ && backlog.is_some_and(|queue| !queue.is_empty()))
+                    .then_some((0, 0))
             }
             Target::File { inode, offset, .. } => {
                 Some(((self.disk.content(inode)?.len() as u64).saturating_sub(offset), 0))

@@ -89,7 +89,7 @@ impl World {
     }
 
     fn stream(&mut self, id: StreamId) -> &mut Stream {
-        self.streams.get_mut(&id).expect("it has a descriptor")
+        self.streams.get_mut(&id).expect("a stream with a descriptor exists")
     }
 
     pub(super) fn give_credit(&mut self, id: StreamId) {
@@ -101,6 +101,7 @@ impl World {
     }
 
     pub(super) fn send(&mut self, id: StreamId, data: Bytes) {
+        assert!(data.len() as u64 <= self.stream(id).room(), "a write exceeds the window");
         if !data.is_empty() {
             self.stream(id).in_flight_bytes += data.len() as u32;
             self.emit(Outbound::Data(id, data));
@@ -110,8 +111,8 @@ impl World {
     /// The result of a call that would block: `Again` on a non-blocking descriptor, otherwise a
     /// wait for input.
     fn block(&mut self, fd: u64) -> Stop {
-        if self.descriptor(fd).is_ok_and(|it| it.flags & fdflags::NONBLOCK != 0) {
-            return self.look().err().unwrap_or(Errno::Again.into());
+        if self.descriptor(fd).is_ok_and(|descriptor| descriptor.flags & fdflags::NONBLOCK != 0) {
+            return self.require_entry().err().unwrap_or(Errno::Again.into());
         }
         Stop::Need(Need::Input { until_ns: None })
     }
@@ -119,7 +120,8 @@ impl World {
     pub(super) fn read_stream(
         &mut self,
         memory: &mut Memory<'_>,
-        (fd, id): (u64, StreamId),
+        fd: u64,
+        id: StreamId,
         vectors: &[(u64, u64)],
         flags: u64,
     ) -> Result<u64, Stop> {
@@ -142,7 +144,8 @@ impl World {
     pub(super) fn write_stream(
         &mut self,
         memory: &mut Memory<'_>,
-        (fd, id): (u64, StreamId),
+        fd: u64,
+        id: StreamId,
         vectors: &[(u64, u64)],
     ) -> Result<u64, Stop> {
         let (is_shut, room) = (self.stream(id).is_shut, self.stream(id).room());
@@ -182,7 +185,7 @@ impl World {
     ) -> Result<(), Stop> {
         let Target::Listener(index) = *self.target(fd)? else { return Err(Errno::Notsock.into()) };
         memory.check(fd_at, 4)?;
-        let new = self.vacancy()?;
+        let new = self.free_descriptor()?;
         let backlog = self.backlogs[index as usize].as_mut();
         let Some(id) = backlog.and_then(VecDeque::pop_front) else { return Err(self.block(fd)) };
         self.descriptors[new] = Some(Descriptor::new(Target::Stream(id), flags as u16));
@@ -192,13 +195,11 @@ impl World {
     pub(super) fn sock_recv(
         &mut self,
         memory: &mut Memory<'_>,
-        fd: u64,
-        (vectors_at, count): (u64, u64),
-        flags: u64,
-        (size_at, flags_at): (u64, u64),
+        args: [u64; 9],
     ) -> Result<(), Stop> {
+        let [fd, vectors_at, count, flags, size_at, flags_at, ..] = args;
         let (id, vectors) = (self.socket(fd)?, memory.vectors(vectors_at, count)?);
-        let size = self.read_stream(memory, (fd, id), &vectors, flags)?;
+        let size = self.read_stream(memory, fd, id, &vectors, flags)?;
         memory.write_u32(size_at, size)?;
         Ok(memory.write(flags_at, &[0, 0])?)
     }

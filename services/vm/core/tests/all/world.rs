@@ -70,7 +70,10 @@ impl Live {
     fn sent_bytes(&mut self) -> usize {
         self.buffer.collect(&mut self.world);
         let outputs = self.buffer.take().unwrap_or_default().outputs;
-        outputs.iter().map(|it| if let Outbound::Data(_, data) = it { data.len() } else { 0 }).sum()
+        outputs
+            .iter()
+            .map(|output| if let Outbound::Data(_, data) = output { data.len() } else { 0 })
+            .sum()
     }
 }
 
@@ -182,7 +185,10 @@ fn no_calls_make_a_world_panic_and_every_function_can_succeed() {
         }
         assert!(live.world.changes().is_some());
     }
-    let never: Vec<_> =
-        Function::ALL.iter().map(|it| it.name()).filter(|it| !succeeded.contains(it)).collect();
+    let never: Vec<_> = Function::ALL
+        .iter()
+        .map(|function| function.name())
+        .filter(|name| !succeeded.contains(name))
+        .collect();
     assert_eq!(never, ["fd_fdstat_set_rights", "proc_exit", "proc_raise"]);
 }

@@ -26,7 +26,7 @@ pub(super) type Accepted = (TcpStream, u32, OwnedSemaphorePermit);
 pub(super) struct Clients {
     open: BTreeMap<StreamId, Client>,
     next: StreamId,
-    places: Arc<Semaphore>,
+    limit: Arc<Semaphore>,
     listeners: JoinSet<()>,
     inputs: mpsc::Sender<Inbound>,
 }
@@ -38,7 +38,7 @@ struct Client {
     window: Arc<Semaphore>,
     reader: JoinHandle<()>,
     writer: JoinHandle<()>,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 }
 
 /// Counts the bytes that left the relay, and returns them as credit in batches.
@@ -57,16 +57,16 @@ impl Clients {
         sockets: Vec<TcpListener>,
         inputs: mpsc::Sender<Inbound>,
     ) -> (Self, mpsc::Receiver<Accepted>) {
-        let (places, mut listeners) =
+        let (limit, mut listeners) =
             (Arc::new(Semaphore::new(MAX_CONNECTIONS as usize)), JoinSet::new());
         let (sender, accepted) = mpsc::channel(16);
         for (socket, index) in sockets.into_iter().zip(0..) {
-            let (places, sender) = (places.clone(), sender.clone());
+            let (limit, sender) = (limit.clone(), sender.clone());
             listeners.spawn(async move {
                 loop {
                     let stream = accept(&socket).await;
-                    let place = places.clone().acquire_owned().await.expect("it is never closed");
-                    sender.send((stream, index, place)).await.ok();
+                    let permit = limit.clone().acquire_owned().await.expect("it is never closed");
+                    sender.send((stream, index, permit)).await.ok();
                 }
             });
         }
@@ -74,7 +74,7 @@ impl Clients {
             Self {
                 open: BTreeMap::new(),
                 next: StreamId::FIRST_CONNECTION,
-                places,
+                limit,
                 listeners,
                 inputs,
             },
@@ -87,7 +87,7 @@ impl Clients {
     }
 
     /// Adds a client. Returns the input that notifies the guest.
-    pub(super) fn add(&mut self, (socket, listener, place): Accepted) -> Inbound {
+    pub(super) fn add(&mut self, (socket, listener, permit): Accepted) -> Inbound {
         let id = self.next;
         self.next.0 += 1;
         socket.set_nodelay(true).ok();
@@ -95,7 +95,7 @@ impl Clients {
         let window = Arc::new(Semaphore::new(WINDOW_BYTES as usize));
         let reader = tokio::spawn(read(id, from, window.clone(), self.inputs.clone()));
         let writer = tokio::spawn(write(id, to, queue, self.inputs.clone()));
-        self.open.insert(id, Client { outputs: Some(outputs), window, reader, writer, place });
+        self.open.insert(id, Client { outputs: Some(outputs), window, reader, writer, permit });
         Inbound::Connected(id, listener)
     }
 
@@ -114,16 +114,16 @@ impl Clients {
     pub(super) async fn close(mut self) {
         self.listeners.shutdown().await;
         self.open.into_values().for_each(close);
-        drop(self.places.acquire_many(MAX_CONNECTIONS).await);
+        drop(self.limit.acquire_many(MAX_CONNECTIONS).await);
     }
 }
 
-fn close(Client { reader, mut writer, place, .. }: Client) {
+fn close(Client { reader, mut writer, permit, .. }: Client) {
     reader.abort();
     tokio::spawn(async move {
         timeout(LINGER, &mut writer).await.ok();
         writer.abort();
-        drop(place);
+        drop(permit);
     });
 }
 

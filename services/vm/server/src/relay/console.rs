@@ -56,7 +56,7 @@ impl Console {
     }
 
     /// A line of the relay's own, on standard error.
-    pub(super) fn say(&self, line: &str) {
+    pub(super) fn print_notice(&self, line: &str) {
         let line = Bytes::from(format!("synod vm: {line}\n"));
         self.copies.send((StreamId::STDERR, line.clone())).ok();
         self.printer.send((None, line)).ok();

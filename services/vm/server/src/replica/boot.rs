@@ -8,7 +8,7 @@ use bytes::Bytes;
 use synod_engine::NodeId;
 use synod_vm::Position;
 
-use super::{Context, Happening};
+use super::{Context, TaskEvent};
 use crate::guest::Guest;
 use crate::log::Log;
 use crate::wire::{Connection, Hello, Start};
@@ -27,7 +27,7 @@ pub(super) struct Peer {
 pub(super) async fn boot(
     context: Arc<Context>,
     primary: Option<(NodeId, SocketAddr)>,
-) -> Result<Happening> {
+) -> Result<TaskEvent> {
     let (mut peer, mut snapshot) = (None, None);
     if let Some((id, address)) = primary {
         let hello =
@@ -46,7 +46,7 @@ pub(super) async fn boot(
     }
     let started = tokio::task::spawn_blocking(move || start(&context, snapshot.as_ref()));
     let (log, position) = started.await.expect("a panic ends the process")?;
-    Ok(Happening::Booted { log, position, peer })
+    Ok(TaskEvent::Booted { log, position, peer })
 }
 
 fn start(context: &Context, snapshot: Option<&Bytes>) -> Result<(Log, Position)> {
@@ -54,10 +54,10 @@ fn start(context: &Context, snapshot: Option<&Bytes>) -> Result<(Log, Position)>
     let guest = Guest::new(image, snapshot)?;
     let position = guest.world.position();
     let log = Log::create(&context.log, image, snapshot, position.entries)?;
-    let happenings = context.happenings.clone();
-    guest.spawn(context.program.clone(), context.channel.clone(), move |remains| {
-        if let Err(error) = remains {
-            happenings.blocking_send(Happening::Failed(error)).ok();
+    let task_events = context.task_events.clone();
+    guest.spawn(context.program.clone(), context.channel.clone(), move |state| {
+        if let Err(error) = state {
+            task_events.blocking_send(TaskEvent::Failed(error)).ok();
         }
     })?;
     Ok((log, position))
@@ -90,8 +90,8 @@ pub(super) async fn welcome(
     connection.writer.send(&start).await.ok()?;
     let heartbeats = SocketAddr::new(connection.peer.ip(), heartbeat_port);
     context
-        .happenings
-        .send(Happening::Greeted(Peer { id, connection, heartbeats, log_reader }))
+        .task_events
+        .send(TaskEvent::Greeted(Peer { id, connection, heartbeats, log_reader }))
         .await
         .ok()
 }

@@ -29,7 +29,7 @@ struct State {
     /// Whether the replica's thread will poll again without being woken.
     is_watched: bool,
     /// Pending snapshot requests.
-    wishes: Vec<oneshot::Sender<(Bytes, Position)>>,
+    snapshot_requests: Vec<oneshot::Sender<(Bytes, Position)>>,
 }
 
 impl Channel {
@@ -69,8 +69,8 @@ impl Channel {
 
     /// Requests a snapshot at the guest's next need. There is none if the guest ends first.
     pub(super) fn snapshot(&self) -> oneshot::Receiver<(Bytes, Position)> {
-        let (wish, snapshot) = oneshot::channel();
-        self.change(|state| state.wishes.push(wish));
+        let (request, snapshot) = oneshot::channel();
+        self.change(|state| state.snapshot_requests.push(request));
         snapshot
     }
 
@@ -92,12 +92,14 @@ impl Source for Arc<Channel> {
     fn serve(&mut self, world: &mut World, need: Need) -> Result<(), Interrupt> {
         let mut state = self.lock();
         loop {
-            if !state.wishes.is_empty() {
+            if !state.snapshot_requests.is_empty() {
                 state.buffer.collect(world);
                 return Err(Interrupt::Snapshot);
             }
             let served = state.buffer.serve(world, need, self.time(), fill_randomly);
-            let Served::Wait(at_most) = served.map_err(|it| Interrupt::Failed(it.into()))? else {
+            let Served::Wait(at_most) =
+                served.map_err(|divergence| Interrupt::Failed(divergence.into()))?
+            else {
                 self.announce(&mut state, false);
                 return Ok(());
             };
@@ -124,8 +126,10 @@ impl Source for Arc<Channel> {
     }
 
     fn snapshot(&mut self, snapshot: Option<(Bytes, Position)>) {
-        for (wish, snapshot) in self.lock().wishes.drain(..).zip(snapshot.iter().cycle()) {
-            wish.send(snapshot.clone()).ok();
+        for (request, snapshot) in
+            self.lock().snapshot_requests.drain(..).zip(snapshot.iter().cycle())
+        {
+            request.send(snapshot.clone()).ok();
         }
     }
 }

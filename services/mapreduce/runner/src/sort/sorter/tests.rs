@@ -51,7 +51,7 @@ fn tiny_memory_gives_the_order_of_ample_memory() {
 }
 
 #[test]
-fn what_is_combined_again_and_again_adds_up() {
+fn values_that_are_combined_repeatedly_add_up() {
     let dir = tempfile::tempdir().unwrap();
     let sum = |key: &[u8], values: &mut Values<'_>, out: &mut Writer| {
         out.put(key, values.sum().to_string().as_bytes())

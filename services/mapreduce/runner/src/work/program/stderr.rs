@@ -17,14 +17,14 @@ const LAST_LINES: usize = 12;
 
 /// The information gathered from standard error.
 #[derive(Default)]
-pub(super) struct Heard {
+pub(super) struct Summary {
     pub(super) counters: Counters,
     /// The last lines, for an error message.
     pub(super) last: String,
 }
 
 /// Reads until the program closes its standard error. Errors in writing `log` are ignored.
-pub(super) fn listen(stderr: impl Read, log: &Path, progress: &Progress) -> Heard {
+pub(super) fn read(stderr: impl Read, log: &Path, progress: &Progress) -> Summary {
     let mut stderr = BufReader::new(stderr);
     let mut file: Option<File> = None;
     let mut written = 0;
@@ -54,7 +54,7 @@ pub(super) fn listen(stderr: impl Read, log: &Path, progress: &Progress) -> Hear
             file.write_all(&line).ok();
             written += line.len() as u64;
             if written >= MAX_LOG_BYTES {
-                writeln!(file, "… and more, which was not kept").ok();
+                writeln!(file, "… (log truncated)").ok();
             }
         }
         last.push_back(String::from_utf8_lossy(&line).into_owned());
@@ -62,7 +62,7 @@ pub(super) fn listen(stderr: impl Read, log: &Path, progress: &Progress) -> Hear
             last.pop_front();
         }
     }
-    Heard { counters, last: last.into_iter().collect() }
+    Summary { counters, last: last.into_iter().collect() }
 }
 
 /// `counter:group,name,amount`; a status is not kept.

@@ -13,24 +13,24 @@ use serde_json::Value;
 pub(crate) const COUNTER: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples/counter.wasm");
 pub(crate) const GUEST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/machines/guest.wasm");
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) struct Desk(tempfile::TempDir);
+pub(crate) struct Sandbox(tempfile::TempDir);
 
 #[derive(Debug)]
-pub(crate) struct Ran {
+pub(crate) struct Output {
     pub(crate) code: i32,
     pub(crate) out: String,
     pub(crate) err: String,
 }
 
 pub(crate) fn wait_for<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = found() {
             return found;
         }
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for {what}");
         thread::sleep(Duration::from_millis(20));
     }
 }
@@ -40,7 +40,7 @@ pub(crate) fn signal(process: &Value, signal: Signal) {
     kill_process(Pid::from_raw(process["pid"].as_i64().unwrap() as i32).unwrap(), signal).unwrap();
 }
 
-impl Desk {
+impl Sandbox {
     pub(crate) fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
@@ -57,32 +57,34 @@ impl Desk {
         if words[0] == "run" && !line.contains("--timeout-ms") {
             words.splice(1..1, ["--timeout-ms", "10000"]);
         }
-        let module = |word| {
-            [("COUNTER", COUNTER), ("GUEST", GUEST)].iter().find(|it| it.0 == word).map(|it| it.1)
+        let expand = |word| match word {
+            "COUNTER" => COUNTER,
+            "GUEST" => GUEST,
+            word => word,
         };
         let mut command = Command::new(env!("CARGO_BIN_EXE_synod-vm"));
-        command.args(words.iter().map(|word| module(*word).unwrap_or(word))).current_dir(&self.0);
+        command.args(words.into_iter().map(expand)).current_dir(&self.0);
         command.env("XDG_STATE_HOME", self.path("state")).env("XDG_RUNTIME_DIR", self.0.path());
         command.env("XDG_CACHE_HOME", Path::new(env!("CARGO_TARGET_TMPDIR")));
         command.env_remove("SYNOD_CLUSTER").stdin(Stdio::null());
         command
     }
 
-    pub(crate) fn run(&self, line: &str) -> Ran {
+    pub(crate) fn run(&self, line: &str) -> Output {
         let output = self.command(line).output().unwrap();
-        let [out, err] =
-            [output.stdout, output.stderr].map(|it| String::from_utf8_lossy(&it).into_owned());
-        Ran { code: output.status.code().unwrap(), out, err }
+        let [out, err] = [output.stdout, output.stderr]
+            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        Output { code: output.status.code().unwrap(), out, err }
     }
 
     #[track_caller]
-    pub(crate) fn expect(&self, line: &str, code: i32, words: &str) -> Ran {
-        let ran = self.run(line);
+    pub(crate) fn expect(&self, line: &str, code: i32, words: &str) -> Output {
+        let result = self.run(line);
         assert!(
-            ran.code == code && (ran.out.contains(words) || ran.err.contains(words)),
-            "{line}: {ran:?}"
+            result.code == code && (result.out.contains(words) || result.err.contains(words)),
+            "{line}: {result:?}"
         );
-        ran
+        result
     }
 
     /// The output of `ps --json` for the only machine.
@@ -107,7 +109,7 @@ impl Desk {
     }
 
     /// Checks that replaying the ended machine's log gives the same outcome.
-    pub(crate) fn replays_alike(&self) {
+    pub(crate) fn assert_replay_matches(&self) {
         let machine = self.ps();
         let replayed =
             self.expect(&format!("replay --json {}", machine["name"].as_str().unwrap()), 0, "");
@@ -117,7 +119,7 @@ impl Desk {
     }
 }
 
-impl Drop for Desk {
+impl Drop for Sandbox {
     fn drop(&mut self) {
         // Replicas end with their relay.
         let machine = self.ps();
@@ -137,7 +139,7 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) fn new(machine: &Value) -> Self {
         let socket = TcpStream::connect(machine["listeners"][0].as_str().unwrap()).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         Self { socket: BufReader::new(socket), count: 0, token: "00000000".into(), clock: 0.0 }
     }
 

@@ -12,7 +12,7 @@ use synod_engine::NodeId;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, timeout};
 
-use crate::wire::PATIENCE;
+use crate::wire::TIMEOUT;
 use crate::{Error, Home, Result, Ticket, remove_log};
 
 /// The environment variable that passes the ticket to a replica. Arguments would be visible to
@@ -35,7 +35,7 @@ pub fn backoff(failures: u32) -> Duration {
     (Duration::from_millis(50) * ((1 << failures.min(10)) - 1)).min(Duration::from_secs(30))
 }
 
-pub(super) struct Crew {
+pub(super) struct ReplicaPool {
     command: Vec<std::ffi::OsString>,
     ticket: Ticket,
     home: Home,
@@ -48,7 +48,7 @@ pub(super) struct Crew {
     not_before: Instant,
 }
 
-impl Crew {
+impl ReplicaPool {
     pub(super) fn new(
         command: Vec<std::ffi::OsString>,
         ticket: Ticket,
@@ -66,7 +66,7 @@ impl Crew {
     /// Starts the missing replicas, with ids from `next` on.
     pub(super) fn fill(&mut self, next: &mut NodeId) -> Result<()> {
         let ended =
-            self.children.iter_mut().filter_map(|(id, it)| it.try_wait().ok()?.map(|_| *id));
+            self.children.iter_mut().filter_map(|(id, child)| child.try_wait().ok()?.map(|_| *id));
         ended.collect::<Vec<_>>().into_iter().for_each(|id| self.remove(id));
         while self.children.len() < self.size && Instant::now() >= self.not_before {
             let mut replica = launch(&self.command, &self.ticket, &self.log(*next));
@@ -120,7 +120,7 @@ impl Crew {
             self.remove(id);
         }
         for child in self.children.values_mut() {
-            timeout(PATIENCE, child.wait()).await.ok();
+            timeout(TIMEOUT, child.wait()).await.ok();
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Finds the record at which a program fails, so that it can be left out, or at least named.
 //!
-//! The program gets ever smaller parts of its input, half of what is left each time, until one record remains. All of
-//! it together costs about as much as another attempt.
+//! The search bisects the input until one record remains. In total it costs about as much as one
+//! more attempt.
 
 use std::collections::BTreeSet;
 use std::io::{Write, sink};
@@ -12,34 +12,34 @@ use synod_jobs::{Failure, Output};
 
 use super::{feed, run};
 use crate::failure::Try;
-use crate::work::Desk;
+use crate::work::TaskContext;
 
 /// A selection of the records that a program gets, numbered from 0: lines for a map, keys with
 /// their values for a reduce.
-pub(super) struct Ration<'a> {
+pub(super) struct Selection<'a> {
     range: Range<u64>,
     without: &'a BTreeSet<u64>,
 }
 
-impl Ration<'_> {
+impl Selection<'_> {
     pub(super) fn has(&self, record: u64) -> bool {
         self.range.contains(&record) && !self.without.contains(&record)
     }
 
-    /// Passes the selected parts of `text` to `offer`. `line` is the number of the line in which
+    /// Passes the selected parts of `text` to `write`. `line` is the number of the line in which
     /// the text begins. Returns false once the program stops reading.
     pub(super) fn lines(
         &self,
         text: &[u8],
         line: &mut u64,
-        mut offer: impl FnMut(&[u8]) -> Try<bool>,
+        mut write: impl FnMut(&[u8]) -> Try<bool>,
     ) -> Try<bool> {
         // Adjacent selected lines are written together.
         let (mut begin, mut at) = (0, 0);
         while at < text.len() {
             let end = memchr::memchr(b'\n', &text[at..]).map_or(text.len(), |end| at + end + 1);
             if !self.has(*line) {
-                if begin < at && !offer(&text[begin..at])? {
+                if begin < at && !write(&text[begin..at])? {
                     return Ok(false);
                 }
                 begin = end;
@@ -47,22 +47,22 @@ impl Ration<'_> {
             *line += u64::from(text[end - 1] == b'\n');
             at = end;
         }
-        if begin < text.len() { offer(&text[begin..]) } else { Ok(true) }
+        if begin < text.len() { write(&text[begin..]) } else { Ok(true) }
     }
 }
 
 /// Runs an attempt. If the program fails on the last attempt, or may skip records, searches for the
 /// failing record. Continues without that record if skipping is allowed.
-pub(super) fn or_without(
-    desk: &Desk<'_>,
+pub(super) fn run_skipping_bad_records(
+    context: &TaskContext<'_>,
     command: &str,
-    mut attempt: impl FnMut(Option<&Ration<'_>>) -> Try<Output>,
+    mut attempt: impl FnMut(Option<&Selection<'_>>) -> Try<Output>,
 ) -> Try<Output> {
-    let most = desk.plan.spec.skip_records;
+    let max_skipped = context.plan.spec.skip_records;
     let mut without = BTreeSet::new();
     loop {
-        let all = Ration { range: 0..u64::MAX, without: &without };
-        desk.progress.begin_again();
+        let all = Selection { range: 0..u64::MAX, without: &without };
+        context.progress.begin_again();
         let what = match attempt((!without.is_empty()).then_some(&all)) {
             Ok(mut output) => {
                 if !without.is_empty() {
@@ -73,18 +73,18 @@ pub(super) fn or_without(
             Err(Failure::Task(what)) => what,
             Err(failure) => return Err(failure),
         };
-        let pays = desk.work.is_last || (most > 0 && desk.work.failures > 0);
-        let found = if pays { find(desk, command, &without)? } else { None };
+        let should_search = context.work.is_last || (max_skipped > 0 && context.work.failures > 0);
+        let found = if should_search { find(context, command, &without)? } else { None };
         let Some(record) = found else { return Err(Failure::Task(what)) };
-        let text = shown(desk, record)?;
-        if without.len() as u64 >= most {
+        let text = quote(context, record)?;
+        if without.len() as u64 >= max_skipped {
             let what = format!(
                 "{what}\nIt fails at this record alone, number {} of the task: {text}",
                 record + 1
             );
             return Err(Failure::Task(what));
         }
-        let log = std::fs::File::options().create(true).append(true).open(&desk.log);
+        let log = std::fs::File::options().create(true).append(true).open(&context.log);
         // A skipped record is counted even if the log cannot be written.
         log.and_then(|mut log| writeln!(log, "left out record {}: {text}", record + 1)).ok();
         without.insert(record);
@@ -92,14 +92,14 @@ pub(super) fn or_without(
 }
 
 /// The first record that makes the program fail alone.
-fn find(desk: &Desk<'_>, command: &str, without: &BTreeSet<u64>) -> Try<Option<u64>> {
+fn find(context: &TaskContext<'_>, command: &str, without: &BTreeSet<u64>) -> Try<Option<u64>> {
     // Discard the program's errors during the search. They are already logged.
     let log = "/dev/null".into();
-    let Desk { plan, work, maker, progress, .. } = *desk;
-    let quiet = Desk { plan, work, maker, progress, log };
+    let TaskContext { plan, work, factory, progress, .. } = *context;
+    let quiet = TaskContext { plan, work, factory, progress, log };
     let fails = |range: Range<u64>| {
-        let ration = Ration { range, without };
-        let feed = |stdin: &mut ChildStdin| feed(desk, stdin, Some(&ration));
+        let selection = Selection { range, without };
+        let feed = |stdin: &mut ChildStdin| feed(context, stdin, Some(&selection));
         match run(&quiet, command, Stdio::null(), feed, |_| Ok(())) {
             Err(Failure::Task(_)) => Ok(true),
             Ok(_) | Err(Failure::Fatal(_)) => Ok(false),
@@ -109,7 +109,7 @@ fn find(desk: &Desk<'_>, command: &str, without: &BTreeSet<u64>) -> Try<Option<u
     // Records before `good` pass. The search widens until `good..bad` fails, then bisects.
     let (mut good, mut bad) = (0, 1);
     while !fails(good..bad)? {
-        if is_over(desk, bad)? {
+        if is_past_end(context, bad)? {
             return Ok(None);
         }
         (good, bad) = (bad, bad * 4);
@@ -122,24 +122,24 @@ fn find(desk: &Desk<'_>, command: &str, without: &BTreeSet<u64>) -> Try<Option<u
 }
 
 /// Whether the input has no record of this number.
-fn is_over(desk: &Desk<'_>, record: u64) -> Try<bool> {
+fn is_past_end(context: &TaskContext<'_>, record: u64) -> Try<bool> {
     let mut counted = Counted { bytes: 0, first: Vec::new() };
-    let ration = Ration { range: record..u64::MAX, without: &BTreeSet::new() };
-    feed(desk, &mut counted, Some(&ration))?;
+    let selection = Selection { range: record..u64::MAX, without: &BTreeSet::new() };
+    feed(context, &mut counted, Some(&selection))?;
     Ok(counted.bytes == 0)
 }
 
 /// The start of a record, quoted for a message.
-fn shown(desk: &Desk<'_>, record: u64) -> Try<String> {
+fn quote(context: &TaskContext<'_>, record: u64) -> Try<String> {
     let mut counted = Counted { bytes: 0, first: Vec::new() };
-    let ration = Ration { range: record..record + 1, without: &BTreeSet::new() };
-    feed(desk, &mut counted, Some(&ration))?;
+    let selection = Selection { range: record..record + 1, without: &BTreeSet::new() };
+    feed(context, &mut counted, Some(&selection))?;
     let more = if counted.bytes > counted.first.len() { "…" } else { "" };
     let text = String::from_utf8_lossy(&counted.first);
-    let split = desk.plan.splits.get(desk.work.attempt.task.number as usize);
-    let file = match (desk.work.attempt.task.phase, split.map(Vec::as_slice)) {
+    let split = context.plan.splits.get(context.work.attempt.task.number as usize);
+    let file = match (context.work.attempt.task.phase, split.map(Vec::as_slice)) {
         (synod_jobs::Phase::Map, Some([piece])) => {
-            format!(", in {}", desk.plan.files[piece.file as usize].path.display())
+            format!(", in {}", context.plan.files[piece.file as usize].path.display())
         }
         _ => String::new(),
     };
