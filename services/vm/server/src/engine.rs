@@ -9,9 +9,10 @@ use wasmtime::{
     Linker, Memory, Module, ResourceLimiter, Store, Trap, Val, ValType, WasmBacktrace,
 };
 
+use crate::asyncify::GLOBAL;
 use crate::cache::cached;
 use crate::guest::{Host, Interrupt, STACK_BYTES};
-use crate::snapshot::{Frozen, GLOBAL};
+use crate::snapshot::Frozen;
 use crate::{Error, Image, Result};
 
 const MAX_TABLE_ELEMENTS: usize = 1 << 22;

@@ -4,6 +4,10 @@ use crate::guest::{Host, Interrupt};
 use crate::snapshot::Frozen;
 use crate::{Error, Image, Result};
 
+pub(crate) fn rewrite(_: &[u8], _: &dyn Fn(&str)) -> Result<Vec<u8>> {
+    Err(Error::NoEngine)
+}
+
 #[derive(Clone)]
 pub(crate) struct Program(Instance);
 

@@ -10,7 +10,7 @@ use synod_vm::Setup;
 
 use crate::engine::Program;
 use crate::error::cannot;
-use crate::{Error, Result, snapshot};
+use crate::{Error, Result, asyncify};
 
 const MAX_MODULE_BYTES: u64 = 256 << 20;
 
@@ -52,7 +52,7 @@ impl Image {
         }
         let named = |error| if let Error::Usage(why) = error { refuse(&why) } else { error };
         if takes_snapshots {
-            module = snapshot::rewrite(&module, busy).map_err(named)?;
+            module = asyncify::rewrite(&module, busy).map_err(named)?;
         }
         let image = Self { module: module.into(), setup, memory_bytes, takes_snapshots };
         Program::load(&image, busy).map_err(named)?;

@@ -12,6 +12,8 @@
 //! [`Error::NoEngine`].
 
 mod arbiter;
+#[cfg(feature = "engine")]
+mod asyncify;
 mod cache;
 pub mod control;
 #[cfg(feature = "engine")]
@@ -32,7 +34,7 @@ mod stepper;
 mod wire;
 
 #[cfg(not(feature = "engine"))]
-use engineless as engine;
+use {engineless as asyncify, engineless as engine};
 
 pub use arbiter::Arbiter;
 pub use error::{Error, Result};
