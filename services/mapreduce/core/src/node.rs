@@ -115,7 +115,7 @@ impl<R: Rules> Engine for Node<R> {
     fn fingerprint<H: Hasher>(&self, _: Instant, hasher: &mut H) {
         match &self.role {
             Role::Coordinator(coordinator) => {
-                (&coordinator.tasks, &coordinator.workers).hash(hasher)
+                (&coordinator.tasks, &coordinator.workers).hash(hasher);
             }
             Role::Worker(worker) => worker.hash(hasher),
         }

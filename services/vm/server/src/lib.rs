@@ -14,6 +14,7 @@
 mod arbiter;
 #[cfg(feature = "engine")]
 mod asyncify;
+#[cfg(feature = "engine")]
 mod cache;
 pub mod control;
 #[cfg(feature = "engine")]

@@ -85,8 +85,7 @@ impl Cluster {
     /// has failed, the guest or the relay has ended, or the plan's events are used up.
     pub(crate) fn run_until(&mut self, time: Duration, is_done: &dyn Fn(&Nodes) -> bool) -> bool {
         let is_over = |sim: &Nodes| {
-            let Environment { has_ended, has_relay_crashed, .. } = *self.environment.borrow();
-            has_ended || has_relay_crashed || sim.report().events >= self.max_events
+            self.environment.borrow().is_over() || sim.report().events >= self.max_events
         };
         self.sim.run_until(time, |sim| is_over(sim) || is_done(sim));
         self.sim.verdict().is_sound() && !is_over(&self.sim)
@@ -96,12 +95,12 @@ impl Cluster {
     pub fn finish(&mut self, time: Duration) {
         self.environment.borrow_mut().is_arbiter_down = false;
         self.sim.calm();
-        let has_ended = self.sim.run_until(time, |_| self.environment.borrow().has_ended);
+        self.sim.run_until(time, |_| self.environment.borrow().is_over());
         let environment = self.environment.borrow();
         if (1..=REPLICAS).all(|id| environment.entries(NodeId(id)) == 0) {
             // A guest waits for its first backup, and faults can use up all spares before that.
             self.sim.reached("guest never started");
-        } else if !has_ended && self.sim.verdict().is_sound() {
+        } else if !environment.has_ended && self.sim.verdict().is_sound() {
             self.sim.stuck(format!("the guest stalled after {} answers", environment.answers));
         }
         self.sim.finish();

@@ -32,7 +32,8 @@ pub struct Environment {
     pub answers: u64,
     /// Whether the relay has seen the guest exit.
     pub has_ended: bool,
-    pub(crate) has_relay_crashed: bool,
+    /// Whether the relay has restarted. That ends the run, as it ends a real machine.
+    has_relay_crashed: bool,
     pub(crate) rules: Without,
     pub(crate) takes_snapshots: bool,
     requests_per_client: u64,
@@ -47,6 +48,10 @@ impl Environment {
     #[must_use]
     pub fn new(rules: Without, requests_per_client: u64) -> Self {
         Self { rules, requests_per_client, ..Self::default() }
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
+        self.has_ended || self.has_relay_crashed
     }
 
     /// Number of log entries that the guest of a replica has consumed.
@@ -214,8 +219,6 @@ impl App<Vm<Without>> for Machine {
 
     fn event(&mut self, context: &mut Context<'_>, event: Event) {
         match event {
-            // The clients' connections ended with the first relay.
-            Event::Output(_) if self.environment.borrow().has_relay_crashed => {}
             Event::Order(order) => {
                 match &order {
                     Order::Replay(entries) => {
