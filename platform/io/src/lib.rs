@@ -4,19 +4,21 @@
 //! |---|---|
 //! | [`process`] | start, signal, stop and reap child processes |
 //! | [`mod@file`] | replace a file atomically; make directory changes durable |
+//! | [`journal`] | keep records in a small append-only file |
 //! | [`clock`] | read the wall clock; parse and format dates |
 //! | [`random`] | random ids and bytes from the operating system |
 //! | [`sync`] | take locks without regard to poisoning |
 //! | [`size`], [`duration`] | parse and format values such as `64M` and `1h30m` |
 //! | [`html`] | escape text for HTML and SVG |
 //!
-//! The async types of [`process`] need the feature `tokio`. This crate depends on no other crate of
-//! synod, so drivers and clients can use it. Engines cannot: a driver gives them time and randomness.
+//! The async types of [`process`] need the feature `tokio`. This crate depends only on synod's
+//! `core/`, so drivers and clients can use it. Engines cannot: a driver gives them time and randomness.
 
 pub mod clock;
 pub mod duration;
 pub mod file;
 pub mod html;
+pub mod journal;
 pub mod process;
 pub mod random;
 pub mod size;
