@@ -5,6 +5,7 @@
 //! | [`process`] | start, signal, stop and reap child processes |
 //! | [`mod@file`] | replace a file atomically; make directory changes durable |
 //! | [`journal`] | keep records in a small append-only file |
+//! | [`driver`] | run one engine and its timers in a program's own event loop |
 //! | [`clock`] | read the wall clock; parse and format dates |
 //! | [`random`] | random ids and bytes from the operating system |
 //! | [`sync`] | take locks without regard to poisoning |
@@ -15,6 +16,7 @@
 //! `core/`, so drivers and clients can use it. Engines cannot: a driver gives them time and randomness.
 
 pub mod clock;
+pub mod driver;
 pub mod duration;
 pub mod file;
 pub mod html;
