@@ -29,6 +29,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("services/*/core", &["core/*", "protocols/gossip"]),
     ("services/fs/chunks", &["core/*"]),
     ("services/fs/namespace", &["core/*", "services/fs/chunks"]),
+    ("services/fs/core", &["services/fs/chunks", "services/fs/namespace"]),
     ("services/*/client", &["core/*", "drivers/tls", "services/OWN/core"]),
     ("services/fs/client", &["services/fs/chunks", "services/fs/namespace"]),
     ("services/*/server", SERVER),
@@ -40,6 +41,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["core/*", "drivers/tls", "platform/*", "services/OWN/*", "services/*/client"],
     ),
     ("services/*/sim", &["core/*", "drivers/sim", "testkit/*", "services/OWN/core"]),
+    ("services/fs/sim", &["protocols/raft", "services/fs/chunks", "services/fs/namespace"]),
     ("testkit/*", &["core/*", "protocols/*", "drivers/sim", "drivers/explore", "testkit/*"]),
     // Exceptions to "testkit names no service": these four hold the tables of services by name.
     ("testkit/bench", WORKBENCH),

@@ -81,9 +81,13 @@ fn mounted(directory: &str, load: &str, mut share: Range<usize>) -> Result<()> {
     let path = |stem, number| format!("{directory}/{stem}-{number:07}");
     fs::create_dir_all(directory)?;
     match load {
-        "create" => share.try_for_each(|it| File::create_new(path("file", it)).map(drop))?,
-        "stat" => share.try_for_each(|it| fs::metadata(path("file", it)).map(drop))?,
-        "rename" => share.try_for_each(|it| fs::rename(path("file", it), path("moved", it)))?,
+        "create" => {
+            share.try_for_each(|number| File::create_new(path("file", number)).map(drop))?;
+        }
+        "stat" => share.try_for_each(|number| fs::metadata(path("file", number)).map(drop))?,
+        "rename" => {
+            share.try_for_each(|number| fs::rename(path("file", number), path("moved", number)))?;
+        }
         "append" => {
             let mut file = File::options().append(true).open(path("moved", 0))?;
             share.try_for_each(|_| file.write_all(&RECORD).and_then(|()| file.sync_data()))?;

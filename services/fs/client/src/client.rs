@@ -1,14 +1,17 @@
 //! Directories and files by their paths.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_chunks::{BLOCK_BYTES, RequestId};
-use synod_engine::NodeId;
+use synod_engine::{Instant, NodeId};
+use synod_fs_core::client::Sessions;
+use synod_io::random;
+use synod_io::sync::lock;
 use synod_namespace::{Answer, Command, Done, InodeId, PAGE, Query, Response};
 
-use crate::wire::{Request, random};
+use crate::wire::Request;
 use crate::{
     Access, Change, Deleted, Error, File, Health, Layout, Links, Path, Refusal, SNAPSHOTS, Server,
     Status, Survey, Usage,
@@ -50,13 +53,8 @@ pub struct Client(Arc<Shared>);
 struct Shared {
     options: Options,
     links: Links,
-    /// The last request of each session that has none under way.
-    sessions: Mutex<Vec<RequestId>>,
+    sessions: Mutex<Sessions>,
     staleness: Mutex<Option<Duration>>,
-}
-
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Checks that a new file at `path` would appear in listings, snapshots and backups.
@@ -67,7 +65,7 @@ pub fn check_visible(path: &Path) -> Result<(), Error> {
     if path.names().any(|name| name == SNAPSHOTS) { Err(Error::ReservedName) } else { Ok(()) }
 }
 
-/// Asks the query of this name, and takes out the answer of the same name.
+/// Sends the query of this name, and unwraps the answer of the same name.
 macro_rules! ask {
     ($client:expr, $name:ident $(($($argument:expr),+))?) => {
         match $client.query(Query::$name $(($($argument),+))?, None).await? {
@@ -131,7 +129,8 @@ impl Client {
     pub async fn trash(&self, path: &Path) -> Result<Vec<Deleted>, Error> {
         let mut trash: Vec<Deleted> = Vec::new();
         loop {
-            let page = ask!(self, Trash(path.clone(), trash.last().map_or(0, |it| it.number + 1)));
+            let page =
+                ask!(self, Trash(path.clone(), trash.last().map_or(0, |last| last.number + 1)));
             if page.is_empty() {
                 return Ok(trash);
             }
@@ -171,7 +170,7 @@ impl Client {
     /// Opens a file that exists.
     pub async fn open(&self, path: &Path) -> Result<File, Error> {
         let Status { id, layout, size, .. } = self.status(path).await?;
-        Ok(File::new(self.clone(), (path, id), layout.ok_or(Refusal::IsADirectory)?, size))
+        Ok(File::new(self.clone(), path, id, layout.ok_or(Refusal::IsADirectory)?, size))
     }
 
     /// Makes an empty file, and the directories above it. The name must be free.
@@ -191,7 +190,7 @@ impl Client {
             return Err(Refusal::BadLayout.into());
         }
         let id = self.propose(path, Change::Create { access, layout, replace }).await?;
-        Ok(File::new(self.clone(), (path, id), layout, 0))
+        Ok(File::new(self.clone(), path, id, layout, 0))
     }
 
     /// Makes a directory, and those above it, unless it exists.
@@ -208,7 +207,7 @@ impl Client {
     /// has had no contact with a leader since it started. Zero without [`Options::stale_reads`].
     #[must_use]
     pub fn staleness(&self) -> Option<Duration> {
-        *locked(&self.0.staleness)
+        *lock(&self.0.staleness)
     }
 
     /// The client's connections.
@@ -235,24 +234,26 @@ impl Client {
         }
         let (answer, age): (Result<_, Refusal>, Option<Duration>) =
             links.master(&Request::StaleQuery(query).within(within), time).await?;
-        let mut worst = locked(&self.0.staleness);
+        let mut worst = lock(&self.0.staleness);
         *worst = worst.zip(age).map(|(worst, age)| worst.max(age));
         Ok(answer?)
     }
 
-    pub(crate) fn timeout(&self) -> Duration {
+    /// The deadline of an operation that begins now.
+    pub(crate) fn deadline(&self) -> Instant {
+        self.links().now() + self.timeout()
+    }
+
+    fn timeout(&self) -> Duration {
         Duration::from_millis(self.0.options.timeout_ms.into())
     }
 
     pub(crate) fn begin_request(&self) -> RequestId {
-        match locked(&self.0.sessions).pop() {
-            Some(last) => RequestId { number: last.number + 1, ..last },
-            None => RequestId { session: random(), number: 0 },
-        }
+        lock(&self.0.sessions).begin(random::u64)
     }
 
-    /// Frees the session. One whose request may still take effect is never used again.
+    /// Frees the session of a request that can no longer take effect.
     pub(crate) fn end_request(&self, id: RequestId) {
-        locked(&self.0.sessions).push(id);
+        lock(&self.0.sessions).end(id);
     }
 }

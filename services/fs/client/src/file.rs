@@ -7,9 +7,10 @@ use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
 use synod_chunks::{BLOCK_BYTES, Chunk, MAX_PIECE_BYTES, Position, record};
+use synod_fs_core::client::write::LeaseCache;
 use synod_namespace::{Answer, InodeId, Path, Query, Target};
 
-use crate::write::{Granted, Piece};
+use crate::write::PendingWrite;
 use crate::{Client, Error, Layout, Reader, Records, Refusal, Writer};
 
 /// An open file. It follows the file through renames and into the trash, holds no lock, and needs no closing.
@@ -27,24 +28,24 @@ pub struct File {
     opened_at: Arc<Path>,
     /// Whether the contents are known to be records. An empty file counts as records.
     has_records: Arc<AtomicBool>,
-    /// The lease that was used last, which spares the next write a trip to the master.
-    pub(crate) granted: Arc<Mutex<Option<Granted>>>,
+    pub(crate) lease: Arc<Mutex<LeaseCache>>,
 }
 
 impl File {
     pub(crate) fn new(
         client: Client,
-        (path, id): (&Path, InodeId),
+        path: &Path,
+        id: InodeId,
         layout: Layout,
         length: u64,
     ) -> Self {
         let opened_at = Arc::new(path.clone());
-        let path = client.links().connector.tls().map(|_| opened_at.clone());
+        let path = client.links().is_secure.then(|| opened_at.clone());
         let has_records = Arc::new(AtomicBool::new(length == 0));
-        Self { client, id, path, layout, length, opened_at, has_records, granted: Arc::default() }
+        Self { client, id, path, layout, length, opened_at, has_records, lease: Arc::default() }
     }
 
-    /// Its length in bytes when it was opened.
+    /// The file's length in bytes when it was opened.
     #[must_use]
     pub fn length(&self) -> u64 {
         self.length
@@ -129,14 +130,15 @@ impl File {
         while records.peek().is_some() {
             let (mut batch, mut within) = (BytesMut::new(), Vec::new());
             while let Some(next) =
-                records.next_if(|it| batch.len() + it.as_ref().len() <= max_bytes)
+                records.next_if(|record| batch.len() + record.as_ref().len() <= max_bytes)
             {
                 within.push(batch.len() as u64);
                 record::encode(next.as_ref(), &mut batch);
             }
             let position = Position::EndWithin(self.layout.chunk_bytes);
-            let piece = Piece::new(self.clone(), Target::LastFrom(0), position, batch.freeze());
-            let start = piece.write().await.map_err(|error| error.after(offsets.len() as u64))?;
+            let piece =
+                PendingWrite::new(self.clone(), Target::LastFrom(0), position, batch.freeze());
+            let start = piece.finish().await.map_err(|error| error.after(offsets.len() as u64))?;
             offsets.extend(within.into_iter().map(|offset| start + offset));
         }
         Ok(offsets)

@@ -21,25 +21,25 @@
 //! damaged copies, and repeats a request until its time is up. A repeated request takes effect once.
 //!
 //! [`Client`] has the tree, [`File`] the contents. [`wire`] and [`Links`] are the protocol, which chunk
-//! servers also speak among themselves.
+//! servers also speak among themselves. The decisions are made by the state machines of
+//! `synod-fs-core`; this crate adds sockets and time.
 
 mod client;
-mod error;
+mod deprecated;
 mod file;
 mod links;
 mod lost;
 mod read;
-mod retry;
 pub mod wire;
 mod write;
 
 pub use client::{Client, Options, check_visible};
-pub use error::Error;
 pub use file::File;
 pub use links::Links;
 pub use lost::LossDetector;
 pub use read::{Reader, Records};
 pub use synod_chunks::Chunk;
+pub use synod_fs_core::Error;
 pub use synod_namespace::{
     Access, Affected, Attribute, Change, Deleted, Error as Refusal, Health, Layout, Path,
     SNAPSHOTS, Server, Status, Survey, Usage,

@@ -1,58 +1,78 @@
-//! Connections to the nodes of one cluster. Tracks the leader, the chunk servers' addresses, and
-//! recent failures.
+//! Connections to the nodes of one cluster, and the requests that choose among them.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use synod_chunks::{BLOCK_BYTES, Chunk, Fault};
+use synod_chunks::{Chunk, Fault};
 use synod_engine::NodeId;
+use synod_fs_core::Sizes;
+use synod_fs_core::client::Peers;
+use synod_fs_core::client::holders::{HolderRead, Input, Step};
+use synod_fs_core::client::master::{Failure, MasterCall, Masters};
+use synod_io::sync::lock;
 use synod_namespace::{Answer, Path, Query, Server};
+use synod_net::http::{self, Timeouts};
 use synod_tls::{Connector, DENIED};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-use crate::retry::Retry;
-use crate::wire::{Connection, Declined, IDLE, PATIENCE, Request, fault, within};
+use crate::wire::{Connection, Declined, IDLE, Request, TIMEOUT, fault, within};
 use crate::{Error, Refusal};
 
-const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for one node's answer to a master request, before another node is tried.
-const MASTER_PATIENCE: Duration = Duration::from_secs(3);
-/// Time for which a failed server is avoided. By then the master knows if it is down.
-const SUSPICION: Duration = Duration::from_secs(10);
+const MASTER_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_IDLE_CONNECTIONS: usize = 64;
 
 /// The connections of a client or a chunk server.
 pub struct Links {
-    pub(crate) near: Option<NodeId>,
-    pub(crate) connector: Connector,
+    /// Whether connections use TLS, so that nodes check permissions.
+    pub(crate) is_secure: bool,
+    http: http::Client,
+    /// The origin of the time that the state machines see.
+    created_at: Instant,
+    masters: Mutex<Masters<String>>,
+    peers: Mutex<Peers>,
     known: Mutex<Known>,
 }
 
 #[derive(Default)]
 struct Known {
     cluster: Option<u64>,
-    /// Candidate addresses of the master, most likely first.
-    masters: Vec<String>,
     /// The node that has answered at each address.
     greeted: BTreeMap<String, NodeId>,
     servers: BTreeMap<NodeId, Server>,
-    suspects: BTreeMap<NodeId, Instant>,
     idle: BTreeMap<NodeId, Vec<(Connection, Instant)>>,
 }
 
 impl Links {
     pub(crate) fn new(masters: Vec<String>, cluster: Option<u64>, near: Option<NodeId>) -> Self {
-        let known = Mutex::new(Known { cluster, masters, ..Known::default() });
-        Self { near, connector: Connector::current(), known }
+        let connector = Connector::current();
+        Self {
+            is_secure: connector.tls().is_some(),
+            // Each caller of `dial` has its own timeout.
+            http: http::Client::new(connector, Timeouts::new(Duration::MAX, Duration::MAX)),
+            created_at: Instant::now(),
+            masters: Mutex::new(Masters::new(masters)),
+            peers: Mutex::new(Peers::new(near)),
+            known: Mutex::new(Known { cluster, ..Known::default() }),
+        }
+    }
+
+    pub(crate) fn now(&self) -> synod_engine::Instant {
+        synod_engine::Instant::START + self.created_at.elapsed()
+    }
+
+    pub(crate) fn peers(&self) -> MutexGuard<'_, Peers> {
+        lock(&self.peers)
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.known)
     }
 
     /// Sends a request to the master, wherever that is, until it is answered or `time` is up.
@@ -61,31 +81,19 @@ impl Links {
         request: &Request,
         time: Duration,
     ) -> Result<T, Error> {
-        let (mut retry, mut is_in_doubt) = (Retry::within(time), false);
-        let mut untried = self.known().masters.len();
+        let deadline = self.now() + time;
+        let mut call = MasterCall::new(matches!(request, Request::Command(_)), deadline);
         loop {
-            let first = self.known().masters.first().cloned();
-            let address = first.ok_or_else(|| Error::Unavailable("no address was given".into()))?;
-            let reply = self.ask(&address, request, &retry).await;
-            let (why, leader) = match reply {
+            let address = lock(&self.masters).first()?;
+            let failure = match self.ask(&address, request, deadline).await {
                 Ok(answer) => return Ok(answer),
-                Err(Declined::NotLeader(leader)) => ("no node leads".into(), leader),
-                Err(Declined::Refused(why)) if why.starts_with(DENIED) && !is_in_doubt => {
-                    return Err(Error::Denied(why));
-                }
-                Err(Declined::Refused(why)) => (format!("{address}: {why}"), None),
-                Err(Declined::Unknown) => {
-                    is_in_doubt = matches!(request, Request::Command(_));
-                    (format!("{address} gave no answer"), None)
-                }
+                Err(Declined::NotLeader(leader)) => Failure::NotLeader(leader),
+                Err(Declined::Refused(why)) if why.starts_with(DENIED) => Failure::Denied(why),
+                Err(Declined::Refused(why)) => Failure::Refused(why),
+                Err(Declined::Unknown) => Failure::Unknown,
             };
-            self.known().turn_from(&address, leader);
-            // If no address has ever answered, the addresses are wrong, and waiting will not help.
-            untried = untried.saturating_sub(1);
-            let is_hopeless = untried == 0 && self.known().greeted.is_empty();
-            if is_hopeless || !retry.again().await {
-                return Err(Error::out_of_time(is_in_doubt, why));
-            }
+            let pause = call.failed(&address, failure, self.now(), &mut lock(&self.masters))?;
+            sleep(pause).await;
         }
     }
 
@@ -93,12 +101,13 @@ impl Links {
         &self,
         address: &str,
         request: &Request,
-        retry: &Retry,
+        deadline: synod_engine::Instant,
     ) -> Result<T, Declined> {
-        let dialled = within(retry.left(CONNECT_PATIENCE), self.dial(address)).await;
+        let capped = |timeout: Duration| timeout.min(deadline - self.now());
+        let dialled = within(capped(CONNECT_TIMEOUT), self.dial(address)).await;
         let (node, mut connection) =
             dialled.map_err(|error| Declined::Refused(error.to_string()))?;
-        let reply = within(retry.left(MASTER_PATIENCE), connection.call(request)).await;
+        let reply = within(capped(MASTER_TIMEOUT), connection.call(request)).await;
         let reply = reply.map_err(|error| match error.kind() {
             io::ErrorKind::PermissionDenied => Declined::Refused(error.to_string()),
             _ => Declined::Unknown,
@@ -111,42 +120,35 @@ impl Links {
         if let Some(idle) = self.known().take_idle(address) {
             return Ok(idle);
         }
-        let (mut connection, hello) = Connection::open(&self.connector, address).await?;
+        let (mut connection, hello) = Connection::open(&self.http, address).await?;
         if *self.known().cluster.get_or_insert(hello.cluster) != hello.cluster {
             return Err(io::Error::other("it belongs to another cluster"));
         }
         // With the other nodes' addresses, the client outlives the one that it was given.
         let reply: Result<(Result<Answer, Refusal>, Option<Duration>), Declined> =
             connection.call(&Request::StaleQuery(Query::Servers)).await?;
-        let mut known = self.known();
         if let Ok((Ok(Answer::Servers(servers)), _)) = reply {
-            known.learn(servers);
+            self.learn(servers);
         }
-        // A follower would pass requests on, but going to the leader saves a hop.
-        if known.greeted.is_empty() && hello.leader.is_some() {
-            known.turn_from(address, hello.leader);
-        }
-        known.greeted.insert(address.into(), hello.node);
+        lock(&self.masters).connected(&address.into(), hello.leader);
+        self.known().greeted.insert(address.into(), hello.node);
         Ok((hello.node, connection))
     }
 
     /// A connection to a chunk server. [Release](Self::release) it after a complete exchange.
     pub async fn connect(&self, server: NodeId) -> io::Result<Connection> {
-        let address = || self.known().servers.get(&server).map(|it| it.address.clone());
-        if address().is_none() || self.suspects().contains(&server) {
+        let address = || self.known().servers.get(&server).map(|known| known.address.clone());
+        if address().is_none() || self.peers().suspects(self.now()).contains(&server) {
             // The server may be new or have moved. Without a master, use the known address.
             let answer = self
-                .master::<Result<Answer, Refusal>>(
-                    &Request::Query(Query::Servers),
-                    CONNECT_PATIENCE,
-                )
+                .master::<Result<Answer, Refusal>>(&Request::Query(Query::Servers), CONNECT_TIMEOUT)
                 .await;
             if let Ok(Ok(Answer::Servers(servers))) = answer {
-                self.known().learn(servers);
+                self.learn(servers);
             }
         }
         let address = address().ok_or_else(|| io::Error::other("its address is unknown"))?;
-        let (node, connection) = within(CONNECT_PATIENCE, self.dial(&address))
+        let (node, connection) = within(CONNECT_TIMEOUT, self.dial(&address))
             .await
             .inspect_err(|_| self.suspect(server))?;
         if node != server {
@@ -171,7 +173,7 @@ impl Links {
         &self,
         server: NodeId,
         request: &Request,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<T, Fault> {
         let exchange = async {
             let mut connection = self.connect(server).await?;
@@ -179,7 +181,7 @@ impl Links {
             self.release(server, connection);
             Ok(reply)
         };
-        within(patience, exchange).await.map_err(fault)
+        within(timeout, exchange).await.map_err(fault)
     }
 
     /// Reads from whichever holders have the bytes intact.
@@ -197,89 +199,52 @@ impl Links {
         chunk: &Chunk,
         range: Range<u32>,
     ) -> Result<Bytes, Fault> {
-        match self.read_from_one(path, chunk, range.clone()).await {
-            Err(fault) if fault.needs_copy() => {}
-            read => return read,
-        }
-        // Each copy may be damaged in another block.
-        let (mut bytes, mut start) = (Vec::new(), range.start);
-        while start < range.end {
-            let end = (start + 1).next_multiple_of(BLOCK_BYTES).min(range.end);
-            bytes.extend_from_slice(&self.read_from_one(path, chunk, start..end).await?);
-            start = end;
-        }
-        Ok(bytes.into())
-    }
-
-    async fn read_from_one(
-        &self,
-        path: Option<&Path>,
-        chunk: &Chunk,
-        range: Range<u32>,
-    ) -> Result<Bytes, Fault> {
-        let (mut holders, suspects) = (chunk.holders.clone(), self.suspects());
-        holders.sort_by_key(|server| (suspects.contains(server), Some(*server) != self.near));
-        let (length, request) =
-            (range.len(), Request::Read(chunk.handle, chunk.stamp, range).within(path));
-        let mut failure = Fault::Damaged;
-        for server in holders {
-            let exchange = async {
-                let mut connection = self.connect(server).await?;
-                let read = match connection.call(&request).await? {
-                    Ok(checksum) => Ok(connection
-                        .receive_bytes(Vec::with_capacity(length), length, checksum)
-                        .await?),
-                    Err(fault) => Err(fault),
-                };
-                self.release(server, connection);
-                Ok(read)
-            };
-            match within(PATIENCE, exchange).await.map_err(fault).flatten() {
-                Ok(bytes) => return Ok(bytes.into()),
-                Err(fault) if fault.needs_copy() => {}
-                Err(fault) => {
-                    self.suspect(server);
-                    failure = Fault::Io(format!("chunk server {}: {fault}", server.0));
+        let (mut machine, mut input) =
+            (HolderRead::new(&chunk.holders, range, Sizes::REAL), Input::Start);
+        loop {
+            let step = machine.step(input, self.now(), &mut self.peers());
+            input = match step {
+                Step::Read(server, part) => {
+                    let length = part.len();
+                    let request = Request::Read(chunk.handle, chunk.stamp, part).within(path);
+                    Input::Read(server, self.read_from(server, &request, length).await)
                 }
-            }
+                Step::Done(result) => return result,
+            };
         }
-        Err(failure)
     }
 
-    pub(crate) fn suspect(&self, server: NodeId) {
-        self.known().suspects.insert(server, Instant::now());
+    async fn read_from(
+        &self,
+        server: NodeId,
+        request: &Request,
+        length: usize,
+    ) -> Result<Bytes, Fault> {
+        let exchange = async {
+            let mut connection = self.connect(server).await?;
+            let read = match connection.call(request).await? {
+                Ok(checksum) => Ok(connection
+                    .receive_bytes(Vec::with_capacity(length), length, checksum)
+                    .await?),
+                Err(fault) => Err(fault),
+            };
+            self.release(server, connection);
+            Ok(read)
+        };
+        within(TIMEOUT, exchange).await.map_err(fault)?.map(Bytes::from)
     }
 
-    /// The servers that have failed lately, the latest first.
-    pub(crate) fn suspects(&self) -> Vec<NodeId> {
-        let mut known = self.known();
-        known.suspects.retain(|_, since| since.elapsed() < SUSPICION);
-        let mut suspects: Vec<NodeId> = known.suspects.keys().copied().collect();
-        suspects.sort_by_key(|server| std::cmp::Reverse(known.suspects[server]));
-        suspects
+    fn suspect(&self, server: NodeId) {
+        self.peers().suspect(server, self.now());
+    }
+
+    fn learn(&self, servers: BTreeMap<NodeId, Server>) {
+        servers.values().for_each(|server| lock(&self.masters).add(&server.address));
+        self.known().servers.extend(servers);
     }
 }
 
 impl Known {
-    fn learn(&mut self, servers: BTreeMap<NodeId, Server>) {
-        for (id, server) in servers {
-            if !self.masters.contains(&server.address) {
-                self.masters.push(server.address.clone());
-            }
-            self.servers.insert(id, server);
-        }
-    }
-
-    fn turn_from(&mut self, address: &str, leader: Option<String>) {
-        if self.masters[0] == address {
-            self.masters.rotate_left(1);
-        }
-        if let Some(leader) = leader {
-            self.masters.retain(|known| *known != leader);
-            self.masters.insert(0, leader);
-        }
-    }
-
     fn take_idle(&mut self, address: &str) -> Option<(NodeId, Connection)> {
         let node = *self.greeted.get(address)?;
         loop {

@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::sync::Mutex;
 
 use synod_engine::NodeId;
+use synod_io::sync::lock;
 
-use crate::client::locked;
 use crate::{Client, Error, File, Refusal};
 
 /// Distinguishes the loss of one file from an outage of the file system, for programs that copy
@@ -29,7 +29,7 @@ impl LossDetector {
 
     /// Fails if a chunk in `range` is only on servers that an earlier read waited for in vain.
     pub async fn check(&self, file: &File, range: Range<u64>) -> Result<(), Error> {
-        let down = locked(&self.down).clone();
+        let down = lock(&self.down).clone();
         if down.is_empty() {
             return Ok(());
         }
@@ -47,7 +47,7 @@ impl LossDetector {
             Error::Unavailable(_) | Error::Refused(Refusal::NoHolder) => {
                 let Ok(servers) = self.client.servers().await else { return false };
                 let down = servers.into_iter().filter(|(_, server)| !server.is_up);
-                *locked(&self.down) = down.map(|(id, _)| id).collect();
+                *lock(&self.down) = down.map(|(id, _)| id).collect();
                 true
             }
             _ => false,

@@ -5,10 +5,11 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use synod_chunks::{Chunk, record};
+use synod_fs_core::client::read::{Input, PieceRead, Step};
 use tokio::task::JoinHandle;
+use tokio::time::sleep;
 
-use crate::retry::Retry;
-use crate::{Error, File, Refusal};
+use crate::{Error, File};
 
 const PIECE_BYTES: u32 = 1 << 20;
 /// Enough to keep disk, network and the caller busy at once.
@@ -61,30 +62,22 @@ impl Drop for Reader {
     }
 }
 
-async fn read(file: File, index: u32, mut chunk: Chunk, range: Range<u32>) -> Result<Bytes, Error> {
-    let mut retry = Retry::within(file.client.timeout());
+async fn read(file: File, index: u32, chunk: Chunk, range: Range<u32>) -> Result<Bytes, Error> {
+    let (links, path) = (file.client.links(), file.path.as_deref());
+    let mut machine = PieceRead::new(chunk, file.start(index), range, file.client.deadline());
+    let mut input = Input::Ready;
     loop {
-        if range.start >= chunk.length {
-            return Ok(vec![0; range.len()].into());
-        }
-        let fault = match file
-            .client
-            .links()
-            .read_within(file.path.as_deref(), &chunk, range.clone())
-            .await
-        {
-            Ok(bytes) => return Ok(bytes),
-            Err(fault) => fault,
+        input = match machine.step(input, links.now()) {
+            Step::Read(chunk, range) => Input::Read(links.read_within(path, &chunk, range).await),
+            Step::Locate => {
+                Input::Located(file.page(index).await.map(|mut page| page.remove(&index)))
+            }
+            Step::Pause(pause) => {
+                sleep(pause).await;
+                Input::Ready
+            }
+            Step::Done(result) => return result,
         };
-        // The chunk may have moved, or been written, since the master was asked.
-        let current = file.page(index).await?.remove(&index).ok_or(Refusal::NotFound)?;
-        if current == chunk && fault.needs_copy() {
-            return Err(Error::Damaged(file.start(index) + u64::from(range.start)));
-        }
-        if !retry.again().await {
-            return Err(Error::Unavailable(fault.to_string()));
-        }
-        chunk = current;
     }
 }
 

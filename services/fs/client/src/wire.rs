@@ -1,26 +1,27 @@
 //! The protocol between clients and nodes.
 //!
 //! A connection begins as an HTTP request for [`ROUTE`] that asks for an upgrade to [`PROTOCOL`], so the
-//! file system needs no port of its own. The node then says [`Hello`], and answers one [`Request`] at a
+//! file system needs no port of its own. The node then sends [`Hello`], and answers one [`Request`] at a
 //! time. A message is its length, its checksum and its encoding; bulk bytes follow it as they are.
 
-use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::ops::Range;
-use std::pin::pin;
-use std::task::{Context, Waker};
 use std::time::Duration;
 
-use bytes::BufMut;
+use bytes::{Buf, BufMut, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_chunks::{Fault, Handle, Lease, Mutation, Stamp, Write};
 use synod_codec::{decode, encode, hash};
 use synod_engine::NodeId;
 use synod_namespace::{Command, Path, Query};
-use synod_tls::{Connector, Stream};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use synod_net::http::{self, StatusCode};
+use synod_net::{Framed, Outcome};
+use synod_tls::Stream;
 use tokio::time::timeout;
+
+#[expect(deprecated)]
+pub use crate::deprecated::{PATIENCE, random};
 
 /// The HTTP path at which a node accepts connections.
 pub const ROUTE: &str = "/fs/connect";
@@ -30,11 +31,12 @@ pub const PROTOCOL: &str = "synod-fs/1";
 pub const IDLE: Duration = Duration::from_secs(30);
 /// Timeout for a chunk server to serve a read or receive a push. Callers further up a chain allow
 /// more, so that the failing server is the one blamed.
-pub const PATIENCE: Duration = Duration::from_secs(5);
+pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Enough for a full page of the longest paths.
 const MAX_MESSAGE_BYTES: usize = 8 << 20;
 const HEAD_BYTES: usize = 12;
+const DAMAGED: &str = "bytes were damaged on their way";
 /// Replaces the length of a reply to signal a denial. A message follows that names the missing
 /// permission.
 const DENIAL: u32 = u32::MAX;
@@ -98,8 +100,8 @@ pub struct Push {
 impl Push {
     /// The sender's timeout for each step.
     #[must_use]
-    pub fn patience(&self) -> Duration {
-        PATIENCE + Duration::from_secs(self.onward.len() as u64)
+    pub fn timeout(&self) -> Duration {
+        TIMEOUT + Duration::from_secs(self.onward.len() as u64)
     }
 }
 
@@ -115,35 +117,38 @@ pub enum Declined {
 }
 
 /// Either end of a connection. After an error, or a call that was given up, drop it.
-pub struct Connection(BufReader<Stream>);
+pub struct Connection(Framed<Stream>);
+
+impl From<Framed<Stream>> for Connection {
+    fn from(upgraded: Framed<Stream>) -> Self {
+        Self(upgraded)
+    }
+}
 
 impl Connection {
     /// Takes over a stream that has been upgraded.
     #[must_use]
     pub fn new(stream: Stream) -> Self {
-        Self(BufReader::new(stream))
+        Self(Framed::new(stream))
     }
 
-    pub(crate) async fn open(connector: &Connector, address: &str) -> io::Result<(Self, Hello)> {
-        let stream = connector.connect(address).await?;
-        let host = stream.socket().peer_addr()?;
-        let credential =
-            connector.credential().map(|it| format!("authorization: {}\r\n", it.to_header()));
-        let credential = credential.unwrap_or_default();
-        let mut connection = Self::new(stream);
-        let request = format!(
-            "GET {ROUTE} HTTP/1.1\r\nhost: {host}\r\n{credential}connection: upgrade\r\nupgrade: {PROTOCOL}\r\n\r\n"
-        );
-        connection.send_bytes(request.as_bytes()).await?;
-        let (mut head, mut bounded) = (Vec::new(), (&mut connection.0).take(4_096));
-        while !head.ends_with(b"\r\n\r\n") && bounded.read_until(b'\n', &mut head).await? > 0 {}
-        let why = match head.strip_prefix(b"HTTP/1.1 ").and_then(|rest| rest.first_chunk()) {
-            Some(b"101") => return connection.receive().await.map(|hello| (connection, hello)),
-            Some(b"400" | b"401" | b"403") => return Err(connection.refusal().await),
-            Some(b"404") => "it hosts no file system; `synod up fs` starts one",
-            Some(b"426") => "it speaks another version of the protocol",
-            Some(b"503") => "all its connections are taken, or it has just started",
-            Some(_) | None => "it does not answer like the HTTP port of a node",
+    pub(crate) async fn open(client: &http::Client, address: &str) -> io::Result<(Self, Hello)> {
+        let request = http::Request::get(ROUTE).upgrade(PROTOCOL);
+        let response = client.send(address, &request).await.map_err(without_address)?;
+        let why = match response.status() {
+            StatusCode::SWITCHING_PROTOCOLS
+            | StatusCode::BAD_REQUEST
+            | StatusCode::UNAUTHORIZED
+            | StatusCode::FORBIDDEN => {
+                let mut connection = Self(response.upgrade().await.map_err(without_address)?);
+                return connection.receive().await.map(|hello| (connection, hello));
+            }
+            StatusCode::NOT_FOUND => "it hosts no file system; `synod up fs` starts one",
+            StatusCode::UPGRADE_REQUIRED => "it speaks another version of the protocol",
+            StatusCode::SERVICE_UNAVAILABLE => {
+                "all its connections are taken, or it has just started"
+            }
+            _ => "it does not answer like the HTTP port of a node",
         };
         Err(io::Error::other(why))
     }
@@ -151,21 +156,10 @@ impl Connection {
     /// Whether the peer has neither closed the connection nor sent unexpected data, as far as is
     /// known.
     pub(crate) fn is_usable(&mut self) -> bool {
-        pin!(self.0.fill_buf()).poll(&mut Context::from_waker(Waker::noop())).is_pending()
+        self.0.is_idle()
     }
 
-    /// Reads the node's reason for denying access, which is one line of JSON.
-    async fn refusal(&mut self) -> io::Error {
-        let mut line = String::new();
-        // If the read fails, a generic reason is used.
-        (&mut self.0).take(4_096).read_line(&mut line).await.ok();
-        let why =
-            line.trim_end().strip_prefix("{\"error\":\"").and_then(|it| it.strip_suffix("\"}"));
-        let why = why.unwrap_or("it refuses the request").trim_end_matches("; nothing was changed");
-        io::Error::new(io::ErrorKind::PermissionDenied, why.replace("\\\"", "\""))
-    }
-
-    /// Replies to any request that the caller lacks a right.
+    /// Replies to any request with a denial, because the caller lacks a permission.
     pub async fn deny(&mut self, why: &str) -> io::Result<()> {
         self.send_bytes(&DENIAL.to_le_bytes()).await?;
         self.send(&why).await
@@ -189,31 +183,17 @@ impl Connection {
 
     /// Receives a message.
     pub async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
-        match self.0.read_u32_le().await? {
-            DENIAL => {
-                let length = self.0.read_u32_le().await?;
-                let why: String = self.message(length).await?;
-                Err(io::Error::new(io::ErrorKind::PermissionDenied, why))
-            }
-            length => self.message(length).await,
+        let (is_denial, body) = self.0.receive(parse).await?;
+        if is_denial {
+            let why: String = decode(&body).map_err(io::Error::other)?;
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }
-    }
-
-    async fn message<T: DeserializeOwned>(&mut self, length: u32) -> io::Result<T> {
-        let (length, checksum) = (length as usize, self.0.read_u64_le().await?);
-        if length > MAX_MESSAGE_BYTES {
-            return Err(io::Error::other("a message is too long"));
-        }
-        // Memory is taken as bytes arrive, not as they are announced.
-        let bytes =
-            self.receive_bytes(Vec::with_capacity(length.min(4_096)), length, checksum).await?;
-        decode(&bytes).map_err(io::Error::other)
+        decode(&body).map_err(io::Error::other)
     }
 
     /// Sends bulk bytes.
     pub async fn send_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.0.write_all(bytes).await?;
-        self.0.flush().await
+        self.0.send(bytes).await
     }
 
     /// Fills `bytes` up to `length`, and checks them.
@@ -227,27 +207,55 @@ impl Connection {
             self.receive_some(&mut bytes, length).await?;
         }
         if hash(&bytes) != checksum {
-            return Err(io::Error::other("bytes were damaged on their way"));
+            return Err(io::Error::other(DAMAGED));
         }
         Ok(bytes)
     }
 
-    /// Adds what arrives next to `bytes`, until they have `length` at most.
+    /// Appends the next bytes that arrive to `bytes`, up to a total of `length`.
     pub async fn receive_some(&mut self, bytes: &mut Vec<u8>, length: usize) -> io::Result<()> {
         let missing = length - bytes.len();
-        match self.0.read_buf(&mut bytes.limit(missing)).await? {
-            0 => Err(io::ErrorKind::UnexpectedEof.into()),
-            _ => Ok(()),
+        self.0.receive_raw(bytes, missing).await
+    }
+}
+
+/// Takes one message from the front of `buffer`. Returns whether it is a denial, and its encoding.
+fn parse(buffer: &mut BytesMut) -> Result<Option<(bool, BytesMut)>, &'static str> {
+    let denial = buffer.strip_prefix(&DENIAL.to_le_bytes());
+    let Some((mut head, rest)) = denial.unwrap_or(buffer).split_at_checked(HEAD_BYTES) else {
+        return Ok(None);
+    };
+    let (length, checksum) = (head.get_u32_le() as usize, head.get_u64_le());
+    if length > MAX_MESSAGE_BYTES {
+        return Err("a message is too long");
+    }
+    let Some(body) = rest.get(..length) else { return Ok(None) };
+    if hash(body) != checksum {
+        return Err(DAMAGED);
+    }
+    let (is_denial, start) = (denial.is_some(), buffer.len() - rest.len());
+    buffer.advance(start);
+    Ok(Some((is_denial, buffer.split_to(length))))
+}
+
+/// Converts the failure to open a connection. Callers add the address themselves.
+fn without_address(error: synod_net::Error) -> io::Error {
+    match error.outcome {
+        Outcome::Denied | Outcome::Refused => {
+            io::Error::new(io::ErrorKind::PermissionDenied, error.reason)
+        }
+        Outcome::NotSent | Outcome::Unavailable | Outcome::Unknown => {
+            io::Error::other(error.reason)
         }
     }
 }
 
-/// Runs `work` with the timeout `patience`.
+/// Runs `work` with a timeout.
 pub async fn within<T>(
-    patience: Duration,
+    limit: Duration,
     work: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
-    timeout(patience, work).await?
+    timeout(limit, work).await?
 }
 
 /// Converts a disk or connection error into a fault to report to peers.
@@ -258,10 +266,4 @@ pub fn fault(error: io::Error) -> Fault {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Fault::Full,
         _ => Fault::Io(error.to_string()),
     }
-}
-
-/// A random number, for sessions, buffers and nonces.
-#[must_use]
-pub fn random() -> u64 {
-    RandomState::new().hash_one(std::process::id())
 }

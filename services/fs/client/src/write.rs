@@ -1,22 +1,20 @@
-//! Writing a file: get a lease, push the bytes along its chain, and ask its primary to put them in order.
-//!
-//! A write is sent at most once under each lease. After a failure the master revokes that lease and says
-//! whether the write took effect, which is why none takes effect twice.
+//! Writing a file: cuts the bytes into pieces, and performs the steps of each piece's write.
 
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use synod_chunks::{
-    Handle, Lease, MAX_INLINE_BYTES, MAX_PIECE_BYTES, Payload, Position, RequestId, Version, Write,
-    WriteError,
-};
-use synod_namespace::{Command, Done, LeaseRequest, Response, Target};
+use synod_chunks::{Lease, MAX_PIECE_BYTES, Position, RequestId, Write, WriteError};
+use synod_engine::{Instant, NodeId};
+use synod_fs_core::Sizes;
+use synod_fs_core::client::write::{Input, Piece, PieceWrite, Step};
+use synod_io::random;
+use synod_io::sync::lock;
+use synod_namespace::{Command, Target};
 use tokio::task::JoinHandle;
+use tokio::time::sleep;
 
-use crate::client::locked;
-use crate::retry::Retry;
-use crate::wire::{PATIENCE, Push, Request, fault, random, within};
-use crate::{Error, File, Refusal};
+use crate::wire::{Push, Request, TIMEOUT, fault, within};
+use crate::{Error, File};
 
 /// Writes a stream of bytes. They are durable once [`finish`](Self::finish) has returned.
 ///
@@ -95,13 +93,17 @@ impl Writer {
         let (index, start) = self.file.split(self.offset)?;
         let length = bytes.len() as u64;
         self.offset += length;
-        let mut piece =
-            Piece::new(self.file.clone(), Target::Index(index), (self.position)(start), bytes);
+        let mut piece = PendingWrite::new(
+            self.file.clone(),
+            Target::Index(index),
+            (self.position)(start),
+            bytes,
+        );
         if self.previous.is_some() {
             piece.stage_ahead().await;
         }
         self.settle().await?;
-        self.previous = Some((tokio::spawn(piece.write()), length));
+        self.previous = Some((tokio::spawn(piece.finish()), length));
         Ok(())
     }
 
@@ -114,173 +116,113 @@ impl Writer {
     }
 }
 
-/// A lease, and what it was asked for.
-#[derive(Clone)]
-pub(crate) struct Granted {
-    target: Target,
-    index: u32,
-    lease: Lease,
-}
-
-impl Granted {
-    fn serves(&self, target: Target) -> bool {
-        match target {
-            Target::Index(index) => self.index == index,
-            Target::LastFrom(index) => {
-                matches!(self.target, Target::LastFrom(_)) && self.index >= index
-            }
-        }
-    }
-}
-
-/// One atomic write, through all its attempts.
-pub(crate) struct Piece {
+/// Drives the write of one piece.
+pub(crate) struct PendingWrite {
     file: File,
     id: RequestId,
-    target: Target,
-    position: Position,
-    bytes: Bytes,
-    /// The bytes are ready for the primary of this lease.
-    staged: Option<(Granted, Payload)>,
-    /// The lease that must be revoked before the next attempt.
-    failed: Option<(Handle, Version)>,
+    machine: PieceWrite,
+    deadline: Instant,
+    /// The submission, if the bytes were pushed ahead of time.
+    staged: Option<Step>,
 }
 
-/// The reason why an attempt ends without a successful reply from the primary.
-enum Halt {
-    /// An earlier attempt took effect at this offset.
-    Written(u64),
-    /// Another attempt may succeed.
-    Again(String),
-    Failed(Error),
-}
-
-impl Piece {
+impl PendingWrite {
     pub(crate) fn new(file: File, target: Target, position: Position, bytes: Bytes) -> Self {
-        let id = file.client.begin_request();
-        Self { file, id, target, position, bytes, staged: None, failed: None }
+        let (id, chunk_bytes) = (file.client.begin_request(), file.layout.chunk_bytes);
+        let piece = Piece { id, file: file.id, chunk_bytes, target, position, bytes };
+        let deadline = file.client.deadline();
+        let machine = PieceWrite::new(piece, Sizes::REAL, deadline);
+        Self { file, id, machine, deadline, staged: None }
+    }
+
+    /// Gets a lease and pushes the bytes. [`finish`](Self::finish) repeats a step that fails here.
+    async fn stage_ahead(&mut self) {
+        let mut step = self.step(Input::Ready);
+        while let Step::Lease(_) | Step::Push(..) = step {
+            step = self.perform(step).await;
+        }
+        self.staged = matches!(step, Step::Submit(..)).then_some(step);
     }
 
     /// Writes the piece. Returns the file offset at which it took effect.
-    pub(crate) async fn write(mut self) -> Result<u64, Error> {
-        let mut retry = Retry::within(self.file.client.timeout());
+    pub(crate) async fn finish(mut self) -> Result<u64, Error> {
+        self.deadline = self.file.client.deadline();
+        self.machine.set_deadline(self.deadline);
+        let mut step = self.staged.take().unwrap_or_else(|| self.step(Input::Ready));
         loop {
-            match self.attempt(&retry).await {
-                Ok(offset) | Err(Halt::Written(offset)) => {
-                    self.file.client.end_request(self.id);
-                    return Ok(offset);
-                }
-                Err(Halt::Again(_)) if retry.again().await => {}
-                Err(Halt::Again(why)) => {
-                    return Err(Error::out_of_time(self.failed.is_some(), why));
-                }
-                Err(Halt::Failed(error)) => return Err(error),
+            if let Step::Done(result) = step {
+                return result.inspect(|_| self.file.client.end_request(self.id));
             }
+            step = self.perform(step).await;
         }
     }
 
-    /// Whatever fails here is tried again, and reported, by [`write`](Self::write).
-    async fn stage_ahead(&mut self) {
-        self.staged = self.stage(&Retry::within(self.file.client.timeout())).await.ok();
+    fn step(&mut self, input: Input) -> Step {
+        let links = self.file.client.links();
+        self.machine.step(input, links.now(), &mut links.peers(), &mut lock(&self.file.lease))
     }
 
-    async fn attempt(&mut self, retry: &Retry) -> Result<u64, Halt> {
-        let (Granted { index, lease, .. }, payload) = match self.staged.take() {
-            Some(staged) => staged,
-            None => self.stage(retry).await?,
+    /// Performs a step, and returns the next.
+    async fn perform(&mut self, step: Step) -> Step {
+        let input = match step {
+            Step::Lease(request) => {
+                let request = self.within_file(Request::Command(Command::Lease(request)));
+                Input::Leased(self.file.client.links().master(&request, self.time_left()).await)
+            }
+            Step::Push(first, onward, bytes) => {
+                Input::Pushed(self.push(first, onward, bytes).await)
+            }
+            Step::Submit(lease, write) => Input::Submitted(self.submit(lease, write).await),
+            Step::Pause(pause) => {
+                sleep(pause).await;
+                Input::Ready
+            }
+            Step::Done(_) => return step,
         };
-        let (primary, write) =
-            (lease.chain[0], Write { id: self.id, position: self.position, payload });
-        let request = Request::Write(lease.clone(), write).within(self.file.path.as_deref());
-        let reply =
-            self.file.client.links().call(primary, &request, retry.left(3 * PATIENCE)).await;
-        let outcome: Result<u32, _> =
-            reply.unwrap_or_else(|fault| Err(WriteError::Server(primary, fault)));
-        match (outcome, self.target) {
-            (Ok(offset), _) => Ok(self.file.start(index) + u64::from(offset)),
-            (Err(WriteError::NoRoom), Target::Index(_)) => Err(Halt::Failed(Error::Conflict)),
-            (Err(WriteError::NoRoom), Target::LastFrom(_)) => {
-                let next = index.checked_add(1).ok_or(Halt::Failed(Error::OffsetTooLarge))?;
-                self.target = Target::LastFrom(next);
-                Err(Halt::Again("other clients fill each chunk first".into()))
-            }
-            (Err(error), _) => Err(self.give_up(&lease, &error)),
-        }
+        self.step(input)
     }
 
-    async fn stage(&mut self, retry: &Retry) -> Result<(Granted, Payload), Halt> {
-        let granted = self.lease(retry).await?;
-        match self.push(&granted.lease, retry).await {
-            Ok(payload) => Ok((granted, payload)),
-            Err(error) if error.culprit().is_some() => Err(self.give_up(&granted.lease, &error)),
-            Err(busy) => Err(Halt::Again(busy.to_string())),
-        }
-    }
-
-    fn give_up(&mut self, lease: &Lease, error: &WriteError) -> Halt {
-        if let Some(culprit) = error.culprit() {
-            self.file.client.links().suspect(culprit);
-        }
-        self.failed = Some((lease.handle, lease.version));
-        locked(&self.file.granted).take_if(|granted| granted.lease.version == lease.version);
-        Halt::Again(error.to_string())
-    }
-
-    async fn lease(&mut self, retry: &Retry) -> Result<Granted, Halt> {
-        let Self { id, target, failed, ref file, .. } = *self;
-        let cached = locked(&file.granted).clone();
-        if let Some(granted) = cached.filter(|it| failed.is_none() && it.serves(target)) {
-            return Ok(granted);
-        }
-        let links = file.client.links();
-        let request = LeaseRequest { id, file: file.id, target, failed, avoid: links.suspects() };
-        let request = Request::Command(Command::Lease(request)).within(file.path.as_deref());
-        let response: Response = match links.master(&request, retry.left(Duration::MAX)).await {
-            Ok(response) => response,
-            Err(Error::Unknown(why) | Error::Unavailable(why)) => return Err(Halt::Again(why)),
-            Err(error) => return Err(Halt::Failed(error)),
-        };
-        self.failed = None;
-        match response {
-            Ok(Done::Leased(index, lease)) if !lease.chain.is_empty() => {
-                Ok(locked(&file.granted).insert(Granted { target, index, lease: *lease }).clone())
-            }
-            Ok(Done::Written(offset)) => Err(Halt::Written(offset)),
-            Ok(_) => Err(Halt::Failed(Error::unexpected())),
-            Err(passing @ (Refusal::TooFewServers | Refusal::NoHolder)) => {
-                Err(Halt::Again(passing.to_string()))
-            }
-            Err(refusal) => Err(Halt::Failed(refusal.into())),
-        }
-    }
-
-    async fn push(&self, lease: &Lease, retry: &Retry) -> Result<Payload, WriteError> {
-        let (links, length) = (self.file.client.links(), self.bytes.len() as u32);
-        if length <= MAX_INLINE_BYTES {
-            return Ok(Payload::Inline(self.bytes.clone()));
-        }
-        let mut onward = lease.chain.clone();
-        let first =
-            onward.remove(onward.iter().position(|it| Some(*it) == links.near).unwrap_or(0));
-        let (buffer, checksum) = (random(), synod_codec::hash(&self.bytes));
+    /// Returns the name of the buffer.
+    async fn push(
+        &self,
+        first: NodeId,
+        onward: Vec<NodeId>,
+        bytes: Bytes,
+    ) -> Result<u64, WriteError> {
+        let (links, buffer) = (self.file.client.links(), random::u64());
+        let (length, checksum) = (bytes.len() as u32, synod_codec::hash(&bytes));
         let push = Push { buffer, length, checksum, onward };
-        let patience = push.patience();
+        let timeout = push.timeout();
         let exchange = async {
             let mut connection = links.connect(first).await?;
             let mut reply: Result<(), WriteError> =
-                within(patience, connection.call(&Request::Push(push))).await?;
+                within(timeout, connection.call(&Request::Push(push))).await?;
             if reply.is_ok() {
                 // A slow link is no failure, as long as it moves.
-                for part in self.bytes.chunks(1 << 20) {
-                    within(patience, connection.send_bytes(part)).await?;
+                for part in bytes.chunks(1 << 20) {
+                    within(timeout, connection.send_bytes(part)).await?;
                 }
-                reply = within(patience, connection.receive()).await?;
+                reply = within(timeout, connection.receive()).await?;
             }
             links.release(first, connection);
             Ok(reply)
         };
-        let reply = within(retry.left(Duration::MAX), exchange).await;
-        reply.map_err(|error| WriteError::Server(first, fault(error)))??;
-        Ok(Payload::Pushed { buffer, length })
+        let reply = within(self.time_left(), exchange).await;
+        reply.map_err(|error| WriteError::Server(first, fault(error)))?.map(|()| buffer)
+    }
+
+    async fn submit(&self, lease: Lease, write: Write) -> Result<u32, WriteError> {
+        let (primary, timeout) = (lease.chain[0], self.time_left().min(3 * TIMEOUT));
+        let request = self.within_file(Request::Write(lease, write));
+        let reply = self.file.client.links().call(primary, &request, timeout).await;
+        reply.map_err(|fault| WriteError::Server(primary, fault))?
+    }
+
+    fn within_file(&self, request: Request) -> Request {
+        request.within(self.file.path.as_deref())
+    }
+
+    fn time_left(&self) -> Duration {
+        self.deadline - self.file.client.links().now()
     }
 }

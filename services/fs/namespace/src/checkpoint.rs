@@ -32,7 +32,7 @@ enum Row {
     Chunk(Handle, Stored),
     Grant(Handle, Grant),
     Trashed(u64, Trashed),
-    Doomed(InodeId),
+    Freeing(InodeId),
     YoungSession(u64, (u64, Response)),
     OldSession(u64, (u64, Response)),
     /// Present only in an upgraded state, since older programs cannot read it.
@@ -56,7 +56,7 @@ impl<R: Rules> Namespace<R> {
             .chain(rows(&self.chunks, Row::Chunk))
             .chain(rows(&self.grants, Row::Grant))
             .chain(rows(&self.trash, Row::Trashed))
-            .chain(self.doomed.iter().copied().map(Row::Doomed))
+            .chain(self.freeing.iter().copied().map(Row::Freeing))
             .chain(rows(&self.sessions.young, Row::YoungSession))
             .chain(rows(&self.sessions.old, Row::OldSession))
             .chain(self.is_upgraded.then(|| Row::Draining(self.draining.clone())));
@@ -92,7 +92,7 @@ impl<R: Rules> Namespace<R> {
             Row::Chunk(handle, stored) => drop(self.chunks.insert(handle, stored)),
             Row::Grant(handle, grant) => self.insert_grant(handle, grant),
             Row::Trashed(number, trashed) => drop(self.trash.insert(number, trashed)),
-            Row::Doomed(id) => drop(self.doomed.insert(id)),
+            Row::Freeing(id) => drop(self.freeing.insert(id)),
             Row::YoungSession(id, last) => drop(self.sessions.young.insert(id, last)),
             Row::OldSession(id, last) => drop(self.sessions.old.insert(id, last)),
             Row::Draining(servers) => (self.is_upgraded, self.draining) = (true, servers),

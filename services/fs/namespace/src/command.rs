@@ -183,7 +183,7 @@ pub enum Target {
     LastFrom(u32),
 }
 
-/// A maintenance command that the [`Steward`](crate::Steward) proposes.
+/// A command that [`Maintenance`](crate::Maintenance) proposes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Duty {
     /// A new leader takes over. Later proposals of earlier leaders are refused.

@@ -81,7 +81,7 @@ impl<R: Rules> Namespace<R> {
     /// Whether this chunk is one of the file's.
     #[must_use]
     pub fn has_chunk(&self, file: InodeId, handle: Handle) -> bool {
-        self.slots_of(file, 0).any(|(_, it)| it == handle)
+        self.slots_of(file, 0).any(|(_, other)| other == handle)
     }
 
     /// Whether this lease is in force, for a write to the file, and builds on nothing but the file's own chunk.
@@ -163,7 +163,8 @@ impl<R: Rules> Namespace<R> {
         handles.into_iter().for_each(|handle| self.revoke(handle));
     }
 
-    fn record_writes(&mut self, (file, index): Slot, chunk_bytes: u32, commit: &Commit) {
+    fn record_writes(&mut self, slot: Slot, chunk_bytes: u32, commit: &Commit) {
+        let (file, index) = slot;
         if commit.writes.is_empty() {
             return;
         }

@@ -3,10 +3,10 @@
 //! | part | holds |
 //! |---|---|
 //! | [`Namespace`], on every node | directories, files, the trash; each chunk's stamp, holders and lease |
-//! | [`Steward`], on the leader | which servers are silent, which chunks need repair, the bandwidth left |
+//! | [`Maintenance`], on the leader | which servers are silent, which chunks need repair, the bandwidth left |
 //!
-//! Holders and leases are in the log, so every node can tell a reader where to go, and a new leader waits
-//! neither for reports nor for leases to run out. `synod-chunks` says why no write is lost.
+//! Holders and leases are in the log, so every node can direct a reader, and a new leader waits
+//! neither for reports nor for leases to run out. `synod-chunks` explains why no write is lost.
 //!
 //! One mechanism moves all data: a lease names a chain, a server of the chain that lacks the chunk fetches
 //! it, and the commit makes the chain the holders. That is how a dead secondary is replaced during a
@@ -25,8 +25,10 @@ extern crate alloc;
 
 mod checkpoint;
 mod command;
+mod deprecated;
 mod error;
 mod leases;
+mod maintenance;
 mod membership;
 mod path;
 mod placement;
@@ -35,7 +37,6 @@ mod reads;
 mod reports;
 mod sessions;
 mod state;
-mod steward;
 mod survey;
 mod trash;
 mod tree;
@@ -44,7 +45,10 @@ pub use command::{
     Access, Attribute, Change, Command, Done, Duty, Entry, InodeId, Layout, LeaseRequest,
     MAX_COPIES, Response, Server, Target,
 };
+#[expect(deprecated)]
+pub use deprecated::Steward;
 pub use error::Error;
+pub use maintenance::Maintenance;
 pub use membership::Roster;
 pub use path::{Path, SNAPSHOTS};
 pub use query::{
@@ -52,5 +56,4 @@ pub use query::{
 };
 pub use reports::Reports;
 pub use state::{Namespace, Policy};
-pub use steward::Steward;
 pub use survey::{Affected, Drain, Survey};

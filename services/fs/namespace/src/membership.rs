@@ -9,8 +9,8 @@ use synod_engine::NodeId;
 
 use crate::{Done, Error, Namespace, Response};
 
-/// The state of the cluster's nodes. The leader's node gives it to the
-/// [`Steward`](crate::Steward) several times a second.
+/// The state of the cluster's nodes. The leader's node gives it to
+/// [`Maintenance`](crate::Maintenance) several times a second.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct Roster {
     /// Whether every member can read the commands for draining and adopting.

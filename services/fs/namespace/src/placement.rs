@@ -77,8 +77,9 @@ fn ranked<'a>(servers: &'a Servers, chunk: &Stored) -> Vec<(NodeId, &'a Server)>
 }
 
 fn across_racks(ranked: &[(NodeId, &Server)], copies: u8) -> Vec<NodeId> {
-    let turn =
-        |rank: usize| ranked[..rank].iter().filter(|it| it.1.rack == ranked[rank].1.rack).count();
+    let turn = |rank: usize| {
+        ranked[..rank].iter().filter(|(_, other)| other.rack == ranked[rank].1.rack).count()
+    };
     let mut turns: Vec<_> = (0..ranked.len()).map(|rank| (turn(rank), rank)).collect();
     turns.sort_unstable();
     turns.into_iter().take(copies.into()).map(|(_, rank)| ranked[rank].0).collect()

@@ -33,7 +33,8 @@ impl<R: Rules> Namespace<R> {
                 ))
             }
             Query::Trash(path, from) => {
-                let below = self.trash.range(*from..).filter(|(_, it)| it.path.starts_with(path));
+                let below =
+                    self.trash.range(*from..).filter(|(_, trashed)| trashed.path.starts_with(path));
                 let page = below.take(PAGE).map(|(&number, trashed)| Deleted {
                     number,
                     path: trashed.path.clone(),

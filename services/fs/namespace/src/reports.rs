@@ -15,7 +15,7 @@ pub struct Reports {
     /// Time since the leader began. It is counted in timer events, so that a leader that was
     /// paused does not take all servers for dead.
     pub(crate) now_ms: u64,
-    pub(crate) heard_at_ms: BTreeMap<NodeId, u64>,
+    pub(crate) last_heartbeat_ms: BTreeMap<NodeId, u64>,
     /// Replicas that are damaged, stale or missing.
     pub(crate) damaged: BTreeMap<NodeId, BTreeSet<Handle>>,
     pub(crate) roster: Roster,
@@ -24,7 +24,7 @@ pub struct Reports {
 impl Reports {
     /// Time since the server's last heartbeat, or since the leader began.
     pub(crate) fn silent_ms(&self, server: NodeId) -> u64 {
-        self.now_ms - self.heard_at_ms.get(&server).unwrap_or(&0)
+        self.now_ms - self.last_heartbeat_ms.get(&server).unwrap_or(&0)
     }
 
     pub(crate) fn is_restarting(&self, server: NodeId) -> bool {

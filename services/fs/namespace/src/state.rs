@@ -59,7 +59,7 @@ pub struct Namespace<R = Sound> {
     pub(crate) writing: OrdMap<Slot, Handle>,
     pub(crate) trash: OrdMap<u64, Trashed>,
     /// Roots of trees that have left the trash and are freed bit by bit.
-    pub(crate) doomed: OrdSet<InodeId>,
+    pub(crate) freeing: OrdSet<InodeId>,
     pub(crate) sessions: Sessions,
     /// Lets inodes share their equal `Access`. It saves memory and has no other effect.
     pub(crate) interned: OrdSet<Arc<Access>>,
@@ -68,7 +68,7 @@ pub struct Namespace<R = Sound> {
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct Counters {
     /// The epoch of the current leader. Duties of earlier epochs are refused.
-    pub(crate) reign: Epoch,
+    pub(crate) epoch: Epoch,
     /// Leases up to this one were granted under earlier leaders.
     pub(crate) inherited: Version,
     /// The last number given to an inode, chunk, lease or deletion.
@@ -104,7 +104,7 @@ impl<R: Rules> Namespace<R> {
             grants: OrdMap::new(),
             writing: OrdMap::new(),
             trash: OrdMap::new(),
-            doomed: OrdSet::new(),
+            freeing: OrdSet::new(),
             sessions: Sessions::default(),
             interned: OrdSet::new(),
         }
@@ -142,13 +142,13 @@ impl<R: Rules> Namespace<R> {
         }
     }
 
-    fn obey(&mut self, epoch: Epoch, duty: Duty) -> Response {
-        if epoch < self.counters.reign {
+    fn apply_duty(&mut self, epoch: Epoch, duty: Duty) -> Response {
+        if epoch < self.counters.epoch {
             return Err(Error::Superseded);
         }
         match duty {
             Duty::Begin => {
-                self.counters.reign = epoch;
+                self.counters.epoch = epoch;
                 self.counters.inherited = Version(self.counters.last);
             }
             Duty::Register(id, server) => {
@@ -189,7 +189,7 @@ impl<R: Rules> StateMachine for Namespace<R> {
                 self.sessions.recall(request.id).unwrap_or_else(|| self.lease(&request))
             }
             Command::Commit(commit) => self.commit(&commit),
-            Command::Duty(epoch, duty) => self.obey(epoch, duty),
+            Command::Duty(epoch, duty) => self.apply_duty(epoch, duty),
             Command::Adopt(server, replicas) => self.adopt(server, replicas),
         }
     }

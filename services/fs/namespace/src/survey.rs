@@ -115,7 +115,7 @@ impl<R: Rules> Namespace<R> {
     pub fn drain(&self, reports: &Reports, server: NodeId) -> Option<Drain> {
         let mut running = BTreeSet::new();
         for &id in self.servers.keys().filter(|id| **id != server && self.is_up(**id)) {
-            if reports.heard_at_ms.contains_key(&id) && reports.silent_ms(id) <= RUNNING_MS {
+            if reports.last_heartbeat_ms.contains_key(&id) && reports.silent_ms(id) <= RUNNING_MS {
                 running.insert(id);
             } else if reports.silent_ms(id) <= STOPPED_MS {
                 return None;

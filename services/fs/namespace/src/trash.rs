@@ -28,11 +28,11 @@ pub(crate) struct Trashed {
 
 impl<R: Rules> Namespace<R> {
     pub(crate) fn delete(&mut self, path: &Path, recursive: bool) -> Result<InodeId, Error> {
-        let (root, place) = (self.resolve(path)?, self.place(path)?);
+        let (root, entry) = (self.resolve(path)?, self.entry_name(path)?);
         if !recursive && self.children(root, "").next().is_some() {
             return Err(Error::NotEmpty);
         }
-        self.unlink(place);
+        self.unlink(entry);
         let (number, uptime_ms) = (self.next_number(), self.counters.uptime_ms);
         self.trash.insert(number, Trashed { path: path.clone(), root, uptime_ms });
         if self.trash.len() > MAX_TRASHED {
@@ -48,9 +48,9 @@ impl<R: Rules> Namespace<R> {
             return Err(Error::Exists);
         }
         let access = self.inodes[&root].access.clone();
-        let place = self.make_parents(path, &access.owner)?;
+        let entry = self.make_parents(path, &access.owner)?;
         self.trash.remove(&number);
-        self.link(place, root);
+        self.link(entry, root);
         Ok(root)
     }
 
@@ -64,7 +64,8 @@ impl<R: Rules> Namespace<R> {
 
     pub(crate) fn expire_trash(&mut self, trash_ms: u64) {
         let now_ms = self.counters.uptime_ms;
-        let expired = self.trash.iter().take_while(|(_, it)| now_ms - it.uptime_ms > trash_ms);
+        let expired =
+            self.trash.iter().take_while(|(_, trashed)| now_ms - trashed.uptime_ms > trash_ms);
         self.discard(expired.map(|(number, _)| *number).collect());
     }
 
@@ -106,17 +107,17 @@ impl<R: Rules> Namespace<R> {
     /// Takes these deletions out of the trash, and frees some of what has left it.
     fn discard(&mut self, numbers: Vec<u64>) {
         for number in numbers {
-            self.doomed.extend(self.trash.remove(&number).map(|trashed| trashed.root));
+            self.freeing.extend(self.trash.remove(&number).map(|trashed| trashed.root));
         }
         for _ in 0..FREE_STEPS {
-            let Some(&id) = self.doomed.get_max() else { return };
+            let Some(&id) = self.freeing.get_max() else { return };
             let first = self.children(id, "").next().map(|(name, _)| (id, name.into()));
             if let Some(entry) = first {
-                self.doomed.extend(self.entries.remove(&entry));
+                self.freeing.extend(self.entries.remove(&entry));
             } else {
                 self.release_chunks(id);
                 self.inodes.remove(&id);
-                self.doomed.remove(&id);
+                self.freeing.remove(&id);
             }
         }
     }

@@ -51,7 +51,7 @@ impl Inode {
 }
 
 /// A name in a directory, which may be taken or not.
-pub(crate) type Place<'a> = (InodeId, &'a str);
+pub(crate) type EntryName<'a> = (InodeId, &'a str);
 
 impl<R: Rules> Namespace<R> {
     /// The file or directory at a path.
@@ -64,7 +64,8 @@ impl<R: Rules> Namespace<R> {
         path.names().try_fold(ROOT, |id, name| self.lookup((id, name)).ok_or(Error::NotFound))
     }
 
-    pub(crate) fn lookup(&self, (directory, name): Place<'_>) -> Option<InodeId> {
+    pub(crate) fn lookup(&self, entry: EntryName<'_>) -> Option<InodeId> {
+        let (directory, name) = entry;
         self.entries.get(&(directory, name.into())).copied()
     }
 
@@ -107,8 +108,8 @@ impl<R: Rules> Namespace<R> {
             Ok(id) if self.inodes[&id].is_directory() => Ok(id),
             Ok(_) => Err(Error::Exists),
             Err(_) => {
-                let place = self.make_parents(path, &access.owner)?;
-                Ok(self.add(place, None, access))
+                let entry = self.make_parents(path, &access.owner)?;
+                Ok(self.add(entry, None, access))
             }
         }
     }
@@ -123,14 +124,14 @@ impl<R: Rules> Namespace<R> {
         access.check()?;
         layout.check()?;
         // If the name is taken, no parent was missing: a refusal below has changed nothing.
-        let place = self.make_parents(path, &access.owner)?;
-        match self.lookup(place) {
+        let entry = self.make_parents(path, &access.owner)?;
+        match self.lookup(entry) {
             Some(id) if self.inodes[&id].is_directory() => return Err(Error::IsADirectory),
             Some(_) if !replace => return Err(Error::Exists),
             Some(_) => drop(self.delete(path, false)?),
             None => {}
         }
-        Ok(self.add(place, Some(layout), access))
+        Ok(self.add(entry, Some(layout), access))
     }
 
     pub(crate) fn rename(
@@ -139,14 +140,14 @@ impl<R: Rules> Namespace<R> {
         to: &Path,
         replace: bool,
     ) -> Result<InodeId, Error> {
-        let (id, old) = (self.resolve(from)?, self.place(from)?);
+        let (id, old) = (self.resolve(from)?, self.entry_name(from)?);
         if from == to {
             return Ok(id);
         }
         if to.starts_with(from) {
             return Err(Error::IntoItself);
         }
-        let new = self.place(to)?;
+        let new = self.entry_name(to)?;
         if let Some(other) = self.lookup(new) {
             if !replace || self.inodes[&id].is_directory() != self.inodes[&other].is_directory() {
                 return Err(Error::Exists);
@@ -159,8 +160,8 @@ impl<R: Rules> Namespace<R> {
     }
 
     pub(crate) fn snapshot(&mut self, from: &Path, to: &Path) -> Result<InodeId, Error> {
-        let (root, place) = (self.resolve(from)?, self.place(to)?);
-        if self.lookup(place).is_some() {
+        let (root, entry) = (self.resolve(from)?, self.entry_name(to)?);
+        if self.lookup(entry).is_some() {
             return Err(Error::Exists);
         }
         let rows = self.walk(root).map(|(id, _)| 1 + self.slots_of(id, 0).count());
@@ -180,7 +181,7 @@ impl<R: Rules> Namespace<R> {
                 stack.push((child, id));
             }
         }
-        self.link(place, copied_root);
+        self.link(entry, copied_root);
         Ok(copied_root)
     }
 
@@ -218,17 +219,17 @@ impl<R: Rules> Namespace<R> {
     }
 
     /// The parent directory and the name of `path`. The directory must exist and be writable.
-    pub(crate) fn place<'a>(&self, path: &'a Path) -> Result<Place<'a>, Error> {
+    pub(crate) fn entry_name<'a>(&self, path: &'a Path) -> Result<EntryName<'a>, Error> {
         let name = path.name().ok_or(Error::IsRoot)?;
         Ok((self.changeable(self.resolve(&path.parent())?)?, name))
     }
 
-    /// Like `place`, but creates missing parent directories.
+    /// Like `entry_name`, but creates missing parent directories.
     pub(crate) fn make_parents<'a>(
         &mut self,
         path: &'a Path,
         owner: &str,
-    ) -> Result<Place<'a>, Error> {
+    ) -> Result<EntryName<'a>, Error> {
         if self.inodes.len() >= MAX_INODES {
             return Err(Error::TooManyFiles);
         }
@@ -249,20 +250,22 @@ impl<R: Rules> Namespace<R> {
         if is_directory { Ok(directory) } else { Err(Error::NotADirectory) }
     }
 
-    fn add(&mut self, place: Place<'_>, layout: Option<Layout>, access: Access) -> InodeId {
+    fn add(&mut self, entry: EntryName<'_>, layout: Option<Layout>, access: Access) -> InodeId {
         let (id, access) = (InodeId(self.next_number()), self.intern(access));
         self.inodes.insert(id, Inode::new(layout, access, self.counters.now_ms));
-        self.link(place, id);
+        self.link(entry, id);
         id
     }
 
-    pub(crate) fn link(&mut self, (directory, name): Place<'_>, id: InodeId) {
+    pub(crate) fn link(&mut self, entry: EntryName<'_>, id: InodeId) {
+        let (directory, name) = entry;
         let previous = self.entries.insert((directory, name.into()), id);
-        assert!(previous.is_none(), "a name was linked that is taken");
+        assert!(previous.is_none(), "a name must be free before it is linked");
         self.touch(directory).size += u64::from(name != SNAPSHOTS);
     }
 
-    pub(crate) fn unlink(&mut self, (directory, name): Place<'_>) {
+    pub(crate) fn unlink(&mut self, entry: EntryName<'_>) {
+        let (directory, name) = entry;
         self.entries.remove(&(directory, name.into())).expect("the name was looked up before");
         self.touch(directory).size -= u64::from(name != SNAPSHOTS);
     }

@@ -1,15 +1,12 @@
-//! Compares the chunk directory with the master's list, a page of handles at a time.
-//!
-//! A replica that the master does not list for this server is deleted if no file has its chunk, or
-//! if a holder has just served that chunk. Otherwise it may be the last copy, and is offered to the
-//! master. The first pass offers all such replicas, since the directory may be another node's.
+//! Performs the steps of the audit, which deletes garbage and offers unlisted replicas to the master.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_chunks::{Chunk, Handle};
-use synod_files::wire::{PATIENCE, Request};
-use synod_namespace::{Command, Holdings, Namespace, PAGE, Response};
+use synod_chunks::Handle;
+use synod_files::wire::{Request, TIMEOUT};
+use synod_fs_core::server::audit::{Audit, Input, Locations, Step};
+use synod_namespace::{Namespace, Response};
 use tokio::time::{sleep, timeout};
 
 use crate::server::Node;
@@ -20,18 +17,10 @@ const PAUSE: Duration = Duration::from_secs(1);
 impl Node {
     pub(crate) async fn audit(self: Arc<Self>) {
         self.prove_ownership().await;
-        let (mut from, mut is_first_pass) = (Handle::default(), true);
+        let (mut audit, mut input) = (Audit::new(self.id), Input::Ready);
         loop {
-            let holdings = self.holdings(from).await;
-            let next = holdings.next;
-            if self.audit_page(from, holdings, is_first_pass).await.is_none() {
-                sleep(PAUSE).await;
-                continue;
-            }
-            (from, is_first_pass) = (next.unwrap_or_default(), is_first_pass && next.is_some());
-            if !is_first_pass {
-                timeout(PAUSE, self.hurry_audit.notified()).await.ok();
-            }
+            let step = audit.step(input, &mut self.store.inventory());
+            input = self.perform_audit_step(step).await.unwrap_or(Input::Failed);
         }
     }
 
@@ -51,65 +40,44 @@ impl Node {
         }
     }
 
-    /// Returns `None` if the page has to be repeated.
-    async fn audit_page(
-        &self,
-        from: Handle,
-        holdings: Holdings,
-        is_first_pass: bool,
-    ) -> Option<()> {
-        let (unlisted, horizon) = (self.store.unlisted(from, &holdings), holdings.horizon);
-        if is_first_pass {
-            // The directory may be old or empty. A failed read marks the replica as damaged.
-            let check = self.on_disk(move |store| {
-                holdings.held.iter().for_each(|c| drop(store.read(c.handle, c.stamp, 0..0)));
-                Ok(())
-            });
-            check.await.ok()?;
-        }
-        // After one failed read, the rest of the page is kept without waiting for more timeouts.
-        let mut is_reachable = true;
-        for handles in unlisted.chunks(PAGE) {
-            let handles = handles.to_vec();
-            let locate = move |state: &Namespace| {
-                let chunks = handles.into_iter().map(|handle| (handle, state.chunk(handle)));
-                (state.is_upgraded(), chunks.collect::<Vec<_>>())
-            };
-            let (may_offer, chunks) = self.master.group.look(locate).await?;
-            let (mut garbage, mut kept) = (Vec::new(), Vec::new());
-            for (handle, chunk) in chunks {
-                match chunk {
-                    None => garbage.push(handle),
-                    Some(chunk) if chunk.holders.contains(&self.id) => {}
-                    Some(chunk) if is_first_pass && may_offer || !is_reachable => kept.push(chunk),
-                    Some(chunk) => match self.client.links().read(&chunk, 0..1).await {
-                        Ok(_) => garbage.push(handle),
-                        Err(fault) => {
-                            is_reachable = fault.needs_copy();
-                            kept.push(chunk);
-                        }
-                    },
-                }
+    /// Returns `None` if the step fails.
+    async fn perform_audit_step(&self, step: Step) -> Option<Input> {
+        let links = self.client.links();
+        Some(match step {
+            Step::Holdings(from) => Input::Holdings(self.holdings(from).await),
+            Step::Check(chunks) => {
+                let check = self.on_disk(move |store| {
+                    chunks
+                        .iter()
+                        .for_each(|chunk| drop(store.read(chunk.handle, chunk.stamp, 0..0)));
+                    Ok(Input::Checked)
+                });
+                check.await.ok()?
             }
-            self.on_disk(move |store| store.delete(&garbage, horizon)).await.ok()?;
-            if may_offer {
-                self.offer(kept).await?;
+            Step::Locate(handles) => {
+                let locate = move |state: &Namespace| Locations::find(state, &handles);
+                Input::Located(self.master.group.look(locate).await?)
             }
-        }
-        Some(())
-    }
-
-    /// Makes this server a holder of those chunks of which it has the current state.
-    async fn offer(&self, chunks: Vec<Chunk>) -> Option<()> {
-        let current = self.on_disk(move |store| {
-            let current = chunks.iter().filter(|chunk| store.is_current(chunk));
-            Ok(current.map(|chunk| (chunk.handle, chunk.stamp)).collect::<Vec<_>>())
-        });
-        let replicas = current.await.ok()?;
-        if !replicas.is_empty() {
-            let request = Request::Command(Command::Adopt(self.id, replicas));
-            self.client.links().master::<Response>(&request, PATIENCE).await.ok()?.ok()?;
-        }
-        Some(())
+            Step::Probe(chunk) => Input::Probed(links.read(&chunk, 0..1).await.map(drop)),
+            Step::Delete(garbage, horizon) => {
+                self.on_disk(move |store| store.delete(&garbage, horizon)).await.ok()?;
+                Input::Deleted
+            }
+            Step::Filter(mut chunks) => {
+                let filter = self.on_disk(move |store| {
+                    chunks.retain(|chunk| store.is_current(chunk));
+                    Ok(Input::Filtered(chunks))
+                });
+                filter.await.ok()?
+            }
+            Step::Offer(command) => {
+                links.master::<Response>(&Request::Command(command), TIMEOUT).await.ok()?.ok()?;
+                Input::Offered
+            }
+            Step::Pause => {
+                timeout(PAUSE, self.hurry_audit.notified()).await.ok();
+                Input::Ready
+            }
+        })
     }
 }

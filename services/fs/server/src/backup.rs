@@ -4,18 +4,19 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
-use synod_files::wire::random;
 use synod_files::{
     Access, Attribute, Change, Client, Error, File, Layout, LossDetector, Options, Path, Refusal,
     SNAPSHOTS, Status,
 };
+use synod_io::clock::now;
+use synod_io::random;
 use synod_node::backup::external::{ExternalData, Sink, Source, Step, Transfer};
 
 /// The functions that back up and restore files.
@@ -43,7 +44,7 @@ type Done<T = ()> = Result<T, Error>;
 #[derive(Clone, Serialize, Deserialize)]
 struct Piece {
     path: Path,
-    /// A directory has none.
+    /// `None` for a directory.
     layout: Option<Layout>,
     access: Access,
     modified_ms: u64,
@@ -73,7 +74,7 @@ impl Piece {
         sink.chunk(&chunk)
     }
 
-    /// Whether it neither needs another piece before it nor is needed by one.
+    /// Whether the piece is a whole file, and so independent of all other pieces.
     fn is_whole_file(&self) -> bool {
         self.layout.is_some() && self.is_first && self.is_last
     }
@@ -143,7 +144,8 @@ impl Files {
         let mut options = Options::default();
         options.timeout_ms = timeout.as_millis().try_into().unwrap_or(u32::MAX);
         let client = Client::new(nodes, options);
-        let snapshot = format!("/{SNAPSHOTS}/{PREFIX}{}-{:08x}", now().as_secs(), random() as u32);
+        let snapshot =
+            format!("/{SNAPSHOTS}/{PREFIX}{}-{:08x}", now().as_secs(), random::u64() as u32);
         let snapshot = snapshot.parse().expect("this is a valid path");
         Self { detector: LossDetector::new(&client), client, snapshot }
     }
@@ -203,7 +205,8 @@ impl Files {
         let (client, all) = (&self.client, self.snapshot.parent());
         client.make_directory(&all).await?;
         for (name, _) in client.list(&all).await? {
-            let made = name.strip_prefix(PREFIX).and_then(|it| it.split_once('-')?.0.parse().ok());
+            let made =
+                name.strip_prefix(PREFIX).and_then(|rest| rest.split_once('-')?.0.parse().ok());
             if made.is_some_and(|made: u64| made < now().saturating_sub(ABANDONED).as_secs()) {
                 remove(client, &all.join(&name)?).await?;
             }
@@ -218,7 +221,7 @@ impl Files {
 
     async fn list(&self, directory: &Path, after: &str) -> Done<Vec<Piece>> {
         let entries = self.client.list_after(&self.inside(directory)?, after).await?;
-        entries.iter().map(|(name, it)| Ok(Piece::of(directory.join(name)?, it))).collect()
+        entries.iter().map(|(name, status)| Ok(Piece::of(directory.join(name)?, status))).collect()
     }
 
     /// The reads that make the pieces of a file. Holes stay holes.
@@ -238,7 +241,7 @@ impl Files {
 /// The parts of a file that are copied: one at least, and the last one ends where the file does.
 fn ranges(chunks: impl Iterator<Item = Range<u64>>, length: u64) -> Vec<Range<u64>> {
     let cut = |Range { start, end }: Range<u64>| {
-        (start..end).step_by(PIECE_BYTES as usize).map(move |it| it..end.min(it + PIECE_BYTES))
+        (start..end).step_by(PIECE_BYTES as usize).map(move |at| at..end.min(at + PIECE_BYTES))
     };
     let mut ranges: Vec<_> = chunks.flat_map(cut).collect();
     if ranges.last().is_none_or(|last| last.end < length) {
@@ -247,7 +250,7 @@ fn ranges(chunks: impl Iterator<Item = Range<u64>>, length: u64) -> Vec<Range<u6
     ranges
 }
 
-/// Names the path, if something fails.
+/// Runs `work`, and adds the path to its error.
 async fn about<T>(path: Path, work: impl Future<Output = Done<T>>) -> Result<T, String> {
     work.await.map_err(|error| named(&path, &error))
 }
@@ -266,10 +269,6 @@ async fn remove(client: &Client, path: &Path) -> Done {
     Ok(())
 }
 
-fn now() -> Duration {
-    UNIX_EPOCH.elapsed().unwrap_or_default()
-}
-
 async fn write_back(client: &Client, source: Source<'_>) -> Result<(), String> {
     let Source { chunks, missing, refused } = source;
     let write = async |piece: Piece| {
@@ -282,7 +281,7 @@ async fn write_back(client: &Client, source: Source<'_>) -> Result<(), String> {
         }
         Ok::<_, String>(())
     };
-    let mut under_way = FuturesUnordered::new();
+    let mut in_flight = FuturesUnordered::new();
     for chunk in chunks {
         let piece = Piece::decode(&chunk)?;
         // The beginning of a lost file must not pass for the file.
@@ -290,13 +289,13 @@ async fn write_back(client: &Client, source: Source<'_>) -> Result<(), String> {
             continue;
         }
         let others = if piece.is_whole_file() { PARALLEL - 1 } else { 0 };
-        while under_way.len() > others {
-            under_way.try_next().await?;
+        while in_flight.len() > others {
+            in_flight.try_next().await?;
         }
         match piece.is_whole_file() {
-            true => under_way.push(write(piece)),
+            true => in_flight.push(write(piece)),
             false => write(piece).await?,
         }
     }
-    under_way.try_collect().await
+    in_flight.try_collect().await
 }

@@ -1,4 +1,4 @@
-//! One connection of a client or another chunk server, and the table of its requests.
+//! Serves one connection of a client or another chunk server, and dispatches its requests.
 
 use std::io;
 use std::ops::Range;
@@ -10,11 +10,9 @@ use axum::http::StatusCode;
 use axum::http::header::{CONNECTION, UPGRADE};
 use axum::response::{IntoResponse, Response};
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
 use synod_chunks::{Fault, Handle, MAX_PIECE_BYTES, Stamp, WriteError};
-use synod_files::wire::{Connection, Declined, Hello, IDLE, PATIENCE, PROTOCOL, Request, within};
+use synod_files::wire::{Connection, Declined, Hello, IDLE, PROTOCOL, Request, TIMEOUT, within};
 use synod_node::{Caller, refuse};
-use synod_tls::Stream;
 
 use crate::permit::Verdict;
 use crate::server::Node;
@@ -47,11 +45,8 @@ pub(crate) async fn upgrade(
 
 impl Node {
     async fn serve(self: Arc<Self>, upgraded: OnUpgrade, mut caller: Caller) -> io::Result<()> {
-        // Nothing is left in HTTP's buffer, since a client waits for the greeting.
-        let parts = upgraded.await.map_err(io::Error::other)?.downcast::<TokioIo<Stream>>();
-        let stream =
-            parts.map_err(|_| io::Error::other("it is no stream of a node"))?.io.into_inner();
-        let (mut connection, mut stopping) = (Connection::new(stream), self.stopping.subscribe());
+        let stream = synod_net::http::upgraded(upgraded.await.map_err(io::Error::other)?)?;
+        let (mut connection, mut stopping) = (Connection::from(stream), self.stopping.subscribe());
         connection
             .send(&Hello { cluster: self.cluster.0, node: self.id, leader: self.master.leader() })
             .await?;
@@ -65,7 +60,7 @@ impl Node {
         }
     }
 
-    /// Answers a request if its caller may ask it.
+    /// Answers a request if its caller is authorized.
     async fn admit(
         self: &Arc<Self>,
         caller: &Caller,
@@ -78,7 +73,7 @@ impl Node {
             }
             request => (request, None),
         };
-        match (self.judge(caller, &request, path).await, request) {
+        match (self.authorize(caller, &request, path).await, request) {
             (Verdict::Allowed, request) => self.answer(request, to).await,
             (Verdict::Denied(denial), _) => to.deny(&denial.to_string()).await,
             (Verdict::Outdated, Request::Read(..)) => to.send(&Err::<u64, _>(Fault::Busy)).await,
@@ -122,6 +117,6 @@ impl Node {
         let read = read.await;
         to.send(&read.as_ref().map(|(checksum, _)| checksum)).await?;
         let Ok((_, bytes)) = read else { return Ok(()) };
-        within(PATIENCE, to.send_bytes(&bytes)).await
+        within(TIMEOUT, to.send_bytes(&bytes)).await
     }
 }

@@ -1,7 +1,7 @@
 //! A node's part of the file system: a chunk server, and the interface to its copy of the master.
 //!
-//! `synod-chunks` and `synod-namespace` contain the logic. This crate adds files, sockets and time.
-//! Bulk data never passes through the log or its connections.
+//! `synod-fs-core`, `synod-chunks` and `synod-namespace` make the decisions. This crate adds files,
+//! sockets and time. Bulk data never passes through the log or its connections.
 //!
 //! | module | job |
 //! |---|---|
@@ -10,16 +10,17 @@
 //! | `master` | commands and queries to this node's copy of the master |
 //! | `push` | forwards data along a chain |
 //! | `rounds` | the primary's rounds, and a replica's part in them |
-//! | `store`, `owner`, `space` | chunk files; their ownership; the disk reserve |
-//! | `chores`, `audit` | heartbeats and the scrub; garbage collection and adoption |
+//! | `store`, `directory`, `owner`, `space` | locks; chunk files; their ownership; the disk reserve |
+//! | `background`, `audit` | heartbeats and the scrub; garbage collection and adoption |
 //! | `lifecycle`, `scan` | answers to operator commands |
 //! | `backup` | saves the files through a client, and restores them |
 
 mod audit;
+mod background;
 mod backup;
-mod chores;
 mod config;
 mod connection;
+mod directory;
 mod lifecycle;
 mod master;
 mod owner;
@@ -35,7 +36,3 @@ pub use config::Config;
 pub use lifecycle::FileLifecycle;
 pub use server::FileServer;
 pub use store::Store;
-
-fn locked<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use synod_engine::{ClusterId, NodeId};
+use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
 use synod_namespace::{Affected, Drain, Namespace, Survey};
 use synod_node::backup::external::ExternalData;
@@ -15,7 +16,7 @@ use tokio::task::spawn_blocking;
 
 use crate::owner::Owner;
 use crate::server::Node;
-use crate::{Config, Store, locked};
+use crate::{Config, Store};
 
 /// Time that a drain waits for the first heartbeat of a new member.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -73,7 +74,7 @@ impl Lifecycle for FileLifecycle {
     }
 
     async fn follow(&self, cluster: &ClusterState) {
-        locked(&self.node.cluster_state).clone_from(cluster);
+        lock(&self.node.cluster_state).clone_from(cluster);
     }
 
     async fn disk_usage(&self) -> DiskUsage {
@@ -93,7 +94,7 @@ impl FileLifecycle {
 
     /// A member that was added a moment ago, and should get its share of the `leaving` node's chunks.
     fn starting_member(&self, state: &Namespace, leaving: NodeId) -> Option<NodeId> {
-        let mut since = locked(&self.unregistered);
+        let mut since = lock(&self.unregistered);
         since.retain(|id, _| !state.has_server(*id));
         let mut members = self.node.master.http_members();
         members.find(|id| {

@@ -1,18 +1,18 @@
 //! Commands and queries, to this node's copy of the master.
 
 use std::sync::Mutex;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use synod_consensus::{Outcome, Refusal, Role, StateMachine};
 use synod_engine::NodeId;
 use synod_files::wire::Declined;
+use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, DiskUsage, FeatureLevel};
 use synod_namespace::{
     Answer, Command, Entry, Error, Heartbeat, Namespace, Query, Reports, Response, Roster, Survey,
 };
 use synod_runtime::{Handle, Oneshot};
 
-use crate::locked;
 use crate::scan::Scan;
 
 /// The longest name of a host, with a port.
@@ -42,7 +42,7 @@ impl Master {
         if let Command::Duty(..) = command {
             return Ok(Err(Error::Malformed));
         }
-        let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+        let now_ms = synod_io::clock::now_ms();
         match self.group.write(Entry { now_ms, command }.encode()).await {
             Outcome::Refused(Refusal::TooLarge { .. }) => Ok(Err(Error::Malformed)),
             // Clients repeat a declined request until their timeout.
@@ -55,9 +55,9 @@ impl Master {
 
     async fn is_reclaiming(&self) -> bool {
         if self.group.look(Namespace::shortened_trash_ms).await.flatten().is_some() {
-            *locked(&self.reclaiming_at) = Some(Instant::now());
+            *lock(&self.reclaiming_at) = Some(Instant::now());
         }
-        locked(&self.reclaiming_at).is_some_and(|at| at.elapsed() < RECLAIM_TIME)
+        lock(&self.reclaiming_at).is_some_and(|at| at.elapsed() < RECLAIM_TIME)
     }
 
     pub(crate) async fn query(&self, query: Query) -> Result<Answered, Declined> {
@@ -136,7 +136,7 @@ impl Master {
     async fn read(&self, query: Query) -> Result<Answered, Declined> {
         let asked_at = Instant::now();
         let answer = self.done(self.group.query(query).await)?;
-        *locked(&self.current_at) = Some(asked_at);
+        *lock(&self.current_at) = Some(asked_at);
         if answer == Err(Error::AskLeader) {
             Err(Declined::NotLeader(self.leader()))
         } else {
@@ -148,7 +148,7 @@ impl Master {
         &self,
         query: Query,
     ) -> Result<(Answered, Option<Duration>), Declined> {
-        let current_at = *locked(&self.current_at);
+        let current_at = *lock(&self.current_at);
         let answer = self.group.look(move |state| state.read(&query)).await;
         let answer = answer.ok_or_else(|| Declined::Refused(Refusal::Busy.to_string()))?;
         Ok((answer, current_at.map(|at| at.elapsed())))

@@ -9,7 +9,7 @@ use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 
 use synod_engine::{ClusterId, NodeId};
-use synod_runtime::write_durably;
+use synod_io::file::write_durably;
 
 pub(crate) const FILE: &str = "owner";
 

@@ -38,8 +38,8 @@ fn name(path: &Path) -> String {
 }
 
 impl Node {
-    /// Whether `caller` may ask this, about the file at `within` if it says so.
-    pub(crate) async fn judge(
+    /// Checks whether `caller` may send `request`. `within` is the path that it states for the file.
+    pub(crate) async fn authorize(
         &self,
         caller: &Caller,
         request: &Request,
@@ -51,7 +51,7 @@ impl Node {
             | Request::StaleQuery(Query::Chunks(..)) => Kind::Read,
             Request::Write(..) | Request::Command(Command::Lease(_)) => Kind::Write,
             _ => {
-                return by_name(caller, request)
+                return authorize_by_path(caller, request)
                     .map_or_else(Verdict::Denied, |()| Verdict::Allowed);
             }
         };
@@ -98,9 +98,9 @@ fn is_about(state: &Namespace, request: &Request, path: &Path) -> bool {
     })
 }
 
-/// The requests that name paths, or nothing.
-fn by_name(caller: &Caller, request: &Request) -> Result<(), Denial> {
-    let of_nodes = || match caller.is_trusted_as_node() {
+/// Checks a request that names its own paths, or is only for nodes.
+fn authorize_by_path(caller: &Caller, request: &Request) -> Result<(), Denial> {
+    let require_node = || match caller.is_trusted_as_node() {
         true => Ok(()),
         false => Err(caller.deny("this request of the file system is for nodes".into())),
     };
@@ -136,7 +136,7 @@ fn by_name(caller: &Caller, request: &Request) -> Result<(), Denial> {
             | Query::Holdings(..)
             | Query::Repairs(..)
             | Query::Roster(_)
-            | Query::Reports => of_nodes(),
+            | Query::Reports => require_node(),
         },
         Request::Push(_) => caller.may(Kind::Write.on(FS, Names::Any)),
         Request::Command(
@@ -145,6 +145,6 @@ fn by_name(caller: &Caller, request: &Request) -> Result<(), Denial> {
         | Request::Write(..)
         | Request::Prepare(_)
         | Request::Read(..)
-        | Request::Within(..) => of_nodes(),
+        | Request::Within(..) => require_node(),
     }
 }

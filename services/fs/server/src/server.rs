@@ -1,7 +1,7 @@
 //! The state that the tasks of one node share, and their start and stop.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::routing::get;
@@ -10,6 +10,10 @@ use synod_chunks::Fault;
 use synod_engine::{ClusterId, NodeId};
 use synod_files::wire::ROUTE;
 use synod_files::{Client, Options};
+use synod_fs_core::Sizes;
+use synod_fs_core::server::Buffers;
+use synod_fs_core::server::primaries::Primaries;
+use synod_io::random;
 use synod_lifecycle::ClusterState;
 use synod_namespace::{Namespace, Query};
 use synod_node::{Needs, Small};
@@ -19,11 +23,12 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
 use crate::master::Master;
-use crate::push::Buffers;
-use crate::rounds::Primaries;
+use crate::rounds::Waiter;
 use crate::{Config, FileLifecycle, Store, connection};
 
 const MAX_CONNECTIONS: u32 = 1_024;
+/// Bytes that have been pushed and are not written yet. Further pushes are refused.
+const MAX_BUFFERED_BYTES: usize = 256 << 20;
 /// Bytes that have been read and are not sent yet. Further reads wait.
 const MAX_READING_BYTES: usize = 128 << 20;
 /// Bytes of chunks that are being fetched. Further fetches wait.
@@ -34,7 +39,7 @@ const DRAIN: Duration = Duration::from_secs(1);
 /// The running file system of one node.
 pub struct FileServer {
     node: Arc<Node>,
-    chores: JoinSet<()>,
+    background: JoinSet<()>,
 }
 
 pub(crate) struct Node {
@@ -43,18 +48,20 @@ pub(crate) struct Node {
     pub(crate) address: String,
     pub(crate) config: Config,
     pub(crate) master: Master,
-    /// For the leader and the other chunk servers.
+    /// The connections to the leader and the other chunk servers.
     pub(crate) client: Client,
     pub(crate) store: Arc<Store>,
-    pub(crate) buffers: Buffers,
-    pub(crate) primaries: Primaries,
+    pub(crate) buffers: Mutex<Buffers>,
+    pub(crate) primaries: Mutex<Primaries<Waiter>>,
     pub(crate) connections: Arc<Semaphore>,
+    pub(crate) buffering: Arc<Semaphore>,
     pub(crate) reading: Semaphore,
     pub(crate) fetching: Semaphore,
     pub(crate) cluster_state: Mutex<ClusterState>,
     /// Ends the audit's current pause.
     pub(crate) hurry_audit: Notify,
     pub(crate) stopping: watch::Sender<bool>,
+    started_at: Instant,
 }
 
 impl FileServer {
@@ -77,21 +84,23 @@ impl FileServer {
             config,
             master: Master::new(group),
             store: Arc::new(store),
-            buffers: Buffers::default(),
-            primaries: Primaries::default(),
+            buffers: Mutex::default(),
+            primaries: Mutex::new(Primaries::new(id, Sizes::REAL, random::u64())),
             connections: Arc::new(Semaphore::new(MAX_CONNECTIONS as usize)),
+            buffering: Arc::new(Semaphore::new(MAX_BUFFERED_BYTES)),
             reading: Semaphore::new(MAX_READING_BYTES),
             fetching: Semaphore::new(MAX_FETCHING_BYTES),
             cluster_state: Mutex::default(),
             hurry_audit: Notify::new(),
             stopping: watch::Sender::new(false),
+            started_at: Instant::now(),
         });
-        let mut chores = JoinSet::new();
-        chores.spawn(node.clone().send_heartbeats());
-        chores.spawn(node.clone().send_rosters());
-        chores.spawn(node.clone().audit());
-        chores.spawn(node.clone().scrub());
-        Self { node, chores }
+        let mut background = JoinSet::new();
+        background.spawn(node.clone().send_heartbeats());
+        background.spawn(node.clone().send_rosters());
+        background.spawn(node.clone().audit());
+        background.spawn(node.clone().scrub());
+        Self { node, background }
     }
 
     /// A client that prefers this node's replicas, for fronts such as WebHDFS.
@@ -120,12 +129,17 @@ impl FileServer {
     /// Lets requests under way finish, within bounds. Their clients go on with other nodes.
     pub async fn stop(mut self) {
         self.node.stopping.send_replace(true);
-        self.chores.shutdown().await;
+        self.background.shutdown().await;
         drop(timeout(DRAIN, self.node.connections.acquire_many(MAX_CONNECTIONS)).await);
     }
 }
 
 impl Node {
+    /// The time that the state machines see.
+    pub(crate) fn now(&self) -> synod_engine::Instant {
+        synod_engine::Instant::START + self.started_at.elapsed()
+    }
+
     /// Does `work` on a thread that may block.
     pub(crate) async fn on_disk<T: Send + 'static>(
         &self,

@@ -1,4 +1,4 @@
-//! A leader with its steward, and chunk servers that answer at once.
+//! A leader with its duties, and chunk servers that answer at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use synod_consensus::{Batch, Epoch, Index, Outcome, Payload};
 use synod_engine::{Instant, NodeId};
 use synod_namespace::{
     Access, Answer, Change, Command, Done, Drain, Entry, Error, Heartbeat, Layout, LeaseRequest,
-    Namespace, Query, Reports, Response, Roster, Server, Steward, Survey, Target,
+    Maintenance, Namespace, Query, Reports, Response, Roster, Server, Survey, Target,
 };
 use synod_replica::Replica;
 
@@ -18,7 +18,7 @@ use crate::master::path;
 pub(crate) const CHUNK_BYTES: u32 = 1 << 16;
 
 pub(crate) struct Leader {
-    replica: Replica<Namespace, Steward>,
+    replica: Replica<Namespace, Maintenance>,
     now: Instant,
     requests: u64,
     pub(crate) roster: Roster,
@@ -52,7 +52,7 @@ impl Leader {
         leader
     }
 
-    /// Starts a new steward, as after an election.
+    /// Starts new duties, as after an election.
     pub(crate) fn elect(&mut self, epoch: u64) {
         self.replica.lead(Some(Epoch(epoch)));
     }

@@ -1,6 +1,6 @@
 //! The leader's duties: detecting silent servers, and repairing, draining and balancing chunks.
 //!
-//! The steward scans all chunks in a loop, queues those that are not where they belong, and starts
+//! The leader scans all chunks in a loop, queues those that are not where they belong, and starts
 //! the most endangered first, as far as the bandwidth allows. A later scan finds failed repairs.
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -18,11 +18,11 @@ use crate::{
     Response, Roster, Server, placement,
 };
 
-/// Interval of the steward's timer.
-const BEAT_MS: u64 = 250;
+/// Interval of the maintenance timer.
+const INTERVAL_MS: u64 = 250;
 /// Interval between [`Duty::Tick`]s, while a lease or the trash can expire.
 const TICK_MS: u64 = 2_000;
-/// Chunks scanned in one beat: a million in a minute.
+/// Chunks scanned per interval: a million in a minute.
 const SCAN_CHUNKS: usize = 4_096;
 /// Minimum cost of a repair, since even the smallest needs its syncs.
 const MIN_REPAIR_BYTES: u64 = 512 << 10;
@@ -33,9 +33,9 @@ const REMOVED_SILENCE_MS: u64 = 3_000;
 
 /// The duties of the master's leader.
 #[derive(Default)]
-pub struct Steward {
+pub struct Maintenance {
     reports: Reports,
-    /// Repairs wait for the first [`Roster`], which may say that a silent server is restarting.
+    /// Repairs wait for the first [`Roster`], which may show that a silent server is restarting.
     has_roster: bool,
     /// Leases of repairs, by their primary. Each goes out with the answer to its next heartbeat.
     unsent: BTreeMap<NodeId, Vec<Lease>>,
@@ -74,7 +74,7 @@ fn propose(orders: &mut Orders<()>, duty: Duty) {
     orders.propose(entry(orders.epoch(), duty));
 }
 
-impl<R: Rules> Duties<Namespace<R>> for Steward {
+impl<R: Rules> Duties<Namespace<R>> for Maintenance {
     type Timer = ();
 
     fn begin(epoch: Epoch) -> Option<Bytes> {
@@ -82,11 +82,11 @@ impl<R: Rules> Duties<Namespace<R>> for Steward {
     }
 
     fn has_begun(state: &Namespace<R>, epoch: Epoch) -> bool {
-        state.counters.reign == epoch
+        state.counters.epoch == epoch
     }
 
     fn start(_: &Namespace<R>, orders: &mut Orders<()>) -> Self {
-        orders.set_timer((), Duration::from_millis(BEAT_MS));
+        orders.set_timer((), Duration::from_millis(INTERVAL_MS));
         Self::default()
     }
 
@@ -109,8 +109,8 @@ impl<R: Rules> Duties<Namespace<R>> for Steward {
     }
 
     fn fired(&mut self, state: &Namespace<R>, (): (), orders: &mut Orders<()>) {
-        orders.set_timer((), Duration::from_millis(BEAT_MS));
-        self.reports.now_ms += BEAT_MS;
+        orders.set_timer((), Duration::from_millis(INTERVAL_MS));
+        self.reports.now_ms += INTERVAL_MS;
         let (now_ms, policy) = (self.reports.now_ms, state.policy);
         for (&id, server) in state.servers.iter().filter(|(_, server)| server.is_up) {
             let silent_ms = self.reports.silent_ms(id);
@@ -122,7 +122,7 @@ impl<R: Rules> Duties<Namespace<R>> for Steward {
                 self.unsent.remove(&id);
             }
         }
-        let is_idle = state.grants.is_empty() && state.trash.is_empty() && state.doomed.is_empty();
+        let is_idle = state.grants.is_empty() && state.trash.is_empty() && state.freeing.is_empty();
         if now_ms.is_multiple_of(TICK_MS) && !is_idle {
             let trash_ms = state.shortened_trash_ms().unwrap_or(u64::MAX).min(policy.trash_ms);
             propose(orders, Duty::Tick { elapsed_ms: TICK_MS, trash_ms });
@@ -156,7 +156,7 @@ impl<R: Rules> Duties<Namespace<R>> for Steward {
     }
 }
 
-impl Steward {
+impl Maintenance {
     fn receive_heartbeat<R: Rules>(
         &mut self,
         state: &Namespace<R>,
@@ -167,7 +167,7 @@ impl Steward {
         if state.servers.get(&id) != Some(server) {
             propose(orders, Duty::Register(id, server.clone()));
         }
-        self.reports.heard_at_ms.insert(id, self.reports.now_ms);
+        self.reports.last_heartbeat_ms.insert(id, self.reports.now_ms);
         let damaged = damaged.iter().take(PAGE).copied().filter(|h| state.chunks.contains_key(h));
         let known = self.reports.damaged.entry(id).or_default();
         known.retain(|handle| !range.contains(handle));
@@ -217,7 +217,7 @@ impl Steward {
     }
 
     fn start_repairs<R: Rules>(&mut self, state: &Namespace<R>, orders: &mut Orders<()>) {
-        let allowance = state.policy.repair_bytes_per_s / (1_000 / BEAT_MS);
+        let allowance = state.policy.repair_bytes_per_s / (1_000 / INTERVAL_MS);
         self.debt_bytes = self.debt_bytes.saturating_sub(allowance);
         while self.debt_bytes < allowance
             && let Some((_, handle)) = self.queue.pop_first()

@@ -1,0 +1,12 @@
+//! The client's decisions. A chunk server is also a client of the master and of other servers.
+
+mod backoff;
+pub mod holders;
+pub mod master;
+mod peers;
+pub mod read;
+mod sessions;
+pub mod write;
+
+pub use peers::Peers;
+pub use sessions::Sessions;

@@ -1,0 +1,96 @@
+//! The client's errors. Each states whether the request took effect.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use core::fmt;
+
+use synod_namespace::Error as Refusal;
+
+/// The reason why a request failed. The request had no effect, except after
+/// [`Unknown`](Self::Unknown) and [`Partial`](Self::Partial).
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Error {
+    /// The master refused the request.
+    Refused(Refusal),
+    /// The user lacks a permission, or could not be authenticated.
+    Denied(String),
+    /// The cluster did not serve the request in time.
+    Unavailable(String),
+    /// The request was sent, and no answer came in time.
+    Unknown(String),
+    /// This many bytes of a write, or records of an append, took effect before the inner error.
+    Partial(u64, Box<Error>),
+    /// No holder has an intact copy of some of the bytes that follow this offset.
+    Damaged(u64),
+    /// The file no longer ends where `File::extender` found its end.
+    Conflict,
+    /// A record exceeds this limit in bytes.
+    RecordTooLarge(usize),
+    /// The offset lies beyond the last of 2³² chunks.
+    OffsetTooLarge,
+    /// The file holds bytes that record append did not write.
+    NoRecords,
+    /// The path has the name [`SNAPSHOTS`](synod_namespace::SNAPSHOTS) in it.
+    ReservedName,
+    /// The file was deleted or replaced while it was open, and the written bytes went with it.
+    Deleted,
+}
+
+impl Error {
+    /// Adds `done` bytes or records to the part that took effect before this error.
+    #[must_use]
+    pub fn after(self, done: u64) -> Self {
+        match self {
+            Self::Partial(more, cause) => Self::Partial(done + more, cause),
+            cause if done > 0 => Self::Partial(done, Box::new(cause)),
+            cause => cause,
+        }
+    }
+
+    pub(crate) fn out_of_time(is_in_doubt: bool, why: String) -> Self {
+        if is_in_doubt { Self::Unknown(why) } else { Self::Unavailable(why) }
+    }
+
+    /// The error for an answer of the wrong kind.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unexpected() -> Self {
+        Self::Unknown("the answer does not fit the request".into())
+    }
+}
+
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Refused(refusal) => refusal.fmt(f),
+            Self::Denied(why) => f.write_str(why),
+            Self::Unavailable(why) => write!(f, "the file system is unavailable: {why}"),
+            Self::Unknown(why) => write!(f, "{why}; it may or may not take effect"),
+            Self::Partial(_, cause) => write!(f, "{cause}; an earlier part was written"),
+            Self::Damaged(offset) => {
+                write!(f, "every copy is damaged or stale, at or after offset {offset}")
+            }
+            Self::Conflict => f.write_str("another client is appending to the file"),
+            Self::RecordTooLarge(max) => write!(f, "a record of this file has at most {max} bytes"),
+            Self::OffsetTooLarge => {
+                f.write_str("the offset is too large: a file has at most 2^32 chunks")
+            }
+            Self::NoRecords => f.write_str("the file is not made of records"),
+            Self::ReservedName => f.write_str(
+                "the name .snapshot is reserved for snapshots; listings and backups leave it out",
+            ),
+            Self::Deleted => f.write_str(
+                "the file or its directory was deleted or replaced while it was being written",
+            ),
+        }
+    }
+}
+
+impl core::error::Error for Error {}

@@ -1,0 +1,180 @@
+//! Compares the chunk directory with the master's list, a page of handles at a time.
+//!
+//! A replica that the master does not list for this server is deleted if no file has its chunk, or
+//! if a holder has just served that chunk. Otherwise it may be the last copy, and is offered to the
+//! master. The first pass offers all such replicas, since the directory may be another node's.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use core::mem::take;
+
+use synod_chunks::{Chunk, Fault, Handle, Rules, Version};
+use synod_engine::NodeId;
+use synod_namespace::{Command, Holdings, Namespace, PAGE};
+
+use super::Inventory;
+
+/// The result of the last [`Step`].
+pub enum Input {
+    /// The audit begins, or a pause has ended.
+    Ready,
+    /// The master's answer.
+    Holdings(Holdings),
+    /// The replicas were read.
+    Checked,
+    /// The state of the chunks.
+    Located(Locations),
+    /// The result of the read from the holders.
+    Probed(Result<(), Fault>),
+    /// The garbage was deleted.
+    Deleted,
+    /// The chunks that passed the filter.
+    Filtered(Vec<Chunk>),
+    /// The master has accepted the command.
+    Offered,
+    /// The step has failed.
+    Failed,
+}
+
+/// The driver's next action.
+pub enum Step {
+    /// Ask the master for this server's holdings from this handle on.
+    Holdings(Handle),
+    /// [Read](super::replicas::read) an empty range of each replica, which marks missing ones.
+    Check(Vec<Chunk>),
+    /// Find the [`Locations`] of these chunks, in a state that is no older than the holdings.
+    Locate(Vec<Handle>),
+    /// Read the first byte of this chunk from its holders.
+    Probe(Chunk),
+    /// [Delete](super::replicas::delete) these replicas, with this horizon.
+    Delete(Vec<Handle>, Version),
+    /// Keep the chunks whose replica [is current](super::replicas::is_current).
+    Filter(Vec<Chunk>),
+    /// Send this command to the master.
+    Offer(Command),
+    /// Wait for about a second.
+    Pause,
+}
+
+/// The master's view of some chunks.
+#[derive(Clone, Debug)]
+pub struct Locations {
+    may_offer: bool,
+    /// Each handle, with its chunk if a file has it.
+    chunks: Vec<(Handle, Option<Chunk>)>,
+}
+
+impl Locations {
+    /// Looks `handles` up in `state`.
+    pub fn find<R: Rules>(state: &Namespace<R>, handles: &[Handle]) -> Self {
+        let chunks = handles.iter().map(|&handle| (handle, state.chunk(handle))).collect();
+        Self { may_offer: state.is_upgraded(), chunks }
+    }
+}
+
+/// The endless audit of one server.
+pub struct Audit {
+    server: NodeId,
+    is_first_pass: bool,
+    /// The first handle of the current page.
+    from: Handle,
+    page: Page,
+}
+
+/// The progress within one page. Its unlisted replicas are handled in batches.
+#[derive(Default)]
+struct Page {
+    next: Option<Handle>,
+    horizon: Version,
+    /// The unlisted replicas of later batches.
+    unlisted: VecDeque<Handle>,
+    /// After one read has timed out, the rest of the page is kept without further reads.
+    has_timed_out: bool,
+    may_offer: bool,
+    /// The chunks of this batch that other servers hold. The first is being probed.
+    undecided: VecDeque<Chunk>,
+    garbage: Vec<Handle>,
+    kept: Vec<Chunk>,
+}
+
+impl Audit {
+    /// The audit of a server that has just started.
+    #[must_use]
+    pub fn new(server: NodeId) -> Self {
+        Self { server, is_first_pass: true, from: Handle::default(), page: Page::default() }
+    }
+
+    /// Handles one input.
+    ///
+    /// # Panics
+    /// If the input does not answer the last step.
+    pub fn step(&mut self, input: Input, inventory: &mut Inventory) -> Step {
+        let page = &mut self.page;
+        match input {
+            Input::Ready => Step::Holdings(self.from),
+            Input::Holdings(holdings) => {
+                let unlisted = inventory.unlisted(self.from, &holdings).into();
+                let Holdings { next, horizon, held, .. } = holdings;
+                *page = Page { next, horizon, unlisted, ..Page::default() };
+                // At a start, the directory may be old or empty.
+                if self.is_first_pass { Step::Check(held) } else { self.next_batch() }
+            }
+            Input::Located(Locations { may_offer, chunks }) => {
+                page.may_offer = may_offer;
+                for (handle, chunk) in chunks {
+                    match chunk {
+                        None => page.garbage.push(handle),
+                        Some(chunk) if chunk.holders.contains(&self.server) => {}
+                        Some(chunk) if self.is_first_pass && may_offer => page.kept.push(chunk),
+                        Some(chunk) => page.undecided.push_back(chunk),
+                    }
+                }
+                page.next_probe()
+            }
+            Input::Probed(result) => {
+                let chunk = page.undecided.pop_front().expect("a chunk was being probed");
+                match result {
+                    Ok(()) => page.garbage.push(chunk.handle),
+                    Err(fault) => {
+                        page.has_timed_out = !fault.needs_copy();
+                        page.kept.push(chunk);
+                    }
+                }
+                page.next_probe()
+            }
+            Input::Deleted => match take(&mut page.kept) {
+                kept if page.may_offer && !kept.is_empty() => Step::Filter(kept),
+                _ => self.next_batch(),
+            },
+            Input::Filtered(current) if !current.is_empty() => {
+                let replicas = current.iter().map(|chunk| (chunk.handle, chunk.stamp)).collect();
+                Step::Offer(Command::Adopt(self.server, replicas))
+            }
+            Input::Checked | Input::Filtered(_) | Input::Offered => self.next_batch(),
+            // The page is repeated.
+            Input::Failed => Step::Pause,
+        }
+    }
+
+    fn next_batch(&mut self) -> Step {
+        let Page { unlisted, next, .. } = &mut self.page;
+        if !unlisted.is_empty() {
+            return Step::Locate(unlisted.drain(..unlisted.len().min(PAGE)).collect());
+        }
+        self.from = next.unwrap_or_default();
+        self.is_first_pass &= next.is_some();
+        if self.is_first_pass { Step::Holdings(self.from) } else { Step::Pause }
+    }
+}
+
+impl Page {
+    fn next_probe(&mut self) -> Step {
+        if self.has_timed_out {
+            self.kept.extend(self.undecided.drain(..));
+        }
+        match self.undecided.front() {
+            Some(chunk) => Step::Probe(chunk.clone()),
+            None => Step::Delete(take(&mut self.garbage), self.horizon),
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! The replicas that a chunk server has, and the damage that it reports to the master.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use synod_chunks::Handle;
+use synod_namespace::{Heartbeat, Holdings, PAGE, Server};
+
+/// The in-memory index of a chunk directory.
+#[derive(Default)]
+pub struct Inventory {
+    pub(crate) present: BTreeSet<Handle>,
+    /// Replicas that are reported until they are repaired or the master no longer lists them.
+    pub(crate) damaged: BTreeSet<Handle>,
+    /// The handle at which the next report of damage begins.
+    report_from: Handle,
+}
+
+impl Inventory {
+    /// The index of a directory that has files for these chunks.
+    #[must_use]
+    pub fn new(present: BTreeSet<Handle>) -> Self {
+        Self { present, ..Self::default() }
+    }
+
+    /// The next heartbeat of `server`. Each reports one page of the damaged replicas, in turn.
+    pub fn heartbeat(&mut self, server: Server) -> Heartbeat {
+        let mut handles = self.damaged.range(self.report_from..).copied();
+        let (damaged, next) = (handles.by_ref().take(PAGE).collect(), handles.next());
+        let range = self.report_from..next.unwrap_or(Handle(u64::MAX));
+        self.report_from = next.unwrap_or_default();
+        Heartbeat { server, range, damaged }
+    }
+
+    /// The replicas from `from` on that the master does not list for this server. Their damage is
+    /// not reported any more.
+    pub(crate) fn unlisted(&mut self, from: Handle, holdings: &Holdings) -> Vec<Handle> {
+        let range = from..holdings.next.unwrap_or(Handle(u64::MAX));
+        let is_unlisted = |handle: &Handle| holdings.disowns(*handle);
+        self.damaged.extract_if(range.clone(), is_unlisted).for_each(drop);
+        self.present.range(range).copied().filter(is_unlisted).collect()
+    }
+}

@@ -1,0 +1,32 @@
+//! Simulation of the file system: the master on Raft, with chunk servers and clients.
+//!
+//! All decisions are made by the code that ships: `synod-namespace`, `synod-chunks` and the state
+//! machines of `synod-fs-core`. This crate replaces their sockets, files and clocks. Chunks have 64
+//! bytes, and timeouts are shorter than in a real cluster.
+//!
+//! | module | job |
+//! |---|---|
+//! | `trial` | [`run`]: the run of one seed |
+//! | `master` | the nodes of the simulator, which suffer all faults of the mix |
+//! | `world`, `scheduler`, `network` | everything outside these nodes, as async tasks in virtual time |
+//! | `client`, `server`, `disk` | drivers for the state machines of clients and chunk servers |
+//! | `workload`, `operator`, `faults` | reads and writes; drains and upgrades; crashes and bad disks |
+//! | `checker` | the invariants |
+
+mod checker;
+mod client;
+mod disk;
+mod faults;
+mod master;
+mod network;
+mod operator;
+mod scheduler;
+mod server;
+#[cfg(test)]
+mod tests;
+mod trial;
+mod workload;
+mod world;
+
+pub use synod_chunks::{MEANINGS, RULES};
+pub use trial::{MIXES, POINTS, TRANSPORTS, run};

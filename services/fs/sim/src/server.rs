@@ -1,0 +1,297 @@
+//! Drives a chunk server's state machines over the simulated network and disk.
+
+use std::cell::RefCell;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_chunks::{Fault, Handle, Lease, Mutation, Stamp, Write, WriteError};
+use synod_engine::NodeId;
+use synod_fs_core::server::audit::{self, Audit};
+use synod_fs_core::server::prepare::{self, Preparation};
+use synod_fs_core::server::primaries::{self, Primaries};
+use synod_fs_core::server::scrub::{self, Pace, Scrub};
+use synod_fs_core::server::{Buffers, Inventory, replicas};
+use synod_namespace::{Answer, Command, Done, Holdings, Query, Server};
+
+use crate::client::Client;
+use crate::disk::SIZES;
+use crate::scheduler::Slot;
+use crate::world::World;
+
+const HEARTBEAT_MS: u64 = 500;
+const AUDIT_PAUSE_MS: u64 = 1_000;
+const SCRUB: Pace = Pace { bytes_per_s: 500, pause: Duration::from_secs(2) };
+/// Timeout of a request to the master, including its retries.
+const MASTER_TIMEOUT: Duration = Duration::from_secs(5);
+const PREPARE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Timeout of a push, for each server that it has yet to reach.
+const PUSH_TIMEOUT: Duration = Duration::from_millis(200);
+
+type Waiter = Rc<Slot<Result<u32, WriteError>>>;
+
+/// The memory of a running chunk server, which a crash loses.
+pub(crate) struct ChunkServer {
+    pub(crate) id: NodeId,
+    pub(crate) world: Rc<World>,
+    pub(crate) inventory: RefCell<Inventory>,
+    client: Client,
+    buffers: RefCell<Buffers>,
+    primaries: RefCell<Primaries<Waiter>>,
+}
+
+/// Pushes bytes to the server `first`, which forwards them along `onward`.
+pub(crate) async fn push(
+    world: &Rc<World>,
+    first: NodeId,
+    onward: Vec<NodeId>,
+    buffer: u64,
+    bytes: Bytes,
+) -> Result<(), WriteError> {
+    let timeout = PUSH_TIMEOUT * (1 + onward.len() as u32);
+    let serve = move |server: Rc<ChunkServer>| server.receive_push(onward, buffer, bytes);
+    let reply = world.call_server(first, timeout, serve).await;
+    reply.map_err(|fault| WriteError::Server(first, fault))?
+}
+
+impl ChunkServer {
+    /// Starts the server, unless it is running.
+    pub(crate) fn start(world: &Rc<World>, id: NodeId) {
+        if world.running.borrow().contains_key(&id) {
+            return;
+        }
+        world.log(format_args!("s{} starts", id.0));
+        let server = Rc::new(Self {
+            id,
+            world: world.clone(),
+            inventory: RefCell::new(Inventory::new(world.disks.borrow()[&id].handles().collect())),
+            client: Client::new(world, Some(id), MASTER_TIMEOUT),
+            buffers: RefCell::default(),
+            primaries: RefCell::new(Primaries::new(id, SIZES, world.next_number().into())),
+        });
+        world.tasks.spawn(Some(id), server.clone().send_heartbeats());
+        world.tasks.spawn(Some(id), server.clone().audit());
+        world.tasks.spawn(Some(id), server.clone().scrub());
+        world.running.borrow_mut().insert(id, server);
+    }
+
+    pub(crate) fn read(
+        &self,
+        handle: Handle,
+        stamp: Stamp,
+        range: Range<u32>,
+    ) -> Result<Bytes, Fault> {
+        replicas::read(self, handle, stamp, range)
+    }
+
+    async fn receive_push(
+        self: Rc<Self>,
+        onward: Vec<NodeId>,
+        buffer: u64,
+        bytes: Bytes,
+    ) -> Result<(), WriteError> {
+        Buffers::check(bytes.len() as u32, &onward, SIZES)
+            .map_err(|fault| WriteError::Server(self.id, fault))?;
+        if let Some((&next, rest)) = onward.split_first() {
+            Box::pin(push(&self.world, next, rest.to_vec(), buffer, bytes.clone())).await?;
+            self.world.cover(true, "bytes forwarded along a chain");
+        }
+        self.buffers.borrow_mut().insert(buffer, bytes, self.world.now());
+        Ok(())
+    }
+
+    pub(crate) async fn write(
+        self: Rc<Self>,
+        lease: Lease,
+        write: Write,
+    ) -> Result<u32, WriteError> {
+        let waiter = self.world.tasks.slot();
+        self.drive(lease, primaries::Input::Write(write, waiter.clone()));
+        self.world.tasks.wait(&waiter, Duration::MAX).await.expect("the wait has no timeout")
+    }
+
+    /// Gives an input to the primary of `lease`, and starts its next step.
+    fn drive(self: &Rc<Self>, lease: Lease, input: primaries::Input<Waiter>) {
+        self.world.checker.borrow_mut().leased(&lease);
+        let output = self.primaries.borrow_mut().step(&lease, input, self.world.now());
+        output.outcomes.into_iter().for_each(|(waiter, outcome)| waiter.fill(outcome));
+        if let Some(step) = output.step {
+            self.world.tasks.spawn(Some(self.id), self.clone().perform(lease, step));
+        }
+    }
+
+    async fn perform(self: Rc<Self>, lease: Lease, step: primaries::Step) {
+        let world = &self.world;
+        let input = match step {
+            primaries::Step::Prepare(mutation) => {
+                let start = |&id| {
+                    (
+                        id,
+                        world
+                            .tasks
+                            .spawn(Some(self.id), self.clone().prepare_on(id, mutation.clone())),
+                    )
+                };
+                let mut replies = Vec::new();
+                for (id, task) in lease.chain.iter().map(start).collect::<Vec<_>>() {
+                    let reply = world.tasks.wait(&task, Duration::MAX).await;
+                    replies.push((id, reply.expect("the wait has no timeout")));
+                }
+                primaries::Input::Prepared(replies)
+            }
+            primaries::Step::Commit(commit) => {
+                let (stamp, chain) = (commit.stamp, &lease.chain);
+                world.cover(commit.writes.len() > 1, "writes share a round");
+                let response = self.client.command(Command::Commit(commit)).await;
+                world.log(format_args!(
+                    "s{} commits {stamp:?} on {chain:?}: {response:?}",
+                    self.id.0
+                ));
+                world.cover(
+                    matches!(response, Ok(Ok(Done::Moved(_)))),
+                    "chunk moved with its stamp",
+                );
+                primaries::Input::Committed(response)
+            }
+        };
+        self.drive(lease, input);
+    }
+
+    async fn prepare_on(self: Rc<Self>, id: NodeId, mutation: Mutation) -> Result<(), Fault> {
+        if id == self.id {
+            return self.prepare(mutation).await;
+        }
+        self.world.call_server(id, PREPARE_TIMEOUT, |server| server.prepare(mutation)).await?
+    }
+
+    async fn prepare(self: Rc<Self>, mutation: Mutation) -> Result<(), Fault> {
+        let edits = self.buffers.borrow_mut().take_edits(&mutation)?;
+        let (mut preparation, mut input) =
+            (Preparation::new(&mutation, SIZES), prepare::Input::Start);
+        loop {
+            input = match preparation.step(input) {
+                prepare::Step::Write(fetched) => {
+                    prepare::Input::Written(self.write_to_disk(&mutation, &edits, fetched).await)
+                }
+                prepare::Step::Reserve(_) => prepare::Input::Reserved(Ok(())),
+                prepare::Step::Fetch(range) => {
+                    prepare::Input::Fetched(self.client.read_chunk(&mutation.base, range).await)
+                }
+                prepare::Step::Done(result) => return result,
+            };
+        }
+    }
+
+    async fn write_to_disk(
+        &self,
+        mutation: &Mutation,
+        edits: &[(u32, Bytes)],
+        fetched: Option<Bytes>,
+    ) -> Result<(), Fault> {
+        let (world, Mutation { handle, stamp, base, .. }) = (&self.world, mutation);
+        let copy = match (edits.is_empty(), *handle == base.handle) {
+            (true, _) => "replica repaired",
+            (false, true) => "replica replaced during a write",
+            (false, false) => "chunk copied on write",
+        };
+        let (is_copy, loses_power) = (fetched.is_some(), world.may_cut_power(self.id));
+        let result = replicas::prepare(self, mutation, edits, fetched);
+        let how = if is_copy { "copies and prepares" } else { "prepares" };
+        world.log(format_args!("s{} {how} {stamp:?} of chunk {}: {result:?}", self.id.0, handle.0));
+        world.cover(is_copy && result.is_ok(), copy);
+        world.cover(result == Err(Fault::Fenced), "mutation fenced");
+        if loses_power {
+            world.tasks.sleep(Duration::MAX).await;
+        }
+        result
+    }
+
+    async fn send_heartbeats(self: Rc<Self>) {
+        let (address, rack) = (String::new(), (self.id.0 % 2).to_string());
+        let server = Server { address, rack, is_up: true, is_full: false, is_alone: false };
+        loop {
+            self.buffers.borrow_mut().expire(self.world.now());
+            self.primaries.borrow_mut().expire(self.world.now());
+            let heartbeat = self.inventory.borrow_mut().heartbeat(server.clone());
+            let answer = self.client.query(Query::Repairs(self.id, heartbeat)).await;
+            if let Ok(Answer::Repairs(leases)) = answer {
+                leases.into_iter().for_each(|lease| self.drive(lease, primaries::Input::Repair));
+            }
+            self.world.sleep_ms(HEARTBEAT_MS).await;
+        }
+    }
+
+    async fn holdings(&self, from: Handle) -> Holdings {
+        loop {
+            if let Ok(Answer::Holdings(holdings)) =
+                self.client.query(Query::Holdings(self.id, from)).await
+            {
+                return holdings;
+            }
+        }
+    }
+
+    async fn audit(self: Rc<Self>) {
+        use audit::{Input, Step};
+        let (mut audit, mut input) = (Audit::new(self.id), Input::Ready);
+        loop {
+            let step = audit.step(input, &mut self.inventory.borrow_mut());
+            input = match step {
+                Step::Holdings(from) => Input::Holdings(self.holdings(from).await),
+                Step::Check(chunks) => {
+                    chunks
+                        .iter()
+                        .for_each(|chunk| drop(self.read(chunk.handle, chunk.stamp, 0..0)));
+                    Input::Checked
+                }
+                Step::Locate(handles) => {
+                    self.client.locate(handles).await.map_or(Input::Failed, Input::Located)
+                }
+                Step::Probe(chunk) => {
+                    Input::Probed(self.client.read_chunk(&chunk, 0..1).await.map(drop))
+                }
+                Step::Delete(garbage, horizon) => {
+                    garbage
+                        .into_iter()
+                        .for_each(|handle| replicas::delete(&*self, handle, horizon));
+                    Input::Deleted
+                }
+                Step::Filter(mut chunks) => {
+                    chunks.retain(|chunk| replicas::is_current(&*self, chunk));
+                    Input::Filtered(chunks)
+                }
+                Step::Offer(command) => {
+                    let is_accepted = matches!(self.client.command(command).await, Ok(Ok(_)));
+                    self.world.cover(is_accepted, "replicas offered");
+                    if is_accepted { Input::Offered } else { Input::Failed }
+                }
+                Step::Pause => {
+                    self.world.sleep_ms(AUDIT_PAUSE_MS).await;
+                    Input::Ready
+                }
+            };
+        }
+    }
+
+    async fn scrub(self: Rc<Self>) {
+        use scrub::{Input, Step};
+        let mut scrub = Scrub::new(SCRUB, SIZES, &self.inventory.borrow(), self.world.below(100));
+        let mut input = Input::Start;
+        loop {
+            let step = scrub.step(input, &self.inventory.borrow());
+            input = match step {
+                Step::Holdings(from) => Input::Holdings(self.holdings(from).await),
+                Step::Read(handle, stamp, range) => {
+                    let read = self.read(handle, stamp, range);
+                    self.world.cover(read == Err(Fault::Damaged), "damage found by the scrub");
+                    Input::Read(read.is_ok())
+                }
+                Step::Pause(pause) => {
+                    self.world.tasks.sleep(pause).await;
+                    Input::Ready
+                }
+            };
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Soundness, determinism, and the injected bugs. `synod swarm fs` runs more seeds.
+
+use synod_engine::Without;
+use synod_sim::{Chance, Mix, Plan, Swarm};
+
+use crate::{MIXES, POINTS, RULES, TRANSPORTS, run};
+
+/// The plan that `synod swarm fs` uses for a seed.
+fn plan(seed: u64) -> Plan {
+    let turn = seed as usize % (MIXES.len() * TRANSPORTS.len());
+    let (mix, transport) = (&MIXES[turn / TRANSPORTS.len()], TRANSPORTS[turn % TRANSPORTS.len()]);
+    Plan { seed, mix: mix.clone(), transport, ..Plan::default() }
+}
+
+#[test]
+fn nothing_acknowledged_is_lost_and_all_damage_heals() {
+    let summary = Swarm::new(0..48).run(|seed| run(plan(seed), Without::default()).report);
+    assert!(summary.failures.is_empty(), "{summary}");
+    assert_eq!(summary.missed(POINTS), [""; 0]);
+}
+
+#[test]
+fn a_seed_has_one_trace_and_its_recording_replays() {
+    let traced = Plan { trace: true, max_events: 5_000, ..plan(5) };
+    let first = run(Plan { chance: Chance::Recorded, ..traced.clone() }, Without::default());
+    assert!(first.trace.as_ref().unwrap().contains(" prepares "));
+    for again in [traced.clone(), traced.replaying(first.decisions.unwrap())] {
+        let again = run(again, Without::default());
+        assert!(again.report == first.report && again.trace == first.trace);
+    }
+}
+
+#[test]
+fn the_calm_mix_spares_the_chunk_servers_too() {
+    let plan = Plan { mix: Mix::CALM, trace: true, max_events: 5_000, ..plan(0) };
+    let run = run(plan, Without::default());
+    assert!(run.report.verdict.is_sound() && run.report.sometimes.count("write acknowledged") > 0);
+    assert!(!run.trace.unwrap().contains("crashes"));
+}
+
+/// Without `rule`, some run ends in this harm, and the same seed is sound with the rule.
+fn finds(rule: &str, harm: &str) {
+    let without = Without::named(RULES, &[rule]).unwrap();
+    let shows =
+        |seed: &u64| format!("{:?}", run(plan(*seed), without).report.verdict).contains(harm);
+    let seed = (0..1_000).find(shows).unwrap_or_else(|| panic!("no run without {rule}: {harm}"));
+    println!("without {rule}: seed {seed}");
+    assert!(run(plan(seed), Without::default()).report.verdict.is_sound());
+}
+
+#[test]
+fn a_stale_copy_that_serves_after_its_server_returns_is_found() {
+    finds("stale_replica_is_refused", "Reads See What Was Acknowledged");
+}
+
+#[test]
+fn a_lease_granted_twice_by_two_masters_is_found() {
+    finds("one_lease_across_masters", "is lost");
+}
+
+#[test]
+fn a_snapshot_that_shares_a_chunk_being_written_is_found() {
+    finds("snapshot_revokes_leases", "Snapshots Never Change");
+}
+
+#[test]
+fn a_write_acknowledged_before_its_sync_is_found() {
+    finds("mutation_is_synced", "is lost");
+}
