@@ -20,8 +20,8 @@
 //! 4. A replica serves the requested stamp, or a later one that it knows to be committed.
 //!
 //! As a result, no acknowledged write is lost while one holder has its disk, and a failed write
-//! leaves no trace. None of this depends on timing. The master is `synod-namespace`; `synod-fs`
-//! runs both.
+//! leaves no trace. None of this depends on timing. The master is `synod-namespace`.
+//! `synod-fs-core` has the state machines that use both crates.
 
 #![no_std]
 
@@ -49,7 +49,7 @@ pub const MAX_PIECE_BYTES: u32 = 8 << 20;
 pub const MAX_INLINE_BYTES: u32 = 16 << 10;
 
 synod_engine::rules! {
-    /// What the file system's safety rests on.
+    /// The safety rules of the file system.
     pub trait Rules {
         /// A replica that has missed a write serves no reads.
         fn stale_replica_is_refused;

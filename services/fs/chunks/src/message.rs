@@ -49,9 +49,9 @@ pub struct Chunk {
     pub handle: Handle,
     /// The stamp of the committed state.
     pub stamp: Stamp,
-    /// Its length in bytes. If the file goes on, the rest of the chunk reads as zeros.
+    /// The chunk's length in bytes. If the file goes on, the rest of the chunk reads as zeros.
     pub length: u32,
-    /// The servers that synced it.
+    /// The servers that have synced this state.
     pub holders: Vec<NodeId>,
 }
 
@@ -146,18 +146,18 @@ pub struct Mutation {
 pub struct Commit {
     /// The changed chunk.
     pub handle: Handle,
-    /// Its new state.
+    /// The stamp of the chunk's new state.
     pub stamp: Stamp,
-    /// Its new length in bytes.
+    /// The chunk's new length in bytes.
     pub length: u32,
-    /// The writes in it, each with its offset in the chunk.
+    /// The writes in the mutation, each with its offset in the chunk.
     pub writes: Vec<(RequestId, u32)>,
 }
 
 /// The reason why a chunk server failed a request. No committed byte was changed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Fault {
-    /// Its replica is missing, or has missed a write.
+    /// The server's replica is missing, or has missed a write.
     Stale,
     /// A block does not match its checksum.
     Damaged,
@@ -165,13 +165,13 @@ pub enum Fault {
     Fenced,
     /// The server lacks the base, and no holder could supply it.
     NoSource,
-    /// Its buffers are all taken, or the pushed bytes have expired.
+    /// The server's buffers are all taken, or the pushed bytes have expired.
     Busy,
-    /// Its disk is full.
+    /// The server's disk is full.
     Full,
     /// The request is out of bounds.
     Invalid,
-    /// Its disk or the connection to it failed.
+    /// The server's disk or the connection to it failed.
     Io(String),
 }
 

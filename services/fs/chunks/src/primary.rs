@@ -101,7 +101,7 @@ impl<W> Primary<W> {
     /// If no round is under way.
     pub fn finish(&mut self, result: Result<(), WriteError>) {
         let Phase::Busy { next, writers } = core::mem::replace(&mut self.phase, Phase::Idle) else {
-            panic!("a round ends that has not begun");
+            panic!("`finish` was called without a round in progress");
         };
         let outcome = |(writer, offset)| (writer, result.clone().map(|()| offset));
         self.outcomes.extend(writers.into_iter().map(outcome));

@@ -142,7 +142,7 @@ impl<M: Medium, R: Rules> Replica<M, R> {
         self.headers.iter().any(|header| header.stamp == stamp)
     }
 
-    /// Whether it may be deleted, given that the master had no use for it when `horizon` was the newest
+    /// Whether the replica may be deleted, given that the master had no use for it when `horizon` was the newest
     /// version. A lease granted since may have brought it back.
     #[must_use]
     pub fn is_garbage(&self, horizon: Version) -> bool {
@@ -182,7 +182,7 @@ impl<M: Medium, R: Rules> Replica<M, R> {
             let block = &mut next.blocks[index];
             *block = Block { checksum: checksum(&bytes), in_shadow: block.in_shadow != overwrites };
             let kept = if overwrites { 0 } else { old.len() };
-            self.medium.write(Self::place(index, *block) + kept, &bytes[kept..])?;
+            self.medium.write(Self::offset_of(index, *block) + kept, &bytes[kept..])?;
         }
         self.medium.write((1 - side) * Self::HEADER_BYTES, &next.to_bytes())?;
         self.headers[1 - side] = next;
@@ -202,7 +202,9 @@ impl<M: Medium, R: Rules> Replica<M, R> {
             let cut = || bytes.slice(part.start - offset..part.end - offset);
             (!part.is_empty()).then(|| (part.start - span.start, cut()))
         });
-        if let Some((_, whole)) = parts.clone().next_back().filter(|it| it.1.len() == span.len()) {
+        if let Some((_, whole)) =
+            parts.clone().next_back().filter(|(_, bytes)| bytes.len() == span.len())
+        {
             return Ok(whole);
         }
         let mut block = vec![0; span.len()];
@@ -218,7 +220,7 @@ impl<M: Medium, R: Rules> Replica<M, R> {
 
     fn read_block(&self, header: &Header, index: usize, zeros: &mut [u8]) -> Result<(), Fault> {
         let block = header.blocks[index];
-        self.medium.read(Self::place(index, block), zeros)?;
+        self.medium.read(Self::offset_of(index, block), zeros)?;
         if checksum(zeros) == block.checksum { Ok(()) } else { Err(Fault::Damaged) }
     }
 
@@ -228,12 +230,13 @@ impl<M: Medium, R: Rules> Replica<M, R> {
         start..header.length.clamp(start, start + M::BLOCK_BYTES)
     }
 
-    fn place(index: usize, block: Block) -> usize {
+    fn offset_of(index: usize, block: Block) -> usize {
         2 * Self::HEADER_BYTES + (index + usize::from(block.in_shadow) * M::BLOCKS) * M::BLOCK_BYTES
     }
 }
 
-fn extent((offset, bytes): &(u32, Bytes)) -> Range<usize> {
+fn extent(edit: &(u32, Bytes)) -> Range<usize> {
+    let (offset, bytes) = edit;
     *offset as usize..*offset as usize + bytes.len()
 }
 

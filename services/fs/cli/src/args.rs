@@ -19,7 +19,7 @@ pub struct FsArgs {
     /// A cluster.toml, or the HTTP addresses of nodes, `host:port,host:port`; else the cluster of the running `synod up`
     #[arg(long, value_name = "FILE|ADDRESSES", env = "SYNOD_CLUSTER", global = true)]
     pub(crate) cluster: Option<String>,
-    /// How long each request, or each piece of a file, is tried, in milliseconds
+    /// Timeout of each request or piece of a file, including retries, in milliseconds
     #[arg(long, global = true, default_value_t = 30_000, value_parser = value_parser!(u32).range(1..))]
     pub(crate) timeout_ms: u32,
     /// Print JSON, for programs
@@ -31,52 +31,52 @@ pub struct FsArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Copy a local file or folder in; each file appears when it is complete
+    /// Upload a local file or folder; each file appears when it is complete
     Put {
-        /// What to copy; - is standard input
+        /// The file or folder to copy; - is standard input
         local: PathBuf,
-        /// Its path, or a directory to put it into
+        /// The destination path, or a directory to copy into
         path: Path,
         #[command(flatten)]
-        how: How,
+        flags: CopyArgs,
         #[command(flatten)]
         layout: LayoutArgs,
     },
-    /// Copy a file or directory out
+    /// Download a file or directory
     Get {
-        /// What to copy
+        /// The file or directory to copy
         path: Path,
-        /// Its local name, or a folder to put it into; - is standard output
+        /// The local name, or a folder to copy into; - is standard output
         #[arg(default_value = ".")]
         local: PathBuf,
         #[command(flatten)]
-        how: How,
+        flags: CopyArgs,
     },
     /// Print a file
     Cat {
         #[command(flatten)]
-        what: Subject,
+        source: ReadArgs,
         /// Begin at this byte
         #[arg(long, default_value_t = 0)]
         offset: u64,
-        /// Print so many bytes at most
+        /// Maximum number of bytes to print
         #[arg(long)]
         length: Option<u64>,
-        /// Print what `append` has written, a record on each line
+        /// Print the records that `append` has written, one per line
         #[arg(long, conflicts_with_all = ["offset", "length"])]
         records: bool,
     },
     /// Write standard input into a file at an offset
     Write {
-        /// The file; it is made if it is missing
+        /// The file; it is created if it is missing
         path: Path,
-        /// Where the first byte goes; a gap before it reads as zeros
+        /// The offset of the first byte; a gap before it reads as zeros
         #[arg(long)]
         offset: u64,
     },
     /// Append records, each whole and once, while others append too
     Append {
-        /// The file; it is made if it is missing
+        /// The file; it is created if it is missing
         path: Path,
         /// The records; without any, the lines of standard input
         records: Vec<String>,
@@ -84,16 +84,16 @@ pub(crate) enum Command {
     /// List a directory: copies, bytes, time of the last change, path
     Ls {
         #[command(flatten)]
-        what: Subject,
-        /// List the directories in it too
+        source: ReadArgs,
+        /// Also list all subdirectories
         #[arg(long, short)]
         recursive: bool,
     },
     /// Show a file or directory, and where its chunks are
-    Stat(Subject),
+    Stat(ReadArgs),
     /// Count the files and bytes of a tree, and of what was deleted from it
-    Du(Subject),
-    /// Make a directory, and those above it
+    Du(ReadArgs),
+    /// Create a directory and its missing parents
     Mkdir {
         /// The directory
         path: Path,
@@ -102,9 +102,9 @@ pub(crate) enum Command {
     Mv {
         /// A file or directory
         from: Path,
-        /// Its new path, or a directory to move it into
+        /// The new path, or a directory to move into
         to: Path,
-        /// Replace a file that is there; it goes to the trash
+        /// Replace an existing file, which goes to the trash
         #[arg(long, short)]
         force: bool,
     },
@@ -119,29 +119,29 @@ pub(crate) enum Command {
     Copies {
         /// The file
         path: Path,
-        /// How many
+        /// The number of copies
         #[arg(value_parser = value_parser!(u8).range(1..=16))]
         copies: u8,
     },
     /// Move a file or directory to the trash
     Rm {
-        /// What to delete
+        /// The file or directory to delete
         path: Path,
-        /// Delete a directory with all that is in it
+        /// Delete a directory with all its contents
         #[arg(long, short)]
         recursive: bool,
     },
-    /// Bring back what was deleted last at a path
+    /// Restore the most recent deletion at a path
     Undelete {
         /// The path that was given to `rm`
         path: Path,
     },
-    /// List what can be brought back, or free its space
+    /// List the deletions that can be restored, or free their space
     Trash {
-        /// Only what was deleted at or below this path
+        /// Select only deletions at or below this path
         #[arg(default_value = "/")]
         path: Path,
-        /// Delete it for good
+        /// Remove the selected deletions permanently
         #[arg(long)]
         empty: bool,
     },
@@ -151,36 +151,36 @@ pub(crate) enum Command {
 
 impl Command {
     pub(crate) fn is_stale(&self) -> bool {
-        matches!(self, Self::Cat { what, .. } | Self::Ls { what, .. } | Self::Stat(what) | Self::Du(what) if what.stale)
+        matches!(self, Self::Cat { source, .. } | Self::Ls { source, .. } | Self::Stat(source) | Self::Du(source) if source.stale)
     }
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct Subject {
+pub(crate) struct ReadArgs {
     /// A path in the file system
     #[arg(default_value = "/")]
     pub(crate) path: Path,
-    /// Take one node's word, even without a majority, and say how old it may be
+    /// Accept one node's answer, even without a majority, and print its maximum age
     #[arg(long)]
     stale: bool,
 }
 
 #[derive(Args, Clone, Copy, Debug)]
-pub(crate) struct How {
-    /// Copy a folder with all that is in it
+pub(crate) struct CopyArgs {
+    /// Copy a folder with all its contents
     #[arg(long, short)]
     pub(crate) recursive: bool,
-    /// Replace files that are there
+    /// Replace existing files
     #[arg(long, short)]
     pub(crate) force: bool,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct LayoutArgs {
-    /// How many servers keep each chunk
+    /// The number of servers that keep each chunk
     #[arg(long, default_value_t = Layout::default().copies, value_parser = value_parser!(u8).range(1..=16))]
     copies: u8,
-    /// The size of a chunk
+    /// The size of a chunk in bytes
     #[arg(long, default_value_t = Layout::default().chunk_bytes, value_parser = value_parser!(u32).range(64 << 10..=64 << 20))]
     chunk_bytes: u32,
 }

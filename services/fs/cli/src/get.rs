@@ -13,7 +13,7 @@ use synod_cli::note;
 use synod_files::{Client, Error, LossDetector, Path, Refusal, SNAPSHOTS};
 
 use crate::About;
-use crate::args::How;
+use crate::args::CopyArgs;
 use crate::plan::{NEEDS_FORCE, NEEDS_RECURSIVE, Plan, refuse};
 use crate::show::one_line;
 use crate::stream::{blocking, cat};
@@ -21,7 +21,12 @@ use crate::stream::{blocking, cat};
 /// Maximum number of files in the final error. Every file is also named when it fails.
 const MAX_NAMED: usize = 20;
 
-pub(crate) async fn get(client: &Client, from: Path, mut to: PathBuf, how: How) -> Result<()> {
+pub(crate) async fn get(
+    client: &Client,
+    from: Path,
+    mut to: PathBuf,
+    flags: CopyArgs,
+) -> Result<()> {
     if to.as_os_str() == "-" {
         if client.status(&from).await.about(&from)?.is_directory() {
             return refuse(from, "is a directory, and standard output takes only a file");
@@ -31,7 +36,7 @@ pub(crate) async fn get(client: &Client, from: Path, mut to: PathBuf, how: How) 
     if to.is_dir() {
         to.extend(from.name());
     }
-    let plan = plan(client, from, to, how).await?;
+    let plan = plan(client, from, to, flags).await?;
     for (local, _) in &plan.directories {
         fs::create_dir_all(local).about(local.display())?;
     }
@@ -95,19 +100,19 @@ async fn download(
     }
 }
 
-async fn plan(client: &Client, from: Path, to: PathBuf, how: How) -> Result<Plan> {
+async fn plan(client: &Client, from: Path, to: PathBuf, flags: CopyArgs) -> Result<Plan> {
     let status = client.status(&from).await.about(&from)?;
     let (mut plan, mut stack) = (Plan::default(), vec![(to, from, status)]);
     while let Some((local, path, status)) = stack.pop() {
         if !status.is_directory() {
-            if local.symlink_metadata().is_ok_and(|found| !found.is_file() || !how.force) {
+            if local.symlink_metadata().is_ok_and(|found| !found.is_file() || !flags.force) {
                 return refuse(local.display(), NEEDS_FORCE);
             }
             plan.bytes = plan.bytes.saturating_add(status.size);
             plan.files.push((local, path));
             continue;
         }
-        if !how.recursive {
+        if !flags.recursive {
             return refuse(path, NEEDS_RECURSIVE);
         }
         for (name, status) in client.list(&path).await.about(&path)? {

@@ -34,7 +34,7 @@ pub fn run(args: FsArgs) -> Result<Exit> {
             _ if !is_stale => {}
             Some(age) => note!("this is at most {} ms old", age.as_millis()),
             None => note!(
-                "this may be of any age: the node has not heard from a leader since it started"
+                "this may be of any age: the node has had no contact with a leader since it started"
             ),
         }
         done
@@ -53,24 +53,28 @@ fn connect(cluster: Option<String>, mut options: Options) -> Result<Client> {
 async fn dispatch(client: &Client, command: Command, json: bool) -> Result<Exit> {
     let change = async |path: &Path, change| client.change(path, change).await.about(path);
     match command {
-        Command::Put { local, path, how, layout } => {
-            put::put(client, local, path, how, layout.into()).await?;
+        Command::Put { local, path, flags, layout } => {
+            put::put(client, local, path, flags, layout.into()).await?;
         }
-        Command::Get { path, local, how } => get::get(client, path, local, how).await?,
-        Command::Cat { what, records: true, .. } => stream::cat_records(client, &what.path).await?,
-        Command::Cat { what, offset, length, .. } => {
+        Command::Get { path, local, flags } => get::get(client, path, local, flags).await?,
+        Command::Cat { source, records: true, .. } => {
+            stream::cat_records(client, &source.path).await?;
+        }
+        Command::Cat { source, offset, length, .. } => {
             stream::cat(
                 client,
-                &what.path,
+                &source.path,
                 offset..offset.saturating_add(length.unwrap_or(u64::MAX)),
             )
             .await?;
         }
         Command::Write { path, offset } => stream::write(client, &path, offset).await?,
         Command::Append { path, records } => stream::append(client, &path, &records).await?,
-        Command::Ls { what, recursive } => show::list(client, what.path, recursive, json).await?,
-        Command::Stat(what) => show::status(client, &what.path, json).await?,
-        Command::Du(what) => show::usage(client, &what.path, json).await?,
+        Command::Ls { source, recursive } => {
+            show::list(client, source.path, recursive, json).await?;
+        }
+        Command::Stat(source) => show::status(client, &source.path, json).await?,
+        Command::Du(source) => show::usage(client, &source.path, json).await?,
         Command::Health => return show::health(client, json).await,
         Command::Mkdir { path } => client.make_directory(&path).await.about(&path)?,
         Command::Mv { from, to, force } => {

@@ -11,12 +11,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use synod_cli::exit::Result;
 use synod_cli::note;
-use synod_files::wire::random;
 use synod_files::{Change, Client, Error, Layout, Path, Refusal, check_visible};
+use synod_io::random;
 use tokio::sync::RwLock;
 use tokio::time::timeout;
 
-use crate::args::How;
+use crate::args::CopyArgs;
 use crate::plan::{NEEDS_FORCE, NEEDS_RECURSIVE, Plan, refuse};
 use crate::show::one_line;
 use crate::stream::upload;
@@ -29,20 +29,25 @@ pub(crate) async fn put(
     client: &Client,
     local: PathBuf,
     to: Path,
-    how: How,
+    flags: CopyArgs,
     layout: Layout,
 ) -> Result<()> {
     let plan = if local.as_os_str() == "-" {
         Plan { files: vec![(local, to)], ..Plan::default() }
     } else {
         let to = inside(client, to, local.file_name().and_then(|name| name.to_str())).await?;
-        plan_put(local, to, how)?
+        plan_put(local, to, flags)?
     };
     for (_, path) in plan.directories.iter().chain(&plan.files) {
         check_visible(path).about(path)?;
     }
     for (_, path) in &plan.files {
-        if client.find(path).await.about(path)?.is_some_and(|it| it.is_directory() || !how.force) {
+        if client
+            .find(path)
+            .await
+            .about(path)?
+            .is_some_and(|found| found.is_directory() || !flags.force)
+        {
             return refuse(path, NEEDS_FORCE);
         }
     }
@@ -55,7 +60,7 @@ pub(crate) async fn put(
             true => Box::new(io::stdin()),
             false => Box::new(fs::File::open(local).about(local.display())?),
         };
-        let draft = path.parent().join(&format!(".put-{:016x}", random())).about(path)?;
+        let draft = path.parent().join(&format!(".put-{:016x}", random::u64())).about(path)?;
         unfinished.borrow_mut().insert(draft.clone());
         // A cancelled creation could take effect after the cleanup, so it always runs to its end.
         let (guard, creator, name) =
@@ -72,7 +77,7 @@ pub(crate) async fn put(
         };
         upload(source, file.writer(0), explain, progress).await?;
         client
-            .change(&draft, Change::Rename { to: path.clone(), replace: how.force })
+            .change(&draft, Change::Rename { to: path.clone(), replace: flags.force })
             .await
             .about(path)?;
         unfinished.borrow_mut().remove(&draft);
@@ -100,7 +105,7 @@ async fn discard(client: &Client, draft: &Path) -> std::result::Result<(), Error
     Ok(())
 }
 
-fn plan_put(local: PathBuf, to: Path, how: How) -> Result<Plan> {
+fn plan_put(local: PathBuf, to: Path, flags: CopyArgs) -> Result<Plan> {
     let (mut plan, mut stack) = (Plan::default(), vec![(local, to)]);
     while let Some((local, path)) = stack.pop() {
         let metadata =
@@ -110,7 +115,7 @@ fn plan_put(local: PathBuf, to: Path, how: How) -> Result<Plan> {
             plan.files.push((local, path));
             continue;
         }
-        if !how.recursive {
+        if !flags.recursive {
             return refuse(local.display(), NEEDS_RECURSIVE);
         }
         for entry in fs::read_dir(&local).about(local.display())? {

@@ -1,7 +1,7 @@
 //! Prints the master's metadata, as text or as one JSON object per line.
 
 use std::fmt::Display;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
@@ -12,17 +12,13 @@ use synod_files::{Affected, Chunk, Client, Error, Health, Path, Status, Usage};
 
 use crate::About;
 
-/// The end of the year 9999. A client can set any time, but later ones cannot be printed.
-const MAX_TIME_MS: u64 = 253_402_300_799_999;
-
 /// Time limit for the queries that nodes of an older version do not answer.
 const DETAILS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A name with its control characters spelled out, so that it can neither break a line nor steer a terminal.
+/// Escapes the control characters of a name, so that it cannot break a line or affect a terminal.
 pub(crate) fn one_line(name: impl Display) -> String {
-    let spelled =
-        |it: char| if it.is_control() { it.escape_debug().to_string() } else { it.into() };
-    name.to_string().chars().map(spelled).collect()
+    let escape = |c: char| if c.is_control() { c.escape_debug().to_string() } else { c.into() };
+    name.to_string().chars().map(escape).collect()
 }
 
 fn as_json(path: &Path, status: &Status) -> Value {
@@ -41,8 +37,8 @@ fn entry(path: &Path, status: &Status, json: bool) {
     if json {
         return tell(&as_json(path, status));
     }
-    let time = UNIX_EPOCH + Duration::from_millis(status.modified_ms.min(MAX_TIME_MS));
-    let (time, path) = (humantime::format_rfc3339_seconds(time), one_line(path));
+    let time = Duration::from_millis(status.modified_ms);
+    let (time, path) = (synod_io::clock::format(time), one_line(path));
     match status.layout {
         Some(layout) => say!("{:>2}x {:>13}  {time}  {path}", layout.copies, status.size),
         None => say!("dir {:>13}  {time}  {path}", "-"),

@@ -1,4 +1,4 @@
-//! Between a file and standard input or output. Local reads and writes block, so they run on other threads.
+//! Copies between a file and standard input or output. Local reads and writes block, so they run on other threads.
 
 use std::io::{self, Read, Write};
 use std::ops::Range;

@@ -52,7 +52,8 @@ impl Call {
         for (name, value) in pairs.filter(|(_, value)| !value.is_empty()) {
             parameters.insert(decoded(name)?.to_ascii_lowercase(), decoded(value)?);
         }
-        let caller = head.extensions.get().cloned().expect("the node says who calls");
+        let caller =
+            head.extensions.get().cloned().expect("the node attaches a caller to every request");
         Ok(Self { client, caller, node, path, host, uri, parameters })
     }
 

@@ -1,4 +1,4 @@
-//! Operations that read the bytes of a file, or say where they are.
+//! Operations that read the bytes of a file, or list their locations.
 
 use std::ops::Range;
 use std::time::Duration;

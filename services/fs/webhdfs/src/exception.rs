@@ -1,4 +1,4 @@
-//! Failures as HDFS words them: clients go by the name of a Java class.
+//! Errors in HDFS's format. Clients recognize them by the name of a Java class.
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};

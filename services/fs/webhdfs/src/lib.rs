@@ -34,7 +34,9 @@ pub fn routes(client: Client, node: NodeId) -> Router {
     let serve = any(async move |request: Request| {
         let (head, body) = request.into_parts();
         let call = Call::parse(client, node, &head)?;
-        call.dispatch(head.method.as_str(), body).await.map_err(|it| it.about(&call.path))
+        call.dispatch(head.method.as_str(), body)
+            .await
+            .map_err(|exception| exception.about(&call.path))
     });
     let paths = ["", "/", "/{*path}"].map(|rest| format!("{PREFIX}{rest}"));
     paths.iter().fold(Router::new(), |routes, path| routes.route(path, serve.clone()))

@@ -1,7 +1,5 @@
 //! Operations on names: status, listings, renames, deletions and snapshots.
 
-use std::time::UNIX_EPOCH;
-
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
@@ -13,7 +11,7 @@ use synod_files::{
 
 use crate::{Call, Exception, Reply, empty, reply};
 
-fn file_status((name, status): &(String, Status)) -> Value {
+fn file_status(name: &str, status: &Status) -> Value {
     let mut value = json!({
         "pathSuffix": name,
         "type": if status.is_directory() { "DIRECTORY" } else { "FILE" },
@@ -49,21 +47,20 @@ fn boolean(result: Result<(), Error>, quiet: &[Refusal]) -> Reply {
 impl Call {
     pub(crate) async fn file_status(&self) -> Reply {
         let status = self.client.status(&self.path).await?;
-        reply(&json!({ "FileStatus": file_status(&(String::new(), status)) }))
+        reply(&json!({ "FileStatus": file_status("", &status) }))
     }
 
     /// A directory of any size is sent a page at a time.
     pub(crate) async fn list(&self) -> Reply {
         let status = self.client.status(&self.path).await?;
         if !status.is_directory() {
-            return reply(
-                &json!({ "FileStatuses": { "FileStatus": [file_status(&(String::new(), status))] } }),
-            );
+            return reply(&json!({ "FileStatuses": { "FileStatus": [file_status("", &status)] } }));
         }
         let start = (self.client.clone(), self.path.clone(), String::new());
         let pages = stream::try_unfold(start, |(client, path, after)| async move {
             let mut page = client.list_after(&path, &after).await?;
-            let entries: Vec<String> = page.iter().map(|it| file_status(it).to_string()).collect();
+            let entries: Vec<String> =
+                page.iter().map(|(name, status)| file_status(name, status).to_string()).collect();
             let text = format!("{}{}", if after.is_empty() { "" } else { "," }, entries.join(","));
             Ok::<_, Error>(page.pop().map(|(last, _)| (text, (client, path, last))))
         });
@@ -86,7 +83,8 @@ impl Call {
         } else {
             (vec![(String::new(), status)], 0)
         };
-        let statuses: Vec<Value> = page.iter().map(file_status).collect();
+        let statuses: Vec<Value> =
+            page.iter().map(|(name, status)| file_status(name, status)).collect();
         reply(&json!({ "DirectoryListing": {
             "partialListing": { "FileStatuses": { "FileStatus": statuses } },
             "remainingEntries": remaining,
@@ -121,7 +119,7 @@ impl Call {
             check_visible(&to)?;
         }
         if let Some(options) = self.text("renameoptions") {
-            let replace = options.split(',').any(|it| it.eq_ignore_ascii_case("overwrite"));
+            let replace = options.split(',').any(|option| option.eq_ignore_ascii_case("overwrite"));
             return empty(self.change(Change::Rename { to, replace }).await);
         }
         if let Some(name) = self.path.name()
@@ -188,7 +186,7 @@ impl Call {
     }
 
     pub(crate) async fn create_snapshot(&self) -> Reply {
-        let by_time = format!("s{}", UNIX_EPOCH.elapsed().unwrap_or_default().as_millis());
+        let by_time = format!("s{}", synod_io::clock::now_ms());
         let to = self.snapshots().await?.join(self.text("snapshotname").unwrap_or(&by_time))?;
         match self.change(Change::Snapshot(to.clone())).await {
             Ok(()) => reply(&json!({ "Path": to.as_str() })),

@@ -5,8 +5,8 @@ use std::time::Duration;
 use axum::BoxError;
 use axum::body::Body;
 use futures_util::StreamExt;
-use synod_files::wire::random;
 use synod_files::{Change, Client, Error, File, Layout, Path, Refusal, check_visible};
+use synod_io::random;
 use tokio::time::timeout;
 
 use crate::contents::begin_transfer;
@@ -20,7 +20,7 @@ impl Call {
         check_visible(&self.path)?;
         let (access, replace, usual) =
             (self.access(0o644)?, self.flag("overwrite")?, Layout::default());
-        // Hadoop asks for blocks of 128 MiB unless it is told otherwise.
+        // Hadoop asks for blocks of 128 MiB by default.
         let block_bytes = self.optional("blocksize")?.unwrap_or(u64::MAX);
         let layout = Layout {
             copies: self.optional("replication")?.unwrap_or(usual.copies),
@@ -97,7 +97,7 @@ async fn roll_back(
         return Err(Error::Deleted);
     }
     // Under its own name it would be the file that `Undelete` brings back.
-    let aside = path.parent().join(&format!(".failed-upload-{:016x}", random()))?;
+    let aside = path.parent().join(&format!(".failed-upload-{:016x}", random::u64()))?;
     client.change(path, Change::Rename { to: aside.clone(), replace: false }).await?;
     client.change(&aside, Change::Delete { recursive: false }).await?;
     if has_replaced { client.change(path, Change::Undelete).await } else { Ok(()) }
