@@ -24,10 +24,10 @@ pub struct Common {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_024))]
     workers: Option<u32>,
     /// Total memory for sorting, such as `512M`; by default 128M per worker
-    #[arg(long, value_name = "SIZE", value_parser = size)]
+    #[arg(long, value_name = "SIZE", value_parser = synod_io::size::parse)]
     memory: Option<u64>,
     /// Large files are cut into pieces of this size
-    #[arg(long, value_name = "SIZE", value_parser = size, default_value = "32M")]
+    #[arg(long, value_name = "SIZE", value_parser = synod_io::size::parse, default_value = "32M")]
     split: u64,
     /// Print JSON; needs --output
     #[arg(long, requires = "output")]
@@ -242,23 +242,6 @@ impl BuiltIn {
             }
         })
     }
-}
-
-/// Parses a size such as `100`, `64K`, `512M` or `2G`.
-fn size(text: &str) -> std::result::Result<u64, String> {
-    let upper = text.trim().to_ascii_uppercase();
-    let upper = upper.trim_end_matches("IB").trim_end_matches('B');
-    let digits = upper.trim_end_matches(['K', 'M', 'G', 'T']);
-    let shift = match &upper[digits.len()..] {
-        "" => 0,
-        "K" => 10,
-        "M" => 20,
-        "G" => 30,
-        "T" => 40,
-        _ => return Err("a size is a number and K, M, G or T".into()),
-    };
-    let number: u64 = digits.parse().map_err(|_| "a size is a number and K, M, G or T")?;
-    number.checked_mul(1 << shift).ok_or_else(|| "that is too much".into())
 }
 
 fn byte(text: &str) -> std::result::Result<u8, String> {

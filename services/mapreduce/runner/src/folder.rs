@@ -15,6 +15,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use synod_io::file::write_atomically;
+
 use crate::plan::Plan;
 use crate::status::{State, Status};
 use crate::{JobError, Kind};
@@ -187,9 +189,8 @@ impl Job {
 
     /// Writes the status file. Errors are ignored, because the result does not depend on it.
     pub(crate) fn write_status(&self, status: &Status) {
-        let new = self.folder.join("status.new");
         if let Ok(text) = serde_json::to_vec(status) {
-            fs::write(&new, text).and_then(|()| fs::rename(&new, self.folder.join(STATUS))).ok();
+            write_atomically(&self.folder.join(STATUS), &text).ok();
         }
     }
 

@@ -45,7 +45,7 @@
 //! | `spec`, `prepare`, `plan`, `replan` | the job's specification, its validation, and its division into tasks |
 //! | `hadoop` | Hadoop Streaming's settings, key options and shipped files |
 //! | `local`, `page`, `status`, `folder` | the coordinator process: worker pool, records, status page and status file |
-//! | `worker`, `work` | the worker process, and the execution of one task |
+//! | `worker`, `link`, `work` | the worker process, its socket, and the execution of one task |
 //! | `input`, `sort` | reading splits; sorting within a bound of memory |
 //! | `remote` | input and output in synod's file system |
 //! | `functions`, `builtin` | map and reduce in Rust: the user's functions and the built-in jobs |
@@ -57,8 +57,8 @@ mod failure;
 mod folder;
 mod functions;
 mod hadoop;
-mod host;
 mod input;
+mod link;
 mod local;
 mod page;
 mod plan;

@@ -1,7 +1,7 @@
 //! A job on one machine: this process coordinates, and child processes work.
 //!
-//! Durable state is appended to the file of [`records`]. The pool in [`pool`] starts and watches
-//! the workers. [`result`] publishes the output atomically.
+//! [`records`] holds the durable state. [`pool`] starts and watches the workers.
+//! [`result`] publishes the output atomically.
 
 mod pool;
 mod records;
@@ -9,17 +9,18 @@ mod result;
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
-use synod_engine::{Effect, Input};
-use synod_jobs::{Config, End, Event, Fact, Failure, Node, Request, Timer, View};
+use synod_engine::{Engine, Input, To};
+use synod_io::driver::{Action, Driver};
+use synod_io::{clock, random};
+use synod_jobs::{Config, End, Event, Node, Request, Timer, View};
 
 use crate::folder::remove;
-use crate::host::Host;
 use crate::page::Page;
 use crate::plan::Plan;
 use crate::status::{Failed, Phase, State, Status, Worker};
-use crate::worker::{COORDINATOR, seed};
+use crate::worker::{COORDINATOR, wait_time};
 use crate::{Code, Job, JobError, Kind, Spec};
 use pool::{WorkerEvent, WorkerPool};
 pub(crate) use records::Records;
@@ -37,18 +38,19 @@ pub(crate) fn run(
 ) -> Result<Status, JobError> {
     if !plan.scratch.exists() {
         // The task outputs that the records refer to are gone.
-        Records::forget(&job.folder)?;
+        Records::remove(&job.folder)?;
     }
     std::fs::create_dir_all(&plan.scratch)
         .map_err(JobError::system(format!("create the folder {}", plan.scratch.display())))?;
-    let mut host = Host::new(config(plan), seed());
-    let records = Records::open(&job.folder, |fact| host.replay(fact))?;
+    let mut node = Node::new(config(plan));
+    Records::replay(&job.folder, |fact| node.replay(fact))?;
+    let records = Records::open(&job.folder, |_| true)?;
     let (sender, events) = channel();
     let pool = WorkerPool::new(plan, sender);
     let mut coordinator = Coordinator {
         job,
         plan,
-        host,
+        driver: Driver::start(node, random::u64()),
         records,
         pool,
         end: None,
@@ -58,10 +60,10 @@ pub(crate) fn run(
         earlier: job.status().unwrap_or_default(),
     };
     let ended = coordinator.coordinate(&events, watch);
-    let status = coordinator.finish(ended);
-    job.write_status(&status.0);
-    watch(&status.0);
-    status.1.map(|()| status.0)
+    let (status, result) = coordinator.finish(ended);
+    job.write_status(&status);
+    watch(&status);
+    result.map(|()| status)
 }
 
 fn config(plan: &Plan) -> Config {
@@ -74,7 +76,7 @@ fn config(plan: &Plan) -> Config {
 struct Coordinator<'a> {
     job: &'a Job,
     plan: &'a Plan,
-    host: Host,
+    driver: Driver<Node>,
     records: Records,
     pool: WorkerPool<'a>,
     end: Option<End>,
@@ -91,38 +93,33 @@ impl Coordinator<'_> {
         events: &Receiver<WorkerEvent>,
         watch: &mut dyn FnMut(&Status),
     ) -> Result<End, JobError> {
-        let effects = self.host.step(Input::Start);
-        self.perform(effects)?;
         loop {
+            self.perform_actions()?;
             if let Some(end) = self.end.take() {
                 return Ok(end);
             }
-            self.pool.fill(&self.host)?;
-            let effects = match events.recv_timeout(self.host.patience(STATUS_INTERVAL)) {
+            self.pool.fill(self.driver.engine())?;
+            match events.recv_timeout(wait_time(&self.driver, STATUS_INTERVAL)) {
                 Ok(WorkerEvent::Message(from, message)) => {
-                    self.pool.began(from);
-                    self.host.step(Input::Message { from, message })
+                    self.pool.on_message(from);
+                    self.driver.step(Input::Message { from, message });
                 }
                 Ok(WorkerEvent::Exited(node)) => {
-                    let failure = self.pool.reap(node, &self.host);
-                    self.host.request(Request::Gone(node, failure))
+                    let failure = self.pool.reap(node, self.driver.engine());
+                    self.driver.request(Request::Gone(node, failure));
                 }
-                Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => Vec::new(),
-            };
-            self.perform(effects)?;
-            while let Some(timer) = self.host.due() {
-                let effects = self.host.step(Input::Timer(timer));
-                self.perform(effects)?;
-                if timer == Timer::Look {
-                    self.pool.kill_silent(&self.host);
-                }
+                Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {}
             }
-            if self.last_status.is_none_or(|last_status| last_status.elapsed() >= STATUS_INTERVAL) {
+            if self.driver.fire_timer() == Some(Timer::Look) {
+                self.pool.kill_silent(self.driver.engine());
+            }
+            if self.last_status.is_none_or(|time| time.elapsed() >= STATUS_INTERVAL) {
                 self.last_status = Some(Instant::now());
                 if self.job.is_cancelled() {
-                    let effects = self.host.request(Request::Cancel);
-                    self.perform(effects)?;
+                    self.driver.request(Request::Cancel);
                 }
+                // The status must not show a result that is not in the journal yet.
+                self.perform_actions()?;
                 let status = self.status();
                 self.job.write_status(&status);
                 if let Some(page) = &self.page {
@@ -133,20 +130,16 @@ impl Coordinator<'_> {
         }
     }
 
-    fn perform(&mut self, effects: Vec<Effect<Node>>) -> Result<(), JobError> {
-        for effect in effects {
-            match effect {
-                Effect::Persist(fact) => self.records.append(&fact)?,
-                Effect::Send { to: synod_engine::To::Node(node), message, .. } => {
-                    self.pool.send(node, &message);
-                }
-                Effect::Emit { event: Event::Ended(end), .. } => self.end = Some(end),
-                Effect::Emit { event: Event::Left, .. }
-                | Effect::Send { to: synod_engine::To::Others, .. }
-                | Effect::StartTask { .. }
-                | Effect::AbortTask(_)
-                | Effect::SetTimer { .. }
-                | Effect::CancelTimer(_) => {}
+    fn perform_actions(&mut self) -> Result<(), JobError> {
+        for action in self.driver.flush() {
+            match action {
+                Action::Persist(fact) => self.records.append(&fact)?,
+                Action::Send(To::Node(node), message) => self.pool.send(node, &message),
+                Action::Emit(Event::Ended(end)) => self.end = Some(end),
+                Action::Emit(Event::Left)
+                | Action::Send(To::Others, _)
+                | Action::StartTask(..)
+                | Action::AbortTask(_) => unreachable!("a coordinator has no such effect"),
             }
         }
         Ok(())
@@ -160,7 +153,7 @@ impl Coordinator<'_> {
         (status.left_ms, status.page) = (None, None);
         status.workers.clear();
         let result = match ended {
-            Ok(End::Done) => result::publish(self.plan, &self.host).map(|bytes| {
+            Ok(End::Done) => result::publish(self.plan, self.driver.engine()).map(|bytes| {
                 (status.state, status.output_bytes) = (State::Done, bytes);
             }),
             Ok(End::Cancelled) => {
@@ -180,7 +173,7 @@ impl Coordinator<'_> {
     }
 
     fn status(&self) -> Status {
-        let View::Job { maps, reduces, workers } = self.host.view() else {
+        let View::Job { maps, reduces, workers } = self.driver.engine().view() else {
             return Status::default();
         };
         let phase = |tally: synod_jobs::Tally| Phase {
@@ -197,18 +190,17 @@ impl Coordinator<'_> {
             attempt: running.map(|running| running.attempt.to_string()),
             percent: running.map_or(0, |running| running.done / 10_000),
             elapsed_ms: running
-                .map_or(0, |running| self.host.ago(running.since).as_millis() as u64),
+                .map_or(0, |running| self.driver.now().since(running.since).as_millis() as u64),
             is_slow: running.is_some_and(|running| {
                 tasks.iter().filter(|task| **task == running.attempt.task).count() > 1
             }),
         });
-        let known = self.host.node.tasks();
+        let known = self.driver.engine().tasks();
         let failures = known.into_iter().flat_map(synod_jobs::Tasks::all_failures);
         let failures = failures.map(|(attempt, failure)| Failed {
             attempt: attempt.to_string(),
             why: failure.to_string(),
         });
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs());
         let elapsed = self.began.elapsed();
         let mut status = Status {
             id: self.job.id.clone(),
@@ -219,10 +211,10 @@ impl Coordinator<'_> {
             workers: workers.collect(),
             failures: failures.collect(),
             counters: known.map_or_else(BTreeMap::new, synod_jobs::Tasks::counters),
-            began_s: if self.earlier.began_s > 0 { self.earlier.began_s } else { now },
+            began_s: if self.earlier.began_s > 0 { self.earlier.began_s } else { clock::now_s() },
             elapsed_ms: self.earlier.elapsed_ms + elapsed.as_millis() as u64,
             left_ms: None,
-            page: self.page.as_ref().map(|page| page.address().to_owned()),
+            page: self.page.as_ref().map(Page::url),
             output: self.plan.spec.output.clone(),
             output_bytes: 0,
         };
@@ -261,14 +253,5 @@ fn describe(spec: &Spec) -> String {
         Code::Top(_, most) => format!("top {most}"),
         Code::Sort(_) => "sort".to_owned(),
         Code::Grep { pattern, .. } => format!("grep {pattern}"),
-    }
-}
-
-/// Whether a resumed job keeps this fact. It forgets task failures and its end.
-pub(crate) fn is_kept(fact: &Fact) -> bool {
-    match fact {
-        Fact::Begun | Fact::Done { .. } | Fact::Lost(_) => true,
-        Fact::Failed(_, Failure::Missing(_)) => true,
-        Fact::Failed(..) | Fact::Ended(_) => false,
     }
 }

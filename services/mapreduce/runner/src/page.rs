@@ -1,80 +1,68 @@
 //! The status page of a running job: progress, workers and failures. Served on loopback only.
 
-use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex};
 
-use tiny_http::{Header, Request, Response, Server};
+use synod_io::html::Escaped;
+use synod_io::sync::lock;
+use synod_net::http::{self, BackgroundServer, RequestHead, StatusCode, header};
 
 use crate::Job;
 use crate::status::{Phase, Status, duration, size};
 
+const TEXT: &str = "text/plain; charset=utf-8";
+const HTML: &str = "text/html; charset=utf-8";
+const JSON: &str = "application/json; charset=utf-8";
+
 /// The status page's HTTP server, which runs until it is dropped.
 pub(crate) struct Page {
-    address: String,
-    server: Arc<Server>,
+    server: BackgroundServer,
     status: Arc<Mutex<Status>>,
 }
 
 impl Page {
-    /// Opens the page of a job on a free port. Without one the job runs all the same.
+    /// Serves the page of a job on a free port. Returns `None` if that fails; the job still runs.
     pub(crate) fn open(job: &Job) -> Option<Self> {
-        let server = Arc::new(Server::http("127.0.0.1:0").ok()?);
-        let address = format!("http://{}", server.server_addr().to_ip()?);
         let status = Arc::new(Mutex::new(Status::default()));
-        let (serving, shown, job) = (server.clone(), status.clone(), job.clone());
-        thread::spawn(move || {
-            for request in serving.incoming_requests() {
-                let status = shown.lock().unwrap_or_else(PoisonError::into_inner).clone();
-                answer(&job, &status, request);
-            }
+        let (shared, job) = (status.clone(), job.clone());
+        let server = BackgroundServer::start((Ipv4Addr::LOCALHOST, 0).into(), move |request| {
+            let status = lock(&shared).clone();
+            respond(&job, &status, request)
         });
-        Some(Self { address, server, status })
+        Some(Self { server: server.ok()?, status })
     }
 
-    pub(crate) fn address(&self) -> &str {
-        &self.address
+    pub(crate) fn url(&self) -> String {
+        format!("http://{}", self.server.address())
     }
 
     pub(crate) fn show(&self, status: &Status) {
-        *self.status.lock().unwrap_or_else(PoisonError::into_inner) = status.clone();
+        lock(&self.status).clone_from(status);
     }
 }
 
-impl Drop for Page {
-    fn drop(&mut self) {
-        self.server.unblock();
-    }
-}
-
-fn answer(job: &Job, status: &Status, request: Request) {
+fn respond(job: &Job, status: &Status, request: &RequestHead) -> http::Page {
     // Check the host name, so that a foreign page cannot read this one by DNS rebinding.
-    let host = request.headers().iter().find(|header| header.field.equiv("Host"));
-    let is_ours = host.is_none_or(|host| {
-        let name =
-            host.value.as_str().rsplit_once(':').map_or(host.value.as_str(), |(name, _)| name);
-        matches!(name, "127.0.0.1" | "localhost")
+    let is_local = request.headers.get(header::HOST).is_none_or(|host| {
+        let host = host.to_str().unwrap_or_default();
+        matches!(host.rsplit_once(':').map_or(host, |(name, _)| name), "127.0.0.1" | "localhost")
     });
-    let (kind, code, text) = match request.url() {
-        _ if !is_ours => ("text/plain", 403, "ask by the address 127.0.0.1".to_owned()),
-        "/" => ("text/html", 200, page(status)),
-        "/status.json" => {
-            ("application/json", 200, serde_json::to_string(status).unwrap_or_default())
-        }
+    let (status, content_type, body) = match request.uri.path() {
+        _ if !is_local => (StatusCode::FORBIDDEN, TEXT, "use the address 127.0.0.1".to_owned()),
+        "/" => (StatusCode::OK, HTML, page(status)),
+        "/status.json" => (StatusCode::OK, JSON, serde_json::to_string(status).unwrap_or_default()),
         path => match path.strip_prefix("/task/").map(|task| job.logs(Some(task))) {
             Some(Ok(logs)) if !logs.is_empty() => {
-                let text = logs
+                let sections = logs
                     .iter()
                     .map(|(name, text)| format!("== {name}\n{}\n", String::from_utf8_lossy(text)));
-                ("text/plain", 200, text.collect())
+                (StatusCode::OK, TEXT, sections.collect())
             }
-            Some(_) => ("text/plain", 404, "it printed nothing".to_owned()),
-            None => ("text/plain", 404, "there is no such page".to_owned()),
+            Some(_) => (StatusCode::NOT_FOUND, TEXT, "this task printed nothing".to_owned()),
+            None => (StatusCode::NOT_FOUND, TEXT, "there is no such page".to_owned()),
         },
     };
-    let kind = format!("{kind}; charset=utf-8");
-    let header = Header::from_bytes("Content-Type", kind).expect("it is plain text");
-    // The client may have disconnected.
-    request.respond(Response::from_string(text).with_header(header).with_status_code(code)).ok();
+    http::Page { status, content_type, body }
 }
 
 fn page(status: &Status) -> String {
@@ -89,7 +77,7 @@ fn page(status: &Status) -> String {
     };
     let workers = status.workers.iter().map(|worker| {
         let attempt = worker.attempt.as_deref().unwrap_or("");
-        let slow = if worker.is_slow { "<b>slow, done twice</b>" } else { "" };
+        let slow = if worker.is_slow { "<b>slow; has a backup attempt</b>" } else { "" };
         format!(
             "<tr><td>{}<td>{}<td><a href=\"/task/{attempt}\">{attempt}</a><td>{} %<td>{}<td>{slow}",
             worker.number,
@@ -99,11 +87,11 @@ fn page(status: &Status) -> String {
         )
     });
     let failures = status.failures.iter().rev().take(50).map(|failed| {
-        let (attempt, why) = (&failed.attempt, escaped(&failed.why));
+        let (attempt, why) = (&failed.attempt, Escaped(&failed.why));
         format!("<tr><td><a href=\"/task/{attempt}\">{attempt}</a><td><pre>{why}</pre>")
     });
     let counters = status.counters.iter();
-    let counters = counters.map(|(name, count)| format!("<tr><td>{}<td>{count}", escaped(name)));
+    let counters = counters.map(|(name, count)| format!("<tr><td>{}<td>{count}", Escaped(name)));
     let left = status.left_ms.map_or(String::new(), |left| format!(", {} left", duration(left)));
     let table = |title: &str, head: &str, rows: Vec<String>| match rows.is_empty() {
         true => String::new(),
@@ -114,8 +102,8 @@ fn page(status: &Status) -> String {
          <meta name=viewport content=\"width=device-width\"><title>Job {id}</title><style>{STYLE}</style>\
          <h1>Job {id}: {what}</h1><p>{elapsed}{left}</p><table>{maps}{reduces}</table>{workers}{failures}\
          {counters}",
-        id = escaped(&status.id),
-        what = escaped(&status.what),
+        id = Escaped(&status.id),
+        what = Escaped(&status.what),
         elapsed = duration(status.elapsed_ms),
         maps = bar("map", &status.maps),
         reduces =
@@ -136,16 +124,35 @@ const STYLE: &str = "body{font:16px/1.5 system-ui,sans-serif;max-width:60rem;mar
     h2{font-size:1.1rem}\
     @media(prefers-color-scheme:dark){body{background:#111;color:#ddd}a{color:#8cf}}";
 
-fn escaped(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter {
-            '<' => out += "&lt;",
-            '>' => out += "&gt;",
-            '&' => out += "&amp;",
-            '"' => out += "&quot;",
-            letter => out.push(letter),
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::TcpStream;
+
+    use super::*;
+    use crate::Jobs;
+
+    #[test]
+    fn the_page_serves_status_and_logs_to_local_names_only() {
+        let dir = tempfile::tempdir().unwrap();
+        let job = Jobs::below(dir.path()).create().unwrap();
+        std::fs::write(job.folder.join("tasks/map-0.1.1.log"), "a warning").unwrap();
+        let page = Page::open(&job).unwrap();
+        page.show(&Status { what: "grep <b>".into(), ..Status::default() });
+        for (host, path, code, text) in [
+            ("127.0.0.1:80", "/", 200, "grep &lt;b&gt;"),
+            ("localhost", "/status.json", 200, r#""what":"grep <b>""#),
+            ("localhost", "/task/map-0", 200, "== map-0.1.1\na warning"),
+            ("localhost", "/task/map-1", 404, "printed nothing"),
+            ("other.invalid", "/", 403, "127.0.0.1"),
+        ] {
+            let mut socket = TcpStream::connect(page.server.address()).unwrap();
+            write!(socket, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n")
+                .unwrap();
+            let mut response = String::new();
+            socket.read_to_string(&mut response).unwrap();
+            let has_code = response.starts_with(&format!("HTTP/1.1 {code} "));
+            assert!(has_code && response.contains(text), "{response}");
         }
     }
-    out
 }

@@ -81,9 +81,9 @@ impl Plan {
 
     /// Replaces the plan in the folder of the job atomically.
     pub(crate) fn write(&self) -> Result<(), crate::JobError> {
-        let (draft, path) = (self.folder.join("job.new"), self.folder.join(Self::FILE));
+        let path = self.folder.join(Self::FILE);
         let text = serde_json::to_vec(self).expect("a plan is plain data");
-        let written = std::fs::write(&draft, text).and_then(|()| std::fs::rename(&draft, &path));
+        let written = synod_io::file::write_atomically(&path, &text);
         written.map_err(crate::JobError::system(format!("write {}", path.display())))
     }
 

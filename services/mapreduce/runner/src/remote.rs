@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::PathBuf;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex};
 
 use synod_files::{Change, Client, Error, File, Layout, Options, Path, Refusal};
 use tokio::runtime::{Builder, Runtime};
@@ -39,7 +39,7 @@ impl<'a> Remote<'a> {
     }
 
     fn resolve(&self) -> io::Result<(Client, Path)> {
-        let mut clients = CLIENTS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = synod_io::sync::lock(&CLIENTS);
         let connect = || Client::new(self.nodes.split_terminator(','), Options::default());
         let client = clients.entry(self.nodes.into()).or_insert_with(connect);
         Ok((client.clone(), self.path.parse().map_err(io::Error::other)?))
@@ -90,7 +90,7 @@ impl<'a> Remote<'a> {
         let (client, to) = self.resolve()?;
         let draft = to
             .parent()
-            .join(&format!(".job-{:016x}", synod_files::wire::random()))
+            .join(&format!(".job-{:016x}", synod_io::random::u64()))
             .map_err(io::Error::other)?;
         wait(client.make_directory(&draft))?;
         let uploaded = results.iter().zip(0..).try_for_each(|(local, number)| {

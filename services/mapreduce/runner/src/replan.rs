@@ -29,7 +29,7 @@ pub(crate) fn refresh(plan: &mut Plan) -> Result<(), JobError> {
         _ => false,
     };
     // The records go first: the remaining ones are valid under both plans.
-    Records::retain(&plan.folder, |fact| match fact {
+    Records::open(&plan.folder, |fact| match fact {
         Fact::Begun => true,
         Fact::Done { attempt, .. } | Fact::Lost(attempt) => {
             attempt.task.phase == Phase::Map && is_unchanged(attempt.task.number as usize)

@@ -34,7 +34,7 @@ impl Job {
             ))
         })?;
         let mut tasks = Tasks::new(plan.splits.len(), plan.reduces);
-        Records::read(&self.folder, |fact: Fact| tasks.apply(fact))?;
+        Records::replay(&self.folder, |fact: Fact| tasks.apply(fact))?;
         if task.phase == Phase::Reduce && !tasks.is_done(Phase::Map) {
             let what = format!("the maps of job {} are not done, or their output is gone", self.id);
             return Err(JobError::usage(what));

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+pub use synod_io::size::format as size;
 
 /// Starts the name of a counter that reports lines which may have been misread.
 pub const WARNING: &str = "warning: ";
@@ -128,25 +130,8 @@ impl Status {
     }
 }
 
-/// Formats a duration for display.
+/// Formats a duration in milliseconds for display.
 #[must_use]
 pub fn duration(ms: u64) -> String {
-    match ms / 1_000 {
-        0..10 => format!("{}.{} s", ms / 1_000, ms / 100 % 10),
-        seconds @ 10..120 => format!("{seconds} s"),
-        seconds @ 120..7_200 => format!("{} min {} s", seconds / 60, seconds % 60),
-        seconds => format!("{} h {} min", seconds / 3_600, seconds / 60 % 60),
-    }
-}
-
-/// Formats a size for display.
-#[must_use]
-pub fn size(bytes: u64) -> String {
-    let units = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let unit = (bytes.checked_ilog2().unwrap_or(0) / 10).min(4);
-    let tenths = (u128::from(bytes) * 10) >> (10 * unit);
-    match unit {
-        0 => format!("{bytes} B"),
-        _ => format!("{}.{} {}", tenths / 10, tenths % 10, units[unit as usize]),
-    }
+    synod_io::duration::format_approximate(Duration::from_millis(ms))
 }

@@ -8,16 +8,18 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use rustix::process::{Signal, getpgrp, getpid, kill_process_group};
-use synod_engine::{Effect, Input, NodeId, TaskId};
-use synod_jobs::{Config, Event, Failure, Message, Output, Request, Work};
+use rustix::process::{getpgrp, getpid};
+use synod_engine::{Engine, Input, NodeId, TaskId};
+use synod_io::driver::{Action, Driver};
+use synod_io::process::{Signal, signal_group};
+use synod_io::random;
+use synod_jobs::{Config, Event, Failure, Message, Node, Output, Request, Work};
 
-use crate::JobError;
-use crate::host::{Host, hear, say};
 use crate::plan::Plan;
 use crate::work::{Factory, Progress, TaskContext};
+use crate::{JobError, link};
 
 /// The environment variable with a worker's job folder. `NUMBER` has the worker's number.
 pub(crate) const FOLDER: &str = "SYNOD_JOB_FOLDER";
@@ -64,7 +66,9 @@ fn work(plan: &Plan, node: NodeId, socket: &UnixStream, factory: Option<&Factory
     thread::scope(|scope| {
         let listener = sender.clone();
         scope.spawn(move || {
-            hear(socket, |message| drop(listener.send(WorkerInput::Message(message))));
+            for message in link::messages(socket) {
+                listener.send(WorkerInput::Message(message)).ok();
+            }
             listener.send(WorkerInput::Disconnected).ok();
         });
         let start = |id: TaskId, work: Work| {
@@ -74,8 +78,8 @@ fn work(plan: &Plan, node: NodeId, socket: &UnixStream, factory: Option<&Factory
                 done.send(WorkerInput::Done(id, output)).ok();
             });
         };
-        let host = Host::new(Config::new(node, COORDINATOR, [], 0), seed());
-        event_loop(host, socket, &inputs, &progress, &start);
+        let driver = Driver::start(Node::new(Config::new(node, COORDINATOR, [], 0)), random::u64());
+        event_loop(driver, socket, &inputs, &progress, &start);
     });
     std::process::exit(0)
 }
@@ -101,60 +105,51 @@ fn run_attempt(
 /// The main loop of a worker. It ends by exiting the process, because a running task thread cannot
 /// be stopped.
 fn event_loop(
-    mut host: Host,
+    mut driver: Driver<Node>,
     socket: &UnixStream,
     inputs: &Receiver<WorkerInput>,
     progress: &Progress,
     start: &dyn Fn(TaskId, Work),
 ) {
-    let mut effects = host.step(Input::Start);
     loop {
-        for effect in effects.drain(..) {
-            match effect {
-                Effect::Send { message, .. } => {
-                    if say(socket, &message).is_err() {
-                        exit_group(Signal::KILL);
+        for action in driver.flush() {
+            match action {
+                Action::Send(_, message) => {
+                    if link::send(socket, &message).is_err() {
+                        kill_own_group();
                     }
                 }
-                Effect::StartTask { id, task, .. } => start(id, task),
-                Effect::AbortTask(_) => exit_group(Signal::KILL),
-                Effect::Emit { event: Event::Left, .. } => std::process::exit(0),
-                Effect::Emit { .. }
-                | Effect::Persist(_)
-                | Effect::SetTimer { .. }
-                | Effect::CancelTimer(_) => {}
+                Action::StartTask(id, work) => start(id, work),
+                Action::AbortTask(_) => kill_own_group(),
+                Action::Emit(Event::Left) => std::process::exit(0),
+                Action::Emit(Event::Ended(_)) | Action::Persist(_) => {
+                    unreachable!("a worker has no such effect")
+                }
             }
         }
-        effects = match inputs.recv_timeout(host.patience(Duration::from_secs(1))) {
+        match inputs.recv_timeout(wait_time(&driver, Duration::from_secs(1))) {
             Ok(WorkerInput::Message(message)) => {
-                host.step(Input::Message { from: COORDINATOR, message })
+                driver.step(Input::Message { from: COORDINATOR, message });
             }
-            Ok(WorkerInput::Done(id, output)) => host.step(Input::TaskDone { id, output }),
-            Ok(WorkerInput::Disconnected) | Err(RecvTimeoutError::Disconnected) => {
-                exit_group(Signal::KILL)
-            }
+            Ok(WorkerInput::Done(id, output)) => driver.step(Input::TaskDone { id, output }),
+            Ok(WorkerInput::Disconnected) | Err(RecvTimeoutError::Disconnected) => kill_own_group(),
             Err(RecvTimeoutError::Timeout) => {
-                let mut effects = host.request(Request::Progress(progress.millionths()));
-                if let Some(timer) = host.due() {
-                    effects.extend(host.step(Input::Timer(timer)));
-                }
-                effects
+                driver.request(Request::Progress(progress.millionths()));
+                driver.fire_timer();
             }
-        };
+        }
     }
+}
+
+/// The time until the driver's next timer, capped at `limit`.
+pub(crate) fn wait_time(driver: &Driver<Node>, limit: Duration) -> Duration {
+    driver.next_timer().map_or(limit, |due| due.duration_since(Instant::now()).min(limit))
 }
 
 /// Ends this process and the programs that it runs, which are all in its group.
-fn exit_group(signal: Signal) -> ! {
+fn kill_own_group() -> ! {
     if getpgrp() == getpid() {
-        kill_process_group(getpid(), signal).ok();
+        signal_group(std::process::id(), Signal::KILL).ok();
     }
     std::process::exit(0);
-}
-
-/// A random seed that differs between processes.
-pub(crate) fn seed() -> u64 {
-    let now = std::time::SystemTime::now().duration_since(std::time::SystemTime::UNIX_EPOCH);
-    let now = now.map_or(0, |now| now.as_nanos() as u64);
-    now ^ (u64::from(std::process::id()) << 32)
 }

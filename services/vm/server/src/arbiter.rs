@@ -85,7 +85,7 @@ fn link(dir: &Path, key: &str, name: &str) -> io::Result<Vec<u8>> {
             if error.kind() == ErrorKind::AlreadyExists { Ok(()) } else { Err(error) }
         })?;
     }
-    File::open(dir)?.sync_all()?;
+    synod_io::file::sync_dir(dir)?;
     fs::read(claim)
 }
 

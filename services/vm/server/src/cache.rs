@@ -2,11 +2,14 @@
 //! its checksum.
 
 use std::fs;
+use std::io::{self, Write};
+use std::path::Path;
 
 use synod_codec::{hash, hash_chained};
+use synod_io::file::{PRIVATE_MODE, Replacement};
 
 use crate::Result;
-use crate::home::{replace, xdg};
+use crate::home::xdg;
 
 /// Returns the cached result for `source`, or calls `make`. `kind` names everything else that the
 /// result depends on. A damaged file is rebuilt, and an unwritable cache only costs time.
@@ -26,7 +29,16 @@ pub(crate) fn cached(
     }
     let made = make()?;
     if let Some(path) = path {
-        replace(&path, &[&made[..], &hash(&made).to_le_bytes()].concat()).ok();
+        store(&path, &made).ok();
     }
     Ok(made)
+}
+
+/// Writes a result with its checksum. Several processes may do this at once. The file is not
+/// synced, because the checksum detects damage.
+fn store(path: &Path, result: &[u8]) -> io::Result<()> {
+    let mut replacement = Replacement::create_unique(path, PRIVATE_MODE)?;
+    replacement.write_all(result)?;
+    replacement.write_all(&hash(result).to_le_bytes())?;
+    replacement.commit_without_sync().map(drop)
 }

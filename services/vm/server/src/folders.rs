@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Component, Path, PathBuf};
 
+use synod_io::file::{DEFAULT_MODE, Replacement};
 use synod_vm::{Change, Folder, INODE_BYTES, Item};
 
 use crate::error::cannot;
-use crate::home::replace;
 use crate::{Error, Result};
 
 /// Reads everything below `root`, and subtracts its size from `room_bytes`. Symbolic links are
@@ -101,6 +101,16 @@ fn apply(root: &Path, Change { path, item, .. }: &Change) -> io::Result<()> {
         Some(Item::File(bytes)) => replace(&target, bytes),
         Some(Item::Symlink(to)) => symlink(to, &target),
     }
+}
+
+/// Replaces a user's file durably, and keeps its permissions.
+fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut replacement = Replacement::create_unique(path, DEFAULT_MODE)?;
+    if let Some(old) = fs::symlink_metadata(path).ok().filter(fs::Metadata::is_file) {
+        replacement.file().set_permissions(old.permissions())?;
+    }
+    replacement.write_all(bytes)?;
+    replacement.commit().map(drop)
 }
 
 #[cfg(test)]

@@ -14,6 +14,8 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use synod_io::file::write_durably;
+use synod_io::random;
 use synod_vm::Outcome;
 
 use crate::error::cannot;
@@ -55,14 +57,6 @@ pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Fills `bytes` with random bytes from the operating system.
-pub(crate) fn fill_randomly(bytes: &mut [u8]) {
-    use std::io::Read;
-    static SOURCE: std::sync::LazyLock<File> =
-        std::sync::LazyLock::new(|| File::open("/dev/urandom").expect("every Unix has it"));
-    (&*SOURCE).read_exact(bytes).expect("it never ends");
-}
-
 impl Home {
     /// The directory that holds all homes.
     pub fn base() -> Result<PathBuf> {
@@ -71,9 +65,7 @@ impl Home {
 
     /// A new path for the stored log of a replica whose relay is elsewhere.
     pub fn joined_log() -> Result<PathBuf> {
-        let mut random = [0; 4];
-        fill_randomly(&mut random);
-        Ok(Self::base()?.join(format!("joined-{:08x}.log", u32::from_le_bytes(random))))
+        Ok(Self::base()?.join(format!("joined-{:08x}.log", random::u64() as u32)))
     }
 
     /// The home with this name, whether or not it exists.
@@ -181,21 +173,8 @@ impl Home {
 
     pub(crate) fn write(&self, name: &str, bytes: &[u8]) -> Result<()> {
         let path = self.dir.join(name);
-        replace(&path, bytes).map_err(cannot("write", &path))
+        write_durably(&path, bytes).map_err(cannot("write", &path))
     }
-}
-
-/// Replaces a file atomically.
-pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    use io::Write;
-    let mut random = [0; 8];
-    fill_randomly(&mut random);
-    let draft = path.with_file_name(format!(".synod-{:016x}", u64::from_le_bytes(random)));
-    let mut file = File::create_new(&draft)?;
-    let old = fs::symlink_metadata(path).ok().filter(fs::Metadata::is_file);
-    let written = old.map_or(Ok(()), |old| file.set_permissions(old.permissions()));
-    let written = written.and_then(|()| file.write_all(bytes)).and_then(|()| file.sync_all());
-    written.and_then(|()| fs::rename(&draft, path)).inspect_err(|_| drop(fs::remove_file(&draft)))
 }
 
 #[cfg(test)]

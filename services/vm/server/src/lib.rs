@@ -31,7 +31,7 @@ pub mod relay;
 pub mod replay;
 pub mod replica;
 mod snapshot;
-mod stepper;
+mod timer;
 mod wire;
 
 #[cfg(not(feature = "engine"))]

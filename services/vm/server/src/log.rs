@@ -3,16 +3,20 @@
 //! New backups are brought up from the log, and a replay needs nothing else. Entries are written before the outputs
 //! that depend on them are sent, so the log survives its process. The file is synced only at a cut and at the end.
 //!
+//! The log is no `synod_io::journal`: it can be larger than memory, one value can span many frames,
+//! and entries are read by number while it is written.
+//!
 //! A log that cannot be written *stops*: an empty batch marks its end, and it takes no more entries.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use rustix::fs::fstatvfs;
 use serde::de::DeserializeOwned;
+use synod_net::Framed;
 use synod_vm::Entry;
 
 use crate::error::cannot;
@@ -167,10 +171,11 @@ impl Log {
         };
         let end = self.marks.get(next).map_or(self.size_bytes, |(_, at)| *at);
         let (mut decoder, mut entries) = (Decoder::default(), Vec::new());
-        decoder.buffer.resize((end - at) as usize, 0);
+        let mut buffer = BytesMut::zeroed((end - at) as usize);
         let failed = cannot("read", &self.path);
-        self.file.read_exact_at(&mut decoder.buffer, at).map_err(&failed)?;
-        while let Some(batch) = decoder.take::<Vec<Entry>>(VALUE_BYTES).map_err(&failed)? {
+        self.file.read_exact_at(&mut buffer, at).map_err(&failed)?;
+        let mut next_batch = || decoder.take::<Vec<Entry>>(&mut buffer, VALUE_BYTES);
+        while let Some(batch) = next_batch().map_err(io::Error::other).map_err(&failed)? {
             entries.extend(batch);
         }
         Ok(entries.split_off((first - number) as usize))
@@ -185,13 +190,13 @@ impl Log {
 /// A sequential reader of a stored log. A truncated last batch is ignored.
 pub(crate) struct Reader {
     path: PathBuf,
-    file: File,
+    file: Framed<File>,
     decoder: Decoder,
 }
 
 impl Reader {
     pub(crate) fn open(path: &Path) -> Result<(Self, Image, Option<Bytes>)> {
-        let file = File::open(path).map_err(cannot("read", path))?;
+        let file = Framed::new(File::open(path).map_err(cannot("read", path))?);
         let mut reader = Self { path: path.to_owned(), file, decoder: Decoder::default() };
         let why = match reader.value() {
             Ok(Some((image, snapshot))) => return Ok((reader, image, snapshot)),
@@ -207,15 +212,9 @@ impl Reader {
     }
 
     fn value<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {
-        loop {
-            if let Some(value) = self.decoder.take(VALUE_BYTES)? {
-                return Ok(Some(value));
-            }
-            let mut piece = [0; 64 << 10];
-            match self.file.read(&mut piece)? {
-                0 => return Ok(None),
-                size => self.decoder.buffer.extend_from_slice(&piece[..size]),
-            }
+        match self.file.receive_blocking(|buffer| self.decoder.take(buffer, VALUE_BYTES)) {
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
+            result => result.map(Some),
         }
     }
 }

@@ -11,17 +11,18 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use synod_engine::{Input, LinkState, NodeId};
+use synod_engine::{Engine, Input, LinkState, NodeId, Sound, To};
+use synod_io::driver::{Action, Driver};
+use synod_io::random;
 use synod_vm::{Config, Event, Inbound, Message, Notice, Outbound, Outcome, Request, StreamId, Vm};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::control::{Command, Replica, Reply, Report};
 use crate::error::cannot;
-use crate::home::fill_randomly;
-use crate::stepper::{Chore, Stepper};
+use crate::timer::until;
 use crate::wire::{Connection, Hello, Link, LinkEvent, LinkMessage, TIMEOUT, Welcome, admit};
 use crate::{Arbiter, Error, Home, Image, Result, Ticket, folders};
 use clients::{Accepted, Clients};
@@ -70,7 +71,7 @@ pub struct Relay {
     welcome: Welcome,
     folders: Vec<PathBuf>,
     listeners: Vec<SocketAddr>,
-    stepper: Stepper,
+    driver: Driver<Vm>,
     members: BTreeMap<NodeId, Member>,
     next_id: NodeId,
     pool: ReplicaPool,
@@ -107,19 +108,6 @@ async fn listen(address: &str) -> Result<(TcpListener, SocketAddr)> {
     Ok((listener, local))
 }
 
-async fn until(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => sleep_until(deadline).await,
-        None => std::future::pending().await,
-    }
-}
-
-fn random() -> u128 {
-    let mut bytes = [0; 16];
-    fill_randomly(&mut bytes);
-    u128::from_le_bytes(bytes)
-}
-
 /// Creates a ticket for a relay that listens at `address`.
 fn ticket(mut address: SocketAddr) -> Ticket {
     if address.ip().is_unspecified() {
@@ -129,7 +117,9 @@ fn ticket(mut address: SocketAddr) -> Ticket {
             Ipv6Addr::LOCALHOST.into()
         });
     }
-    Ticket { key: random(), address: address.to_string() }
+    let mut key = [0; 16];
+    random::fill(&mut key);
+    Ticket { key: u128::from_le_bytes(key), address: address.to_string() }
 }
 
 /// Raises the descriptor limit, whose default is often below the relay's number of clients.
@@ -161,7 +151,7 @@ impl Relay {
             }
             Replicas::Joining(address) => (listen(&address).await?, Vec::new(), 0),
         };
-        let (ticket, machine) = (ticket(address), random() as u64);
+        let (ticket, machine) = (ticket(address), random::u64());
         let claimed = arbiter.claim(machine, 0, Vm::RELAY).await;
         claimed.map_err(|why| {
             Error::Unreachable(format!("the arbiter does not answer ({why}); nothing was started"))
@@ -183,7 +173,7 @@ impl Relay {
         Ok(Self {
             pool: ReplicaPool::new(command, ticket.clone(), home.clone(), size),
             welcome: Welcome { id: Vm::RELAY, machine, config, arbiter, image },
-            stepper: Stepper::new(Vm::RELAY, config),
+            driver: Driver::start(Vm::new((Vm::RELAY, config, Sound)), random::u64()),
             members: BTreeMap::new(),
             next_id: NodeId(1),
             queues: Queues { link_events, inputs, clients: accepted, callers },
@@ -220,14 +210,14 @@ impl Relay {
         self.maintain_pool();
         while !self.is_over() {
             tokio::select! {
-                Some(link_events) = self.queues.link_events.recv() => self.on_link_event(link_events),
-                Some(input) = self.queues.inputs.recv() => self.stepper.request(Request::Input(input)),
+                Some(event) = self.queues.link_events.recv() => self.on_link_event(event),
+                Some(input) = self.queues.inputs.recv() => self.driver.request(Request::Input(input)),
                 Some(client) = self.queues.clients.recv() => {
-                    self.stepper.request(Request::Input(self.clients.add(client)));
+                    self.driver.request(Request::Input(self.clients.add(client)));
                 }
                 Some((hello, connection)) = self.queues.callers.recv() => self.admit(hello, connection),
-                () = &mut self.stepper.timer => {
-                    self.stepper.tick();
+                () = until(self.driver.next_timer()) => {
+                    self.driver.fire_timer();
                     self.maintain_pool();
                 }
                 () = until(self.deadline) => {}
@@ -237,7 +227,7 @@ impl Relay {
                 },
             }
             while let Ok(input) = self.queues.inputs.try_recv() {
-                self.stepper.request(Request::Input(input));
+                self.driver.request(Request::Input(input));
             }
             self.flush();
         }
@@ -245,11 +235,11 @@ impl Relay {
     }
 
     fn flush(&mut self) {
-        let mut chores = self.stepper.flush();
-        // Performing a chore may give the engine more to do.
-        while !chores.is_empty() {
-            chores.into_iter().for_each(|chore| self.perform(chore));
-            chores = self.stepper.flush();
+        let mut actions = self.driver.flush();
+        // Performing an action may give the engine more to do.
+        while !actions.is_empty() {
+            actions.into_iter().for_each(|action| self.perform(action));
+            actions = self.driver.flush();
         }
         self.members.values_mut().for_each(|member| member.link.flush());
     }
@@ -300,7 +290,7 @@ impl Relay {
     }
 
     fn stop(&mut self) {
-        self.stepper.request(Request::Input(Inbound::Stop));
+        self.driver.request(Request::Input(Inbound::Stop));
         self.deadline.get_or_insert(Instant::now() + GRACE);
     }
 
@@ -318,11 +308,12 @@ impl Relay {
         }
     }
 
-    fn on_link_event(&mut self, (from, message): LinkEvent) {
-        match message {
+    fn on_link_event(&mut self, event: LinkEvent) {
+        let from = event.from;
+        match event.message {
             Some(LinkMessage::Engine(message)) if self.members.contains_key(&from) => {
                 let is_status = matches!(message, Message::Status(_));
-                self.stepper.step(Input::Message { from, message });
+                self.driver.step(Input::Message { from, message });
                 if is_status && let Some(primary) = self.report().primary() {
                     self.pool.promote(NodeId(primary.id));
                     self.has_started |= !self.welcome.config.replicated;
@@ -337,30 +328,16 @@ impl Relay {
     fn dismiss(&mut self, id: NodeId) {
         self.pool.remove(id);
         if self.members.remove(&id).is_some() {
-            self.stepper.step(Input::Link { peer: id, state: LinkState::Closed });
+            self.driver.step(Input::Link { peer: id, state: LinkState::Closed });
             self.maintain_pool();
         }
     }
 
-    fn perform(&mut self, chore: Chore) {
-        match chore {
-            Chore::Send(to, message) => {
-                let primary = if let Message::Follow(primary) = &message {
-                    self.members.get(primary)
-                } else {
-                    None
-                };
-                let address = primary.map(|primary| LinkMessage::Primary(primary.address));
-                let is_primary_gone = matches!(message, Message::Follow(_)) && address.is_none();
-                if let Some(member) = self.members.get_mut(&to).filter(|_| !is_primary_gone) {
-                    address
-                        .iter()
-                        .chain([&LinkMessage::Engine(message)])
-                        .for_each(|message| member.link.push(message));
-                }
-            }
-            Chore::Event(Event::Output(output)) => self.deliver(output),
-            Chore::Event(Event::Notice(from, notice)) => {
+    fn perform(&mut self, action: Action<Vm>) {
+        match action {
+            Action::Send(To::Node(to), message) => self.send(to, message),
+            Action::Emit(Event::Output(output)) => self.deliver(output),
+            Action::Emit(Event::Notice(from, notice)) => {
                 if self.has_started || notice != Notice::Protects {
                     self.console.print_notice(&format!("replica {} {notice}", from.0));
                 }
@@ -368,14 +345,30 @@ impl Relay {
                     (self.has_started, self.pool.failures) = (true, 0);
                 }
             }
-            Chore::Event(Event::Retired(id)) => self.dismiss(id),
-            Chore::Event(Event::Lost) => {
+            Action::Emit(Event::Retired(id)) => self.dismiss(id),
+            Action::Emit(Event::Lost) => {
                 let what = "the guest is lost: its primary has ended, and no backup was ready to take over";
                 self.failure = Some(Error::Halted(what.into()));
             }
-            Chore::Event(Event::Order(_) | Event::Halted(_)) | Chore::Start(_) => {
-                unreachable!("the relay has no guest")
+            Action::Emit(Event::Order(_) | Event::Halted(_))
+            | Action::StartTask(..)
+            | Action::AbortTask(_)
+            | Action::Send(To::Others, _) => {
+                unreachable!("the relay has no such effect")
             }
+        }
+    }
+
+    /// Sends a message to a replica. An order to follow a primary comes after that primary's address.
+    fn send(&mut self, to: NodeId, message: Message) {
+        let mut messages = Vec::new();
+        if let Message::Follow(primary) = &message {
+            let Some(primary) = self.members.get(primary) else { return };
+            messages.push(LinkMessage::Primary(primary.address));
+        }
+        messages.push(LinkMessage::Engine(message));
+        if let Some(member) = self.members.get_mut(&to) {
+            messages.iter().for_each(|message| member.link.push(message));
         }
     }
 
@@ -386,7 +379,7 @@ impl Relay {
             }
             Outbound::Data(StreamId::CHANGES, data) => {
                 self.changes.extend_from_slice(&data);
-                self.stepper
+                self.driver
                     .request(Request::Input(Inbound::Credit(StreamId::CHANGES, data.len() as u32)));
                 self.deadline = self.deadline.map(|_| Instant::now() + GRACE);
             }
@@ -433,7 +426,7 @@ impl Relay {
         let pair = pair.ok_or("has no backup that is ready to take over");
         match command {
             Command::Report | Command::Attach => {}
-            Command::Move => pair.map(|_| self.stepper.request(Request::Move))?,
+            Command::Move => pair.map(|_| self.driver.request(Request::Move))?,
             Command::KillPrimary => self.dismiss(pair?.0),
             Command::KillBackup => self.dismiss(pair?.1),
             Command::Stop => self.stop(),
@@ -442,7 +435,7 @@ impl Relay {
     }
 
     fn report(&self) -> Report {
-        let replicas = self.stepper.vm.replicas().filter_map(|(id, status)| {
+        let replicas = self.driver.engine().replicas().filter_map(|(id, status)| {
             let Member { address, pid, .. } = *self.members.get(&id)?;
             Some(Replica { id: id.0, address, pid, status })
         });

@@ -12,7 +12,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_engine::{Engine, Input, LinkState, NodeId};
+use synod_engine::{Engine, Input, LinkState, NodeId, Sound, TaskId, To};
+use synod_io::driver::{Action, Driver};
 use synod_vm::{Done, Event, Message, Position, Request, Standing, Task, Vm};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::mpsc;
@@ -20,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::engine::Program;
 use crate::log::Log;
-use crate::stepper::{Chore, Stepper};
+use crate::timer::until;
 use crate::wire::{Connection, Hello, Link, LinkEvent, LinkMessage, Welcome, admit};
 use crate::{Error, Result, Ticket};
 use boot::Peer;
@@ -72,7 +73,7 @@ enum TaskEvent {
 
 struct Replica {
     context: Arc<Context>,
-    stepper: Stepper,
+    driver: Driver<Vm>,
     links: BTreeMap<NodeId, Link>,
     link_events: mpsc::Sender<LinkEvent>,
     socket: Arc<UdpSocket>,
@@ -117,7 +118,7 @@ pub async fn run(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<End> 
     })?;
     let program = Program::load(&welcome.image, &|_| ())?;
 
-    let ((link_events, words), (task_events, finished)) = (mpsc::channel(64), mpsc::channel(16));
+    let ((link_events, received), (task_events, finished)) = (mpsc::channel(64), mpsc::channel(16));
     let (key, channel) = (ticket.key, Channel::new());
     let (relay, log_readers) = (connection.peer, Arc::new(()));
     let context = Arc::new(Context {
@@ -141,8 +142,9 @@ pub async fn run(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<End> 
     });
     let socket = Arc::new(socket);
     tokio::spawn(listen(socket.clone(), context.welcome.machine, link_events.clone()));
+    let engine = Vm::new((context.welcome.id, context.welcome.config, Sound));
     let replica = Replica {
-        stepper: Stepper::new(context.welcome.id, context.welcome.config),
+        driver: Driver::start(engine, synod_io::random::u64()),
         links: BTreeMap::from([(Vm::RELAY, Link::new(Vm::RELAY, connection, link_events.clone()))]),
         context,
         link_events,
@@ -153,7 +155,7 @@ pub async fn run(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<End> 
         log_readers: BTreeMap::new(),
         end: None,
     };
-    replica.serve(words, finished).await
+    replica.serve(received, finished).await
 }
 
 /// A heartbeat is the number of the machine and that of its sender.
@@ -167,7 +169,8 @@ async fn listen(socket: Arc<UdpSocket>, machine: u64, link_events: mpsc::Sender<
         let size = socket.recv(&mut datagram).await.unwrap_or(0);
         let from = NodeId(u128::from_le_bytes(datagram) as u64);
         if datagram[..size] == heartbeat(machine, from) {
-            link_events.try_send((from, Some(LinkMessage::Engine(Message::Heartbeat)))).ok();
+            let message = Some(LinkMessage::Engine(Message::Heartbeat));
+            link_events.try_send(LinkEvent { from, message }).ok();
         }
     }
 }
@@ -175,28 +178,28 @@ async fn listen(socket: Arc<UdpSocket>, machine: u64, link_events: mpsc::Sender<
 impl Replica {
     async fn serve(
         mut self,
-        mut words: mpsc::Receiver<LinkEvent>,
+        mut received: mpsc::Receiver<LinkEvent>,
         mut finished: mpsc::Receiver<TaskEvent>,
     ) -> Result<End> {
         let channel = self.context.channel.clone();
         let (mut poll_timer, mut is_polling) = (Box::pin(sleep(Duration::ZERO)), false);
         let end = loop {
-            self.stepper.flush().into_iter().for_each(|chore| self.perform(chore));
+            self.driver.flush().into_iter().for_each(|action| self.perform(action));
             self.links.values_mut().for_each(Link::flush);
             if let Some(end) = self.end.take() {
                 break end;
             }
             let mut must_fetch = false;
             tokio::select! {
-                Some(link_events) = words.recv() => {
-                    self.on_link_event(link_events);
-                    while let Ok(link_events) = words.try_recv() {
-                        self.on_link_event(link_events);
+                Some(event) = received.recv() => {
+                    self.on_link_event(event);
+                    while let Ok(event) = received.try_recv() {
+                        self.on_link_event(event);
                     }
                 }
                 Some(event) = finished.recv() => self.on_task_event(event),
-                () = &mut self.stepper.timer => {
-                    self.stepper.tick();
+                () = until(self.driver.next_timer()) => {
+                    self.driver.fire_timer();
                     self.begin_cut();
                 }
                 () = channel.progressed.notified(), if self.storage.is_some() => must_fetch = true,
@@ -206,7 +209,8 @@ impl Replica {
                 is_polling =
                     self.storage.as_ref().is_some_and(Storage::is_full) || self.fetch_progress();
                 self.begin_cut();
-                let is_live = matches!(self.stepper.vm.view().standing, Standing::Primary { .. });
+                let is_live =
+                    matches!(self.driver.engine().view().standing, Standing::Primary { .. });
                 poll_timer.as_mut().reset(
                     Instant::now() + if is_live { POLL_INTERVAL } else { BACKUP_POLL_INTERVAL },
                 );
@@ -232,7 +236,7 @@ impl Replica {
                  and a replay ends here"
             ));
         }
-        self.stepper.request(Request::Ran(progress));
+        self.driver.request(Request::Ran(progress));
         true
     }
 
@@ -273,13 +277,14 @@ impl Replica {
         });
     }
 
-    fn on_link_event(&mut self, (from, word): LinkEvent) {
-        match word {
+    fn on_link_event(&mut self, event: LinkEvent) {
+        let from = event.from;
+        match event.message {
             Some(LinkMessage::Engine(message)) => {
                 if matches!(message, Message::Ack { protects: true, .. }) {
                     self.log_readers.remove(&from);
                 }
-                self.stepper.step(Input::Message { from, message });
+                self.driver.step(Input::Message { from, message });
             }
             Some(LinkMessage::Primary(address)) => self.primary = Some(address),
             Some(LinkMessage::Saved) => self.end = Some(Ok(End::Saved)),
@@ -298,7 +303,7 @@ impl Replica {
 
     fn disconnect(&mut self, peer: NodeId) {
         self.remove_link(peer);
-        self.stepper.step(Input::Link { peer, state: LinkState::Closed });
+        self.driver.step(Input::Link { peer, state: LinkState::Closed });
     }
 
     fn on_task_event(&mut self, event: TaskEvent) {
@@ -306,7 +311,7 @@ impl Replica {
             TaskEvent::Booted { log, position, peer } => {
                 self.storage = Some(Storage::new(&self.context.log, log));
                 peer.into_iter().for_each(|peer| self.on_task_event(TaskEvent::Greeted(peer)));
-                self.stepper.done(Done::Booted(position));
+                self.finish_task(Done::Booted(position));
             }
             // A new backup cannot catch up from a stopped log. It halts when its connection is dropped.
             TaskEvent::Greeted(_) if self.storage.as_ref().is_some_and(Storage::is_stopped) => {}
@@ -317,20 +322,25 @@ impl Replica {
             }
             TaskEvent::Drafted(draft) => self.finish_cut(draft),
             TaskEvent::Unreadable(backup) => self.disconnect(backup),
-            TaskEvent::Done(done) => self.stepper.done(done),
-            TaskEvent::Failed(error) => self.stepper.request(Request::Halt(error.to_string())),
+            TaskEvent::Done(done) => self.finish_task(done),
+            TaskEvent::Failed(error) => self.driver.request(Request::Halt(error.to_string())),
         }
     }
 
-    fn perform(&mut self, chore: Chore) {
+    /// Reports a finished task. The engine identifies tasks by their output, not by id.
+    fn finish_task(&mut self, output: Done) {
+        self.driver.step(Input::TaskDone { id: TaskId(0), output });
+    }
+
+    fn perform(&mut self, action: Action<Vm>) {
         let Welcome { id, machine, .. } = self.context.welcome;
-        match chore {
-            Chore::Send(to, Message::Heartbeat) => {
+        match action {
+            Action::Send(To::Node(to), Message::Heartbeat) => {
                 if let Some(address) = self.heartbeats.get(&to) {
                     self.socket.try_send_to(&heartbeat(machine, id), *address).ok();
                 }
             }
-            Chore::Send(to, message) => {
+            Action::Send(To::Node(to), message) => {
                 let is_last = matches!(message, Message::Dismiss);
                 if let Some(link) = self.links.get_mut(&to) {
                     link.push(&LinkMessage::Engine(message));
@@ -339,12 +349,15 @@ impl Replica {
                     tokio::spawn(link.close());
                 }
             }
-            Chore::Event(Event::Order(order)) => self.context.channel.order(order),
-            Chore::Event(Event::Halted(why)) => {
+            Action::Emit(Event::Order(order)) => self.context.channel.order(order),
+            Action::Emit(Event::Halted(why)) => {
                 self.end = Some(Err(Error::Halted(format!("replica {} halts: {why}", id.0))));
             }
-            Chore::Event(event) => unreachable!("{event} is for the relay"),
-            Chore::Start(task) => self.start(task),
+            Action::Emit(event) => unreachable!("{event} is for the relay"),
+            Action::StartTask(_, task) => self.start(task),
+            Action::Send(To::Others, _) | Action::AbortTask(_) => {
+                unreachable!("a replica has no such effect")
+            }
         }
     }
 
@@ -360,7 +373,7 @@ impl Replica {
             }
             Task::Read(first) => {
                 let Standing::Primary { follower: Some(backup), .. } =
-                    self.stepper.vm.view().standing
+                    self.driver.engine().view().standing
                 else {
                     return;
                 };

@@ -13,13 +13,14 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode, frame};
 use synod_engine::NodeId;
+use synod_net::{Framed, accept_limited};
 use synod_vm::{Config, Message};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::control::Command;
 use crate::{Arbiter, Image};
@@ -117,42 +118,43 @@ pub(crate) fn put(value: &impl Serialize, out: &mut Vec<u8>) {
     }
 }
 
-/// Decodes values from a stream of bytes.
+/// Joins frames into values.
 #[derive(Default)]
 pub(crate) struct Decoder {
-    pub(crate) buffer: BytesMut,
     pieces: Vec<u8>,
 }
 
 impl Decoder {
-    /// The next value, if it is whole.
-    pub(crate) fn take<T: DeserializeOwned>(&mut self, max_bytes: usize) -> io::Result<Option<T>> {
-        let bad =
-            |what: &dyn fmt::Display| io::Error::new(io::ErrorKind::InvalidData, what.to_string());
-        while let Some(frame) = frame::read(&mut self.buffer, FRAME_BYTES.min(max_bytes))
-            .map_err(|error| bad(&error))?
-        {
-            if !matches!(frame.kind, MORE | LAST)
-                || self.pieces.len() + frame.payload.len() > max_bytes
-            {
-                return Err(bad(&"a frame is too large or does not belong to a virtual machine"));
+    /// Consumes frames from `buffer`, and returns the next value if it is complete.
+    pub(crate) fn take<T: DeserializeOwned>(
+        &mut self,
+        buffer: &mut BytesMut,
+        max_bytes: usize,
+    ) -> Result<Option<T>, Box<dyn std::error::Error + Send + Sync>> {
+        while let Some(frame) = frame::read(buffer, FRAME_BYTES.min(max_bytes))? {
+            if !matches!(frame.kind, MORE | LAST) {
+                return Err("a frame does not belong to a virtual machine".into());
             }
             if frame.group != VERSION {
-                return Err(bad(&format!(
-                    "the data has version {}, but this program reads version {VERSION}",
-                    frame.group
-                )));
+                let found = frame.group;
+                return Err(format!("the data has version {found}, not {VERSION}").into());
+            }
+            if self.pieces.len() + frame.payload.len() > max_bytes {
+                return Err(format!("a value exceeds {max_bytes} bytes").into());
             }
             self.pieces.extend_from_slice(&frame.payload);
             if frame.kind == LAST {
-                return decode(&mem::take(&mut self.pieces)).map(Some).map_err(|error| bad(&error));
+                return Ok(Some(decode(&mem::take(&mut self.pieces))?));
             }
         }
         Ok(None)
     }
 }
 
-pub(crate) struct Reader(OwnedReadHalf, Decoder);
+pub(crate) struct Reader {
+    framed: Framed<OwnedReadHalf>,
+    decoder: Decoder,
+}
 
 impl Reader {
     /// Receives the next value. Cancel safe.
@@ -161,18 +163,7 @@ impl Reader {
     }
 
     async fn at_most<T: DeserializeOwned>(&mut self, max_bytes: usize) -> io::Result<T> {
-        loop {
-            if let Some(value) = self.1.take(max_bytes)? {
-                return Ok(value);
-            }
-            self.1.buffer.reserve(16 << 10);
-            if self.0.read_buf(&mut self.1.buffer).await? == 0 {
-                return Err(io::Error::new(
-                    io::ErrorKind::UnexpectedEof,
-                    "the connection was closed",
-                ));
-            }
-        }
+        self.framed.receive(|buffer| self.decoder.take(buffer, max_bytes)).await
     }
 }
 
@@ -198,7 +189,8 @@ impl Connection {
         stream.set_nodelay(true)?;
         let (local, peer) = (stream.local_addr()?, stream.peer_addr()?);
         let (reader, writer) = stream.into_split();
-        Ok(Self { reader: Reader(reader, Decoder::default()), writer: Writer(writer), local, peer })
+        let reader = Reader { framed: Framed::new(reader), decoder: Decoder::default() };
+        Ok(Self { reader, writer: Writer(writer), local, peer })
     }
 
     pub(crate) async fn open(address: impl ToSocketAddrs) -> io::Result<Self> {
@@ -217,8 +209,9 @@ pub(crate) async fn admit(
     admitted: mpsc::Sender<(Hello, Connection)>,
 ) {
     let limit = Arc::new(Semaphore::new(MAX_UNAUTHENTICATED));
-    while let Ok(permit) = limit.clone().acquire_owned().await {
-        let (stream, admitted) = (accept(&listener).await, admitted.clone());
+    loop {
+        let (stream, _, permit) = accept_limited(&listener, &limit).await;
+        let admitted = admitted.clone();
         tokio::spawn(async move {
             let mut connection = Connection::new(stream).ok()?;
             let hello = timeout(TIMEOUT, connection.reader.at_most::<(u128, Hello)>(HELLO_BYTES));
@@ -229,18 +222,12 @@ pub(crate) async fn admit(
     }
 }
 
-/// The next connection. A process that is out of descriptors waits for some to be closed.
-pub(crate) async fn accept(listener: &TcpListener) -> TcpStream {
-    loop {
-        match listener.accept().await {
-            Ok((stream, _)) => return stream,
-            Err(_) => sleep(Duration::from_millis(50)).await,
-        }
-    }
+/// A message from a peer, or the end of its link.
+pub(crate) struct LinkEvent {
+    pub(crate) from: NodeId,
+    /// `None` when the link has ended.
+    pub(crate) message: Option<LinkMessage>,
 }
-
-/// A link's peer and its next message, or `None` when the link ends.
-pub(crate) type LinkEvent = (NodeId, Option<LinkMessage>);
 
 /// A connection between two nodes, written in batches and never waited for. Dropping it closes it.
 pub(crate) struct Link {
@@ -261,9 +248,9 @@ impl Link {
         let (mut tasks, queued_bytes) = (JoinSet::new(), Arc::new(AtomicUsize::new(0)));
         tasks.spawn(async move {
             while let Ok(message) = reader.receive().await {
-                events.send((peer, Some(message))).await.ok();
+                events.send(LinkEvent { from: peer, message: Some(message) }).await.ok();
             }
-            events.send((peer, None)).await.ok();
+            events.send(LinkEvent { from: peer, message: None }).await.ok();
         });
         let queued = queued_bytes.clone();
         tasks.spawn(async move {
@@ -310,13 +297,12 @@ mod tests {
         let (value, mut bytes) = (Bytes::from(vec![7; 2 * FRAME_BYTES + 1]), Vec::new());
         put(&value, &mut bytes);
         let (most, last) = bytes.split_at(bytes.len() - 1);
-        let mut decoder = Decoder { buffer: most.into(), ..Decoder::default() };
-        assert!(decoder.take::<Bytes>(VALUE_BYTES).unwrap().is_none());
-        decoder.buffer.extend_from_slice(last);
-        assert!(decoder.take(VALUE_BYTES).unwrap() == Some(value));
+        let (mut decoder, mut buffer) = (Decoder::default(), BytesMut::from(most));
+        assert!(decoder.take::<Bytes>(&mut buffer, VALUE_BYTES).unwrap().is_none());
+        buffer.extend_from_slice(last);
+        assert!(decoder.take(&mut buffer, VALUE_BYTES).unwrap() == Some(value));
         for bound in [HELLO_BYTES, FRAME_BYTES] {
-            let mut decoder = Decoder { buffer: bytes[..].into(), ..Decoder::default() };
-            assert!(decoder.take::<Bytes>(bound).is_err());
+            assert!(Decoder::default().take::<Bytes>(&mut bytes[..].into(), bound).is_err());
         }
     }
 

@@ -1,104 +1,97 @@
-//! The file of facts. It is not synced: a coordinator that is killed loses nothing, and a machine that loses power
-//! loses the outputs of tasks as well.
+//! The coordinator's journal of facts.
+//!
+//! The journal is not synced. A coordinator that is killed loses nothing, and a machine that loses
+//! power loses the outputs of tasks as well.
 
-use std::fs::File;
-use std::io::{Seek, SeekFrom, Write};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use bytes::BytesMut;
-use synod_codec::{decode, encode, frame};
 use synod_engine::Corrupt;
-use synod_jobs::Fact;
+use synod_io::journal::{self, Durability, Journal};
+use synod_jobs::{Fact, Failure};
 
-use super::is_kept;
 use crate::JobError;
 
 const FILE: &str = "records";
-const FACT: u8 = 2;
-const MAX_FACT_BYTES: usize = 256 << 20;
+const FRAME_KIND: u8 = 2;
 
 pub(crate) struct Records {
     path: PathBuf,
-    file: File,
+    journal: Journal,
 }
 
 impl Records {
-    /// Removes the records, so that the job starts from the beginning.
-    pub(super) fn forget(folder: &Path) -> Result<(), JobError> {
+    /// Removes the journal, so that the job starts from the beginning.
+    pub(super) fn remove(folder: &Path) -> Result<(), JobError> {
         let path = folder.join(FILE);
         match std::fs::remove_file(&path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(JobError::system(format!("remove {}", path.display()))(error))
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                Err(cannot("remove", &path)(error))
             }
             _ => Ok(()),
         }
     }
 
-    /// Replays an earlier coordinator's records, up to the first incomplete one. Returns the kept
-    /// records, encoded.
-    pub(crate) fn read(
+    /// Passes the facts that a resumed job keeps to `apply`. The file is not changed.
+    pub(crate) fn replay(
         folder: &Path,
-        mut replay: impl FnMut(Fact) -> Result<(), Corrupt>,
-    ) -> Result<Vec<u8>, JobError> {
+        apply: impl FnMut(Fact) -> Result<(), Corrupt>,
+    ) -> Result<(), JobError> {
         let path = folder.join(FILE);
-        let opening = || format!("read {}", path.display());
-        let mut text = Vec::new();
-        if path.exists() {
-            text = std::fs::read(&path).map_err(JobError::system(opening()))?;
-        }
-        let mut buffer = BytesMut::from(&text[..]);
-        let mut kept = Vec::new();
-        while let Ok(Some(frame)) = frame::read(&mut buffer, MAX_FACT_BYTES)
-            && let Ok(fact) = decode::<Fact>(&frame.payload)
-        {
-            if is_kept(&fact) {
-                put(&fact, &mut kept);
-                let damaged = |error: Corrupt| std::io::Error::other(error.to_string());
-                replay(fact).map_err(|error| JobError::system(opening())(damaged(error)))?;
-            }
-        }
-        Ok(kept)
+        let facts = journal::read(&path, Durability::Unsynced).map_err(cannot("read", &path))?;
+        let applied = facts.into_iter().filter(survives_resume).try_for_each(apply);
+        applied.map_err(io::Error::other).map_err(cannot("read", &path))
     }
 
-    /// Drops the facts that `keeps` rejects, atomically.
-    pub(crate) fn retain(folder: &Path, keeps: impl Fn(&Fact) -> bool) -> Result<(), JobError> {
-        let mut kept = Vec::new();
-        Self::read(folder, |fact| {
-            if keeps(&fact) {
-                put(&fact, &mut kept);
-            }
-            Ok(())
-        })?;
-        let (draft, path) = (folder.join("records.new"), folder.join(FILE));
-        let written = std::fs::write(&draft, kept).and_then(|()| std::fs::rename(&draft, &path));
-        written.map_err(JobError::system(format!("write {}", path.display())))
-    }
-
-    /// Replays the records and opens the file for appending.
-    pub(super) fn open(
-        folder: &Path,
-        replay: impl FnMut(Fact) -> Result<(), Corrupt>,
-    ) -> Result<Self, JobError> {
-        let kept = Self::read(folder, replay)?;
+    /// Opens the journal for appending. Atomically drops the facts that a resumed job forgets, and
+    /// those that `keeps` rejects.
+    pub(crate) fn open(folder: &Path, keeps: impl Fn(&Fact) -> bool) -> Result<Self, JobError> {
         let path = folder.join(FILE);
-        let opening = || format!("open {}", path.display());
-        let file = File::options().create(true).truncate(false).write(true).open(&path);
-        let mut file = file.map_err(JobError::system(opening()))?;
-        file.write_all(&kept)
-            .and_then(|()| file.set_len(kept.len() as u64))
-            .and_then(|()| file.seek(SeekFrom::End(0)))
-            .map_err(JobError::system(opening()))?;
-        Ok(Self { path, file })
+        let opened = Journal::open(&path, FRAME_KIND, Durability::Unsynced);
+        let (mut journal, mut facts) = opened.map_err(cannot("open", &path))?;
+        let count = facts.len();
+        facts.retain(|fact| survives_resume(fact) && keeps(fact));
+        if facts.len() < count {
+            journal.rewrite(&facts).map_err(io::Error::from).map_err(cannot("write", &path))?;
+        }
+        Ok(Self { path, journal })
     }
 
     pub(super) fn append(&mut self, fact: &Fact) -> Result<(), JobError> {
-        let mut out = Vec::new();
-        put(fact, &mut out);
-        let writing = || format!("write {}", self.path.display());
-        self.file.write_all(&out).map_err(JobError::system(writing()))
+        self.journal.append(fact).map_err(cannot("write", &self.path))
     }
 }
 
-fn put(fact: &Fact, out: &mut Vec<u8>) {
-    frame::write(FACT, 0, out, |out| encode(fact, out));
+fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> JobError {
+    move |error| JobError::system(format!("{verb} {}", path.display()))(error)
+}
+
+/// Whether a resumed job keeps this fact. It forgets task failures and its end.
+fn survives_resume(fact: &Fact) -> bool {
+    match fact {
+        Fact::Begun | Fact::Done { .. } | Fact::Lost(_) => true,
+        Fact::Failed(_, Failure::Missing(_)) => true,
+        Fact::Failed(..) | Fact::Ended(_) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_jobs::End;
+
+    use super::*;
+
+    /// The journal of a job with no input and no reduces, as release 218941b wrote it.
+    const RELEASED: &[u8] = b"\x0f\0\0\0\xde\x30\xed\x40\xcf\xe7\xe4\xe9\x01\x02\0\0\0\0\0\x10\0\0\0\x9e\xa1\x80\x34\x9a\xeb\x8f\xae\x01\x02\0\0\0\0\x04\0";
+
+    #[test]
+    fn a_released_journal_is_resumed_without_its_end_and_written_again_byte_for_byte() {
+        let folder = tempfile::tempdir().unwrap();
+        let (folder, path) = (folder.path(), folder.path().join(FILE));
+        std::fs::write(&path, RELEASED).unwrap();
+        let mut records = Records::open(folder, |_| true).unwrap();
+        assert_eq!(journal::read::<Fact>(&path, Durability::Unsynced).unwrap(), [Fact::Begun]);
+        records.append(&Fact::Ended(End::Done)).unwrap();
+        assert_eq!(std::fs::read(&path).unwrap(), RELEASED);
+    }
 }

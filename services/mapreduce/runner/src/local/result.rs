@@ -6,9 +6,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
-use synod_jobs::{Attempt, Failure, Phase};
+use synod_jobs::{Attempt, Failure, Node, Phase};
 
-use crate::host::Host;
 use crate::plan::Plan;
 use crate::remote::Remote;
 use crate::{JobError, Kind};
@@ -17,8 +16,8 @@ use crate::{JobError, Kind};
 pub(crate) const RESULT_FOLDER: &str = "result";
 
 /// Publishes the outputs of the last phase. Returns their size in bytes.
-pub(super) fn publish(plan: &Plan, host: &Host) -> Result<u64, JobError> {
-    let tasks = host.node.tasks().expect("this node is the coordinator");
+pub(super) fn publish(plan: &Plan, coordinator: &Node) -> Result<u64, JobError> {
+    let tasks = coordinator.tasks().expect("this node is the coordinator");
     let phase = if plan.reduces == 0 { Phase::Map } else { Phase::Reduce };
     let mapped: u64 = tasks.results(Phase::Map).flat_map(|(_, output)| &output.sizes).sum();
     let read: u64 = plan.files.iter().map(|file| file.bytes).sum();

@@ -13,15 +13,19 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 
-use crate::wire::accept;
-
 /// Further clients wait in the kernel's backlog.
 const MAX_CONNECTIONS: u32 = 1024;
 /// Time for a client to read the remaining data after the guest closed the connection.
 const LINGER: Duration = Duration::from_secs(30);
 
-/// A connection, the index of its listener, and its permit among [`MAX_CONNECTIONS`].
-pub(super) type Accepted = (TcpStream, u32, OwnedSemaphorePermit);
+/// A new connection of a client.
+pub(super) struct Accepted {
+    socket: TcpStream,
+    /// The index of the listener.
+    listener: u32,
+    /// The connection's share of [`MAX_CONNECTIONS`].
+    permit: OwnedSemaphorePermit,
+}
 
 pub(super) struct Clients {
     open: BTreeMap<StreamId, Client>,
@@ -64,9 +68,11 @@ impl Clients {
             let (limit, sender) = (limit.clone(), sender.clone());
             listeners.spawn(async move {
                 loop {
-                    let stream = accept(&socket).await;
-                    let permit = limit.clone().acquire_owned().await.expect("it is never closed");
-                    sender.send((stream, index, permit)).await.ok();
+                    // A permit taken before `accept` would be held by a listener without clients.
+                    let (stream, _) = synod_net::accept(&socket).await;
+                    let permit =
+                        limit.clone().acquire_owned().await.expect("the semaphore is never closed");
+                    sender.send(Accepted { socket: stream, listener: index, permit }).await.ok();
                 }
             });
         }
@@ -87,7 +93,8 @@ impl Clients {
     }
 
     /// Adds a client. Returns the input that notifies the guest.
-    pub(super) fn add(&mut self, (socket, listener, permit): Accepted) -> Inbound {
+    pub(super) fn add(&mut self, accepted: Accepted) -> Inbound {
+        let Accepted { socket, listener, permit } = accepted;
         let id = self.next;
         self.next.0 += 1;
         socket.set_nodelay(true).ok();

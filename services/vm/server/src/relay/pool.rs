@@ -9,7 +9,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use synod_engine::NodeId;
-use tokio::process::{Child, Command};
+use synod_io::process::Child;
+use tokio::process::Command;
 use tokio::time::{Instant, timeout};
 
 use crate::wire::TIMEOUT;
@@ -71,8 +72,8 @@ impl ReplicaPool {
         while self.children.len() < self.size && Instant::now() >= self.not_before {
             let mut replica = launch(&self.command, &self.ticket, &self.log(*next));
             // A replica reports its errors through the relay.
-            let child = replica.arg("--id").arg(next.0.to_string()).stderr(Stdio::null()).spawn();
-            let child = child.map_err(|error| {
+            replica.arg("--id").arg(next.0.to_string()).stderr(Stdio::null());
+            let child = Child::spawn(&mut replica).map_err(|error| {
                 self.failed();
                 Error::Halted(format!("cannot start a replica: {error}"))
             });

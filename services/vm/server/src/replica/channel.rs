@@ -5,15 +5,15 @@
 //! polling.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use bytes::Bytes;
 use synod_engine::Sound;
+use synod_io::{clock, random};
 use synod_vm::{Buffer, Need, Order, Position, Progress, Served, Time, World};
 use tokio::sync::{Notify, oneshot};
 
 use crate::guest::{Interrupt, Source};
-use crate::home::fill_randomly;
 
 pub(super) struct Channel {
     state: Mutex<State>,
@@ -82,9 +82,7 @@ impl Channel {
     }
 
     fn time(&self) -> Time {
-        let wall_ns =
-            SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as u64;
-        Time { wall_ns, monotonic_ns: self.began.elapsed().as_nanos() as u64 }
+        Time { wall_ns: clock::now_ns(), monotonic_ns: self.began.elapsed().as_nanos() as u64 }
     }
 }
 
@@ -96,7 +94,7 @@ impl Source for Arc<Channel> {
                 state.buffer.collect(world);
                 return Err(Interrupt::Snapshot);
             }
-            let served = state.buffer.serve(world, need, self.time(), fill_randomly);
+            let served = state.buffer.serve(world, need, self.time(), random::fill);
             let Served::Wait(at_most) =
                 served.map_err(|divergence| Interrupt::Failed(divergence.into()))?
             else {
