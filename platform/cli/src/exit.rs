@@ -12,28 +12,28 @@ use synod_runtime::StartError;
 use synod_runtime::solo::BadPeers;
 
 use crate::note;
-use crate::output::tell;
+use crate::output::print_json;
 
 /// Shown below the help.
 pub const CODES: &str = "\
 Exit codes:
-  0  done
-  1  no: the key is not there, a comparison failed, what was to be watched is compacted,
-     nothing is damaged, another value is chosen
-  2  wrong usage or configuration; nothing was changed
-  3  not done: it did not take effect and never will
-  4  unknown: it may or may not have taken effect
+  0  success
+  1  the answer is no: key not found, comparison failed, watched revision compacted, no damage
+     found, or another value chosen
+  2  invalid usage or configuration; nothing was changed
+  3  not done: the request did not take effect and never will
+  4  unknown: the request may or may not have taken effect
   5  no server could be reached; nothing was changed
   6  a data directory cannot be used; nothing was changed
   7  an address is in use or cannot be used; nothing was changed
-  8  a node stopped because it could not go on
-  9  a simulation, a check or a torture found that something happened which never must
- 10  a simulation found nothing, but missed a point that it should have reached
- 11  done, but what it had to tell could not be written
- 12  a simulated or tortured cluster stood still: all was well again, and it was not
- 13  a simulation: a panic, or a node that could not be rebuilt
- 14  a simulation, a check or a torture could not decide
- 15  a simulation: the same run took two ways";
+  8  a node stopped because of a fatal error
+  9  a simulation, check or torture run found a safety violation
+ 10  a simulation found no violation, but missed a required coverage point
+ 11  the command succeeded, but its output could not be written
+ 12  a simulated or tortured cluster made no progress after all faults had ended
+ 13  a simulation panicked, or could not restart a node
+ 14  a simulation, check or torture run reached no verdict
+ 15  a simulation is nondeterministic: two runs of one seed differed";
 
 /// The exit code of a command. [`CODES`] explains each.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -96,7 +96,7 @@ impl Failure {
         Self::new(Exit::Usage, what)
     }
 
-    /// No server answers, for this reason.
+    /// A failure because no server could be reached.
     pub fn unreachable(why: impl fmt::Display) -> Self {
         let what = format!(
             "{why}; nothing was changed; is the cluster running? `synod up` starts one, and --cluster names another"
@@ -110,10 +110,10 @@ impl Failure {
     }
 
     /// Prints a usage error as JSON on standard output.
-    pub fn tell_usage(said: &str) {
-        let first = said.split("\n\n").next().unwrap_or_default();
+    pub fn report_usage(rendered: &str) {
+        let first = rendered.split("\n\n").next().unwrap_or_default();
         let what = first.trim_start_matches("error: ").trim();
-        tell(&json!({ "error": format!("{what}; nothing was changed"), "kind": "usage" }));
+        print_json(&json!({ "error": format!("{what}; nothing was changed"), "kind": "usage" }));
     }
 
     /// Prints the failure: as JSON on standard output, or as text on standard error.
@@ -140,7 +140,7 @@ impl Failure {
                 Exit::Undecided => "undecided",
                 Exit::Parted => "nondeterministic",
             };
-            tell(&json!({ "error": self.what, "kind": kind }));
+            print_json(&json!({ "error": self.what, "kind": kind }));
         }
     }
 }
@@ -157,7 +157,7 @@ impl From<synod_cluster::Error> for Failure {
     }
 }
 
-/// A node that did not start.
+/// Converts the error of a node that did not start.
 impl From<StartError> for Failure {
     fn from(error: StartError) -> Self {
         let exit = match &error {

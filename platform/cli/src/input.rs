@@ -12,16 +12,16 @@ use crate::exit::{Failure, Result};
 /// transaction.
 pub const MAX_TEXT_BYTES: usize = 16 << 20;
 
-/// The text of a file; `-` is standard input.
+/// Reads a file as UTF-8 text; `-` is standard input.
 pub fn read_text(path: &Path) -> Result<String> {
     String::from_utf8(read_bytes(path)?).map_err(|error| unreadable(path, &error))
 }
 
-/// The bytes of a file, whatever they are; `-` is standard input.
+/// Reads a file as bytes; `-` is standard input.
 pub fn read_bytes(path: &Path) -> Result<Vec<u8>> {
     let read = match path == Path::new("-") {
         true => stdin(MAX_TEXT_BYTES),
-        false => File::open(path).and_then(|file| whole(file, MAX_TEXT_BYTES)),
+        false => File::open(path).and_then(|file| read_bounded(file, MAX_TEXT_BYTES)),
     };
     read.map_err(|error| unreadable(path, &error))
 }
@@ -30,20 +30,20 @@ fn unreadable(path: &Path, why: &dyn std::fmt::Display) -> Failure {
     Failure::usage(format!("cannot read {}: {why}; nothing was changed", path.display()))
 }
 
-/// All of standard input.
+/// Reads all of standard input.
 ///
 /// # Errors
 /// If it is closed, cannot be read, or has more than `max_bytes`; no more than that is read.
 pub fn stdin(max_bytes: usize) -> io::Result<Vec<u8>> {
     if is_closed()? {
-        let what = "standard input is closed; `</dev/null` is an empty one";
+        let what = "standard input is closed; use `</dev/null` for empty input";
         return Err(io::Error::new(io::ErrorKind::NotConnected, what));
     }
-    whole(io::stdin().lock(), max_bytes)
+    read_bounded(io::stdin().lock(), max_bytes)
 }
 
 /// Reads `from` to its end. Fails beyond `max_bytes`.
-fn whole(from: impl Read, max_bytes: usize) -> io::Result<Vec<u8>> {
+fn read_bounded(from: impl Read, max_bytes: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > max_bytes {
@@ -66,9 +66,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_more_is_read_than_is_allowed() {
-        assert_eq!(whole(&b"12345"[..], 5).unwrap(), b"12345");
-        let endless = whole(io::repeat(0), 1 << 20).unwrap_err();
+    fn reads_stop_at_the_size_limit() {
+        assert_eq!(read_bounded(&b"12345"[..], 5).unwrap(), b"12345");
+        let endless = read_bounded(io::repeat(0), 1 << 20).unwrap_err();
         assert_eq!(endless.kind(), io::ErrorKind::FileTooLarge);
         let refused = read_text(Path::new("/dev/zero")).unwrap_err();
         assert!(refused.what.contains("more than 16777216 bytes; nothing was changed"));

@@ -10,6 +10,8 @@ use std::thread;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
+#[allow(deprecated)]
+pub use crate::deprecated::{asked_to_stop, is_asked, wish};
 use crate::exit::{Exit, Failure, Result};
 use crate::note;
 
@@ -26,7 +28,7 @@ impl Stop {
     }
 
     /// Waits for the next stop signal.
-    pub async fn asked(&mut self) {
+    pub async fn requested(&mut self) {
         let [interrupt, terminate, hangup] = &mut self.0;
         loop {
             tokio::select! {
@@ -44,7 +46,7 @@ fn cannot_listen(error: &std::io::Error) -> Failure {
 
 /// Waits for SIGTERM or SIGINT, or until the terminal that shows the log is closed. SIGHUP is
 /// handled from this call on. The other two kill the process until the future is polled.
-pub fn asked_to_stop() -> Result<impl Future<Output = Result<&'static str>>> {
+pub fn stop_signal() -> Result<impl Future<Output = Result<&'static str>>> {
     let listen = |kind| signal(kind).map_err(|error| cannot_listen(&error));
     let mut hangup = listen(SignalKind::hangup())?;
     Ok(async move {
@@ -61,9 +63,9 @@ pub fn asked_to_stop() -> Result<impl Future<Output = Result<&'static str>>> {
 }
 
 /// The shell's exit code for a program ended by Ctrl-C.
-const ENDED: i32 = 130;
+const INTERRUPTED_EXIT_CODE: i32 = 130;
 
-static ASKED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
+static STOP_REQUESTED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
 
 /// Makes the first stop signal a request to finish. The second exits the process.
 pub fn listen() -> Result<()> {
@@ -74,22 +76,22 @@ pub fn listen() -> Result<()> {
     drop(entered);
     thread::spawn(move || {
         runtime.block_on(async {
-            stop.asked().await;
-            note!("stopping; Ctrl-C again ends it at once");
-            ASKED.send_replace(true);
-            stop.asked().await;
-            std::process::exit(ENDED);
+            stop.requested().await;
+            note!("stopping; press Ctrl-C again to exit at once");
+            STOP_REQUESTED.send_replace(true);
+            stop.requested().await;
+            std::process::exit(INTERRUPTED_EXIT_CODE);
         });
     });
     Ok(())
 }
 
-/// Whether the work is to end.
-pub fn is_asked() -> bool {
-    *ASKED.borrow()
+/// Whether a stop signal has arrived since [`listen`] was called.
+pub fn is_stop_requested() -> bool {
+    *STOP_REQUESTED.borrow()
 }
 
 /// A receiver that turns true when a stop is requested, for work on other threads.
-pub fn wish() -> watch::Receiver<bool> {
-    ASKED.subscribe()
+pub fn stop_receiver() -> watch::Receiver<bool> {
+    STOP_REQUESTED.subscribe()
 }

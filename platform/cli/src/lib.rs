@@ -3,25 +3,28 @@
 //! | module | contents |
 //! |---|---|
 //! | [`exit`] | exit codes and failures |
-//! | [`output`], [`say!`], [`note!`] | text and JSON output |
+//! | [`output`], [`outln!`], [`note!`] | text and JSON output |
 //! | [`input`] | bounded reads of files and standard input |
 //! | [`interrupt`] | Ctrl-C and other stop signals |
-//! | [`place`] | selection of the cluster |
+//! | [`target`] | selection of the cluster |
 //! | [`program`] | printing commands that can be pasted into a shell |
 //!
 //! A service's commands are a crate on top of this one, with a clap type and a function that runs
 //! it. `synod-job-cli` is a good example to copy.
 
+mod deprecated;
 pub mod exit;
 pub mod input;
 pub mod interrupt;
 pub mod output;
-pub mod place;
 pub mod program;
+pub mod target;
 
 use exit::Result;
 pub use output::LogFormat;
 use output::cannot_start;
+#[doc(hidden)]
+pub use target as place;
 
 /// Runs `future` on this thread.
 pub fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
@@ -41,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_does_not_wait_for_what_it_has_given_up() {
+    fn block_on_does_not_wait_for_abandoned_blocking_tasks() {
         let begin = Instant::now();
         let slow = async {
             let lookup = tokio::task::spawn_blocking(|| sleep(Duration::from_secs(20)));

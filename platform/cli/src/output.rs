@@ -9,8 +9,10 @@ use std::time::Duration;
 use clap::ValueEnum;
 use comfy_table::{Attribute, Cell, Table, presets};
 use serde_json::{Value, json};
-use synod_logging::{Aside, Format};
+use synod_logging::{BackgroundWriter, Format};
 
+#[allow(deprecated)]
+pub use crate::deprecated::{never_wait, shown, tell};
 use crate::exit::{Exit, Failure, Result};
 
 /// The format of log lines.
@@ -34,7 +36,7 @@ impl LogFormat {
     }
 }
 
-/// A table with these headings; framed only for people.
+/// Creates a table with these headings. It has borders only on a terminal.
 pub fn table(headings: &[&str]) -> Table {
     let mut table = Table::new();
     if std::io::stdout().is_terminal() {
@@ -48,20 +50,20 @@ pub fn table(headings: &[&str]) -> Table {
     table
 }
 
-/// Prints a line for people; colours only on a terminal.
+/// Prints a line to standard output. Colours are kept only on a terminal.
 #[macro_export]
-macro_rules! say {
-    ($($words:tt)*) => { $crate::output::write_line(format_args!($($words)*)) };
+macro_rules! outln {
+    ($($arguments:tt)*) => { $crate::output::write_line(format_args!($($arguments)*)) };
 }
 
-/// Prints a line for people beside the output, on standard error. Whether it can be written changes nothing.
+/// Prints a line to standard error. Write errors are ignored.
 #[macro_export]
 macro_rules! note {
-    ($($words:tt)*) => { $crate::output::write_note(format_args!($($words)*)) };
+    ($($arguments:tt)*) => { $crate::output::write_note(format_args!($($arguments)*)) };
 }
 
 /// Prints one JSON value.
-pub fn tell(value: &Value) {
+pub fn print_json(value: &Value) {
     write_line(format_args!("{}", as_text(value)));
 }
 
@@ -72,9 +74,9 @@ pub fn as_text(value: &Value) -> String {
     match text.contains(char::is_control) {
         true => text
             .chars()
-            .map(|it| match it.is_control() {
-                true => format!("\\u{:04x}", it as u32),
-                false => it.into(),
+            .map(|character| match character.is_control() {
+                true => format!("\\u{:04x}", character as u32),
+                false => character.into(),
             })
             .collect(),
         false => text,
@@ -85,22 +87,22 @@ pub fn as_text(value: &Value) -> String {
 static IS_LOST: AtomicBool = AtomicBool::new(false);
 
 /// The background writer of standard output, for commands that must not block on it.
-static ASIDE: OnceLock<Aside> = OnceLock::new();
+static BACKGROUND: OnceLock<BackgroundWriter> = OnceLock::new();
 
 /// Time to wait at exit for the background writer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Makes later lines to standard output non-blocking, for commands that other processes depend on.
-pub fn never_wait() -> Result<()> {
+pub fn make_nonblocking() -> Result<()> {
     let write = |lines: &[u8]| {
         let mut out = anstream::stdout().lock();
         let result = out.write_all(lines).and_then(|()| out.flush());
         let kind = result.as_ref().err().map(std::io::Error::kind);
-        written(result);
+        record_result(result);
         kind.map_or(Ok(lines.len()), |kind| Err(kind.into()))
     };
-    let aside = Aside::start("output", write).map_err(|error| cannot_start(&error))?;
-    ASIDE.get_or_init(|| aside);
+    let writer = BackgroundWriter::start("output", write).map_err(|error| cannot_start(&error))?;
+    BACKGROUND.get_or_init(|| writer);
     Ok(())
 }
 
@@ -120,18 +122,18 @@ pub fn cannot_start(error: &std::io::Error) -> Failure {
 
 /// Flushes the output and returns whether any was lost, for example on a full device.
 pub fn is_lost() -> bool {
-    if let Some(aside) = ASIDE.get() {
-        aside.finish(PATIENCE);
+    if let Some(writer) = BACKGROUND.get() {
+        writer.finish(FLUSH_TIMEOUT);
         return IS_LOST.load(Ordering::Relaxed);
     }
     let flushed = std::io::stdout().lock().flush();
-    written(flushed);
+    record_result(flushed);
     IS_LOST.load(Ordering::Relaxed)
 }
 
 /// Records a write error, to be reported at exit without interrupting the command. A closed pipe
 /// (`| head`) is not an error.
-fn written(result: std::io::Result<()>) {
+fn record_result(result: std::io::Result<()>) {
     if result.is_err_and(|error| error.kind() != std::io::ErrorKind::BrokenPipe) {
         IS_LOST.store(true, Ordering::Relaxed);
     }
@@ -139,9 +141,9 @@ fn written(result: std::io::Result<()>) {
 
 /// Writes a line.
 pub fn write_line(line: std::fmt::Arguments<'_>) {
-    match ASIDE.get() {
-        Some(aside) => aside.put(format!("{line}\n").as_bytes(), false),
-        None => written(writeln!(anstream::stdout().lock(), "{line}")),
+    match BACKGROUND.get() {
+        Some(writer) => writer.put(format!("{line}\n").as_bytes(), false),
+        None => record_result(writeln!(anstream::stdout().lock(), "{line}")),
     }
 }
 
@@ -158,27 +160,27 @@ pub fn write_note(line: std::fmt::Arguments<'_>) {
 
 /// Writes stored bytes and a newline. Control characters are escaped on a terminal.
 pub fn write_bytes(bytes: &[u8]) {
-    let bytes = shown(bytes);
+    let bytes = escape_for_terminal(bytes);
     let mut out = std::io::stdout().lock();
-    written(out.write_all(&bytes).and_then(|()| out.write_all(b"\n")));
+    record_result(out.write_all(&bytes).and_then(|()| out.write_all(b"\n")));
 }
 
 /// Returns the bytes for standard output, with control characters escaped if it is a terminal.
-pub fn shown(bytes: &[u8]) -> Cow<'_, [u8]> {
+pub fn escape_for_terminal(bytes: &[u8]) -> Cow<'_, [u8]> {
     match std::io::stdout().is_terminal() {
-        true => Cow::Owned(harmless(bytes).into_bytes()),
+        true => Cow::Owned(escape_controls(bytes).into_bytes()),
         false => Cow::Borrowed(bytes),
     }
 }
 
-/// Text without control characters but for the ends of lines and tabs.
-fn harmless(bytes: &[u8]) -> String {
+/// Escapes invalid UTF-8 and all control characters except newline and tab.
+fn escape_controls(bytes: &[u8]) -> String {
     let mut text = String::new();
     for chunk in bytes.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            match letter.is_control() && !matches!(letter, '\n' | '\t') {
-                true => text.push_str(&format!("\\x{:02x}", letter as u32)),
-                false => text.push(letter),
+        for character in chunk.valid().chars() {
+            match character.is_control() && !matches!(character, '\n' | '\t') {
+                true => text.push_str(&format!("\\x{:02x}", character as u32)),
+                false => text.push(character),
             }
         }
         chunk.invalid().iter().for_each(|byte| text.push_str(&format!("\\x{byte:02x}")));
@@ -188,10 +190,10 @@ fn harmless(bytes: &[u8]) -> String {
 
 /// Writes bytes as they are and nothing else.
 pub fn write_raw(bytes: &[u8]) {
-    written(std::io::stdout().lock().write_all(bytes));
+    record_result(std::io::stdout().lock().write_all(bytes));
 }
 
-/// Bytes as JSON: text where they are text, else an object with their hexadecimal digits.
+/// Converts bytes to a JSON string if they are UTF-8, otherwise to `{"hex": "..."}`.
 pub fn bytes_as_json(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => json!(text),
@@ -207,16 +209,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_that_are_no_text_are_told_in_hexadecimal() {
+    fn invalid_utf8_is_printed_in_hexadecimal() {
         assert_eq!(bytes_as_json(b"plain"), json!("plain"));
         assert_eq!(bytes_as_json(&[0xff, 0x01]), json!({ "hex": "ff01" }));
     }
 
     #[test]
-    fn what_a_terminal_would_obey_is_spelled_out() {
+    fn control_characters_are_escaped() {
         let red = "one\ttwo\n\u{1b}[31mred\u{9b}0m\r\u{7f}";
-        assert_eq!(harmless(red.as_bytes()), "one\ttwo\n\\x1b[31mred\\x9b0m\\x0d\\x7f");
-        assert_eq!(harmless(b"caf\xc3\xa9 \xff"), "caf\u{e9} \\xff");
+        assert_eq!(escape_controls(red.as_bytes()), "one\ttwo\n\\x1b[31mred\\x9b0m\\x0d\\x7f");
+        assert_eq!(escape_controls(b"caf\xc3\xa9 \xff"), "caf\u{e9} \\xff");
         let text = as_text(&json!(red));
         assert!(!text.contains(char::is_control), "{text}");
         assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), json!(red));

@@ -1,4 +1,4 @@
-//! A `synod up` that goes on when this process ends.
+//! Starts a `synod up` that outlives this process.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
@@ -29,7 +29,7 @@ impl Background {
     pub fn start(dir: &Path, program: &Program, restart: bool) -> io::Result<Self> {
         use std::os::unix::process::CommandExt;
         let log = dir.join(LOG_FILE);
-        let said = crate::layout::open_log(&log)?;
+        let output = crate::layout::open_log(&log)?;
         let mut events = File::open(&log)?;
         events.seek(SeekFrom::End(0))?;
         let process = Command::new(&program.path)
@@ -38,9 +38,9 @@ impl Background {
             .arg(dir)
             .args(restart.then_some("--restart"))
             .stdin(Stdio::null())
-            .stdout(said.try_clone()?)
-            .stderr(said)
-            // Ctrl-C is for this process.
+            .stdout(output.try_clone()?)
+            .stderr(output)
+            // A separate process group keeps Ctrl-C from reaching the cluster.
             .process_group(0)
             .spawn()?;
         Ok(Self { process, events: BufReader::new(events), line: Vec::new() })

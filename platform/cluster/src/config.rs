@@ -12,12 +12,14 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use synod_consensus::Contact;
 use synod_engine::{ClusterId, Incarnation, NodeId, Sound};
-use synod_engines::knobs::LogKnobs;
+use synod_engines::settings::LogSettings;
 use synod_engines::{EngineName, Wired, with_engine};
 use synod_kv::limits::MAX_COMMAND_BYTES;
 use synod_log::Part;
 use synod_runtime::Resolver;
 
+#[allow(deprecated)]
+pub use crate::deprecated::{LimitKnobs, TlsKnobs};
 use crate::error::{Error, Kind, Result};
 
 mod hosted;
@@ -25,9 +27,9 @@ mod limits;
 mod services;
 mod tls;
 
-pub use limits::LimitKnobs;
+pub use limits::LimitSettings;
 pub use services::{AUTH, STORE, Services};
-pub use tls::TlsKnobs;
+pub use tls::TlsSettings;
 
 /// Maximum size of a configuration file.
 const MAX_BYTES: u64 = 16 << 20;
@@ -43,8 +45,8 @@ pub struct Cluster {
     #[serde(default, skip_serializing_if = "EngineName::is_default")]
     pub engine: EngineName,
     /// The clients' TLS settings, if the nodes use TLS.
-    pub tls: Option<TlsKnobs>,
-    /// The nodes that clients find.
+    pub tls: Option<TlsSettings>,
+    /// The nodes and their addresses.
     #[serde(rename = "node")]
     pub nodes: Vec<Member>,
 }
@@ -87,14 +89,14 @@ pub struct Node {
     #[serde(default, skip_serializing_if = "Listen::is_empty")]
     pub listen: Listen,
     /// The settings of the log. `raft` is the section's old name.
-    #[serde(default, alias = "raft", skip_serializing_if = "LogKnobs::is_default")]
-    pub log: LogKnobs,
+    #[serde(default, alias = "raft", skip_serializing_if = "LogSettings::is_default")]
+    pub log: LogSettings,
     /// The node's limits.
-    #[serde(default, skip_serializing_if = "LimitKnobs::is_default")]
-    pub limits: LimitKnobs,
+    #[serde(default, skip_serializing_if = "LimitSettings::is_default")]
+    pub limits: LimitSettings,
     /// The TLS settings. With them the node also hosts the user service and checks permissions.
-    pub tls: Option<TlsKnobs>,
-    /// The nodes that clients find.
+    pub tls: Option<TlsSettings>,
+    /// The nodes and their addresses.
     #[serde(rename = "node")]
     pub nodes: Vec<Member>,
 }
@@ -148,26 +150,27 @@ impl Node {
     pub fn of(path: &Path, text: &str) -> Result<Self> {
         let mut node: Self = parse(path, text)?;
         check_nodes(path, &node.nodes)?;
-        node.listen.check().map_err(|what| faulty(path, &format!("[listen] {what}")))?;
+        node.listen.check().map_err(|what| invalid(path, &format!("[listen] {what}")))?;
         node.dir = path.parent().unwrap_or(Path::new(".")).join(&node.dir);
         if !node.nodes.iter().any(|member| member.id == node.id) {
             let what = format!("id is {}, but no [[node]] has that id", node.id);
-            return Err(faulty(path, &what));
+            return Err(invalid(path, &what));
         }
-        node.services.check().map_err(|what| faulty(path, &format!("services: {what}")))?;
+        node.services.check().map_err(|what| invalid(path, &format!("services: {what}")))?;
         node.tls.iter_mut().for_each(|tls| tls.resolve(path));
         if node.tls.is_some() && !node.joins_all_services() {
             node.services = node.services.with(&[AUTH.into()]);
         }
-        node.check_log().map_err(|error| faulty(path, &format!("[log] {error}")))?;
-        node.limits.check().map_err(|what| faulty(path, &format!("[limits] {what}")))?;
+        node.check_log().map_err(|error| invalid(path, &format!("[log] {error}")))?;
+        node.limits.check().map_err(|what| invalid(path, &format!("[limits] {what}")))?;
         Ok(node)
     }
 
     /// The file's text.
     #[must_use]
     pub fn to_toml(&self) -> String {
-        let head = "# One synod node. Every knob has a default: see `docs/reference/config.md`.\n";
+        let head =
+            "# One synod node. Every setting has a default: see `docs/reference/config.md`.\n";
         format!("{head}{}", toml::to_string(self).expect("a node is a table"))
     }
 
@@ -199,17 +202,17 @@ impl Node {
 
     /// The settings of the log.
     #[must_use]
-    pub fn knobs(&self) -> LogKnobs {
-        LogKnobs { max_command_bytes: Some(MAX_COMMAND_BYTES), ..self.log.clone() }
+    pub fn log_settings(&self) -> LogSettings {
+        LogSettings { max_command_bytes: Some(MAX_COMMAND_BYTES), ..self.log.clone() }
     }
 
     /// Checks the log settings. The error names the invalid one.
     fn check_log(&self) -> std::result::Result<(), String> {
-        let set = toml::Table::try_from(&self.log).expect("knobs are a table");
+        let set = toml::Table::try_from(&self.log).expect("settings are a table");
         with_engine!(self.engine, Log => {
-            match Log::LACKS.iter().find(|knob| set.contains_key(**knob)) {
-                Some(knob) => Err(format!("{} has no {knob}", self.engine)),
-                None => Log::check(&Log::config(self.part(None), &self.knobs(), Sound))
+            match Log::LACKS.iter().find(|setting| set.contains_key(**setting)) {
+                Some(setting) => Err(format!("{} has no {setting}", self.engine)),
+                None => Log::check(&Log::config(self.part(None), &self.log_settings(), Sound))
                     .map_err(|fault| fault.to_string()),
             }
         })
@@ -270,21 +273,21 @@ impl Listen {
     }
 }
 
-/// The first address that `host:port` stands for.
+/// Resolves `host:port` to its first address.
 ///
 /// # Errors
-/// If it stands for none now.
+/// If the name does not resolve.
 pub fn resolve(address: &str) -> Result<SocketAddr> {
     let failed = |why: String| {
-        let what = format!("{address} is no usable address: {why}; nothing was changed");
+        let what = format!("cannot resolve {address}: {why}; nothing was changed");
         Error::new(Kind::Address, what)
     };
     let found = Resolver::default().find(address).map_err(|error| failed(error.to_string()))?;
-    found.first().copied().ok_or_else(|| failed("the name has none".into()))
+    found.first().copied().ok_or_else(|| failed("the name has no address".into()))
 }
 
 fn parse<T: for<'de> Deserialize<'de>>(path: &Path, text: &str) -> Result<T> {
-    toml::from_str(text).map_err(|error| faulty(path, error.to_string().trim_end()))
+    toml::from_str(text).map_err(|error| invalid(path, error.to_string().trim_end()))
 }
 
 /// Reads a file of at most `MAX_BYTES`.
@@ -317,22 +320,22 @@ fn check_nodes(path: &Path, nodes: &[Member]) -> Result<()> {
         for address in [&node.client, &node.peer].into_iter().chain(&node.http) {
             if !is_host_and_port(address) {
                 let what = format!("node {}: {address:?} is not host:port", node.id);
-                return Err(faulty(path, &what));
+                return Err(invalid(path, &what));
             }
             if let Some(other) = seen.insert(address, node.id) {
                 let what = format!("{address} is used twice, by nodes {other} and {}", node.id);
-                return Err(faulty(path, &what));
+                return Err(invalid(path, &what));
             }
         }
         if node.id == 0 || nodes.iter().filter(|other| other.id == node.id).count() > 1 {
-            let what = format!("node {}: ids are above 0, and each is used once", node.id);
-            return Err(faulty(path, &what));
+            let what = format!("node {}: ids must be above 0 and unique", node.id);
+            return Err(invalid(path, &what));
         }
     }
-    if nodes.is_empty() { Err(faulty(path, "it has no [[node]]")) } else { Ok(()) }
+    if nodes.is_empty() { Err(invalid(path, "the file has no [[node]] section")) } else { Ok(()) }
 }
 
-fn faulty(path: &Path, what: &str) -> Error {
+fn invalid(path: &Path, what: &str) -> Error {
     Error::new(Kind::Usage, format!("{}: {what}; nothing was changed", path.display()))
 }
 
@@ -371,8 +374,8 @@ mod tests {
             join: false,
             listen: Listen::default(),
             engine: EngineName::default(),
-            log: LogKnobs::default(),
-            limits: LimitKnobs::default(),
+            log: LogSettings::default(),
+            limits: LimitSettings::default(),
             tls: None,
             nodes: vec![member(1), member(2)],
         }
@@ -389,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_can_be_read() {
+    fn a_node_file_round_trips() {
         let node = node();
         let again = read(&node.to_toml()).unwrap();
         assert!(again.dir.ends_with("node2"));
@@ -398,7 +401,7 @@ mod tests {
 
     /// Users copy this sample, so it must be valid.
     #[test]
-    fn the_file_in_the_guide_is_whole() {
+    fn the_sample_in_the_guide_is_valid() {
         let guide =
             Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guide/three-machines.md");
         let guide = std::fs::read_to_string(guide).unwrap();
@@ -408,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_is_named() {
+    fn errors_name_the_invalid_setting() {
         let good = node().to_toml();
         for (from, to, word) in [
             ("id = 2", "id = 2\ncolour = 3", "unknown field `colour`"),

@@ -4,51 +4,52 @@
 //! round trips, packet loss causes repeated elections although no node is down.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use synod_engine::{NodeId, Sound};
-use synod_engines::knobs::LogKnobs;
+use synod_engines::settings::LogSettings;
 use synod_engines::{EngineName, Wired, with_engine};
 use synod_log::Part;
 
 /// Minimum leader timeout, in round trips.
-const PATIENCE_ROUND_TRIPS: u32 = 5;
+const MIN_TIMEOUT_ROUND_TRIPS: u32 = 5;
 
-/// Watches how far away the peers of a node are.
+/// Compares the round-trip times to a node's peers with its leader timeout.
 #[derive(Debug)]
 pub struct Distance {
     engine: EngineName,
     /// The log's leader timeout.
-    patience: Duration,
+    leader_timeout: Duration,
     /// The round-trip time of the last warning about each peer.
-    told: Mutex<BTreeMap<NodeId, Duration>>,
+    warned: Mutex<BTreeMap<NodeId, Duration>>,
 }
 
 impl Distance {
-    /// For a node on this log.
+    /// Creates the check for a node with this log and these settings.
     #[must_use]
-    pub fn new(engine: EngineName, knobs: &LogKnobs) -> Self {
+    pub fn new(engine: EngineName, settings: &LogSettings) -> Self {
         // The membership does not affect the timeout.
         let part = Part::founder(NodeId(1), [NodeId(1)]);
-        let patience = with_engine!(engine, Log => Log::patience(&Log::config(part, knobs, Sound)));
-        Self { engine, patience, told: Mutex::default() }
+        let leader_timeout =
+            with_engine!(engine, Log => Log::patience(&Log::config(part, settings, Sound)));
+        Self { engine, leader_timeout, warned: Mutex::default() }
     }
 
     /// Records a round-trip time to `peer`. Warns if it is too long, and again only if it doubles.
-    pub fn hear(&self, peer: NodeId, round_trip: Duration) {
+    pub fn observe(&self, peer: NodeId, round_trip: Duration) {
         let Some(advice) = self.advice(round_trip) else { return };
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        if told.get(&peer).is_some_and(|before| round_trip < 2 * *before) {
+        let mut warned = synod_io::sync::lock(&self.warned);
+        if warned.get(&peer).is_some_and(|before| round_trip < 2 * *before) {
             return;
         }
-        told.insert(peer, round_trip);
+        warned.insert(peer, round_trip);
         tracing::warn!(%peer, round_trip_ms = round_trip.as_millis() as u64, "{advice}");
     }
 
     /// Suggests settings for this round-trip time, if the configured ones are too short.
     fn advice(&self, round_trip: Duration) -> Option<String> {
-        if self.patience >= PATIENCE_ROUND_TRIPS * round_trip {
+        if self.leader_timeout >= MIN_TIMEOUT_ROUND_TRIPS * round_trip {
             return None;
         }
         let heartbeat_ms = (round_trip.as_millis() as u64 * 3 / 2).next_multiple_of(10);
@@ -60,8 +61,8 @@ impl Distance {
             EngineName::Zab => format!("sync_limit_ms = {shortest}, init_limit_ms = {longest}"),
         };
         Some(format!(
-            "this peer is far away for the time-outs of the log: where packets are lost, leaders will be given up \
-             that are well; write into [log] of every node: heartbeat_ms = {heartbeat_ms}, {limits}"
+            "this peer is too far away for the log's timeouts: packet loss will cause needless \
+             elections; set in [log] of every node: heartbeat_ms = {heartbeat_ms}, {limits}"
         ))
     }
 }
@@ -73,17 +74,20 @@ mod tests {
     const FAR: Duration = Duration::from_millis(100);
 
     #[test]
-    fn defaults_suit_a_data_centre_and_what_is_advised_suits_the_distance() {
+    fn the_advised_settings_suit_the_round_trip_time() {
         for engine in [EngineName::Raft, EngineName::Paxos, EngineName::Zab] {
-            let advice =
-                |knobs: &LogKnobs, round_trip| Distance::new(engine, knobs).advice(round_trip);
-            let defaults = LogKnobs::default();
+            let advice = |settings: &LogSettings, round_trip| {
+                Distance::new(engine, settings).advice(round_trip)
+            };
+            let defaults = LogSettings::default();
             assert_eq!(advice(&defaults, Duration::from_millis(30)), None);
             let advised = advice(&defaults, FAR).expect("too far");
-            let (_, knobs) = advised.split_once("every node: ").expect("it says what to write");
-            let knobs: LogKnobs = toml::from_str(&knobs.replace(", ", "\n")).expect("knobs");
-            assert_eq!(knobs.heartbeat_ms, Some(150));
-            assert_eq!(advice(&knobs, FAR), None, "{advised}");
+            let (_, settings) =
+                advised.split_once("every node: ").expect("the advice has settings");
+            let settings: LogSettings =
+                toml::from_str(&settings.replace(", ", "\n")).expect("valid TOML");
+            assert_eq!(settings.heartbeat_ms, Some(150));
+            assert_eq!(advice(&settings, FAR), None, "{advised}");
         }
     }
 }

@@ -14,21 +14,21 @@ use tokio::time::sleep;
 
 use crate::config::Node;
 
-/// The first pause between checks. It doubles up to `LATER`.
-const SOON: Duration = Duration::from_millis(100);
-const LATER: Duration = Duration::from_secs(5);
+/// The first pause between checks. It doubles up to `MAX_PAUSE`.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 /// Founds those of `services` that have no members on `node`, retrying until none is left.
 pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, GroupId)]) {
     let addresses: Vec<String> = config.clients().into_values().collect();
     let cluster = Some(config.cluster());
     let options = Options { cluster, timeout_ms: 2_000, ..Options::default() };
-    let mut pause = SOON;
+    let mut pause = FIRST_PAUSE;
     while !services.is_empty() {
         sleep(pause).await;
-        pause = (2 * pause).min(LATER);
+        pause = (2 * pause).min(MAX_PAUSE);
         let nodes = Operator::new(addresses.clone(), options.clone()).nodes(Duration::MAX).await;
-        let Some(own) = nodes.iter().find(|it| it.id == Some(config.id())) else { continue };
+        let Some(own) = nodes.iter().find(|node| node.id == Some(config.id())) else { continue };
         if own.services.is_empty() {
             continue;
         }
@@ -41,24 +41,25 @@ pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, Gr
             return;
         }
         // Wait until another node hosts one of these services.
-        let others = nodes.iter().filter(|it| it.id != own.id);
-        let mut hosted = others.flat_map(|it| &it.services);
+        let others = nodes.iter().filter(|node| node.id != own.id);
+        let mut hosted = others.flat_map(|node| &node.services);
         if nodes.members.iter().count() > 1
-            && !hosted.any(|it| waiting.iter().any(|(name, _)| it.name == *name))
+            && !hosted.any(|service| waiting.iter().any(|(name, _)| service.name == *name))
         {
             continue;
         }
         let Ok(clerk) = Clerk::connect(addresses.clone(), options.clone()).await else { continue };
         for (name, group) in waiting {
-            let is_wished = config.services.names().any(|it| it == *name);
-            let founders = founders(&clerk, &nodes, name, is_wished).await;
-            let life = node.identity().incarnation;
+            let is_configured = config.services.names().any(|configured| configured == *name);
+            let founders = founders(&clerk, &nodes, name, is_configured).await;
+            let incarnation = node.identity().incarnation;
             let is_me = |member: &Member| {
                 let contact = member.contact.as_ref();
-                member.node == config.id() && contact.is_some_and(|it| it.incarnation == life)
+                member.node == config.id()
+                    && contact.is_some_and(|contact| contact.incarnation == incarnation)
             };
             if let Some(founders) = founders.filter(|founders| founders.iter().any(is_me)) {
-                tracing::info!(service = name, members = %founders, "begins");
+                tracing::info!(service = name, members = %founders, "founding the service");
                 node.found(*group, founders);
             }
         }
@@ -67,25 +68,30 @@ pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, Gr
 }
 
 /// Reads the service's founding members, or stores them. A node stores them only if its file names
-/// the service (`is_wished`).
-async fn founders(clerk: &Clerk, nodes: &Nodes, name: &str, is_wished: bool) -> Option<Membership> {
+/// the service (`is_configured`).
+async fn founders(
+    clerk: &Clerk,
+    nodes: &Nodes,
+    name: &str,
+    is_configured: bool,
+) -> Option<Membership> {
     let key = format!("synod/services/{name}");
     let written = clerk.get(key.clone()).await.ok()?;
     let known =
-        written.as_ref().and_then(|it| serde_json::from_slice::<Membership>(&it.value).ok());
+        written.as_ref().and_then(|entry| serde_json::from_slice::<Membership>(&entry.value).ok());
     // A list whose nodes have all left is obsolete.
-    let is_left = |founder: &Member| {
+    let is_still_member = |founder: &Member| {
         let member = nodes.members.member(founder.node);
         // The list may have come with a backup of another cluster, whose founders had the same ids.
-        let lives = founder.contact.as_ref().zip(nodes.report(founder.node));
+        let contacts = founder.contact.as_ref().zip(nodes.report(founder.node));
         member.is_some_and(|member| member.is_same_life(founder))
-            && lives.is_none_or(|(then, now)| then.incarnation == now.contact.incarnation)
+            && contacts.is_none_or(|(then, now)| then.incarnation == now.contact.incarnation)
     };
-    if let Some(known) = known.filter(|known| known.iter().any(is_left)) {
+    if let Some(known) = known.filter(|known| known.iter().any(is_still_member)) {
         return Some(known);
     }
-    let founders = all_who_wait(nodes, name).filter(|_| is_wished)?;
-    let expect = written.map_or(Expect::Absent, |it| Expect::Revision(it.mod_revision));
+    let founders = waiting_members(nodes, name).filter(|_| is_configured)?;
+    let expect = written.map_or(Expect::Absent, |entry| Expect::Revision(entry.mod_revision));
     let value = serde_json::to_vec(&founders).ok()?;
     match clerk.cas(key, expect, value).await {
         Ok(Swap::Stored { .. }) => Some(founders),
@@ -97,7 +103,7 @@ async fn founders(clerk: &Clerk, nodes: &Nodes, name: &str, is_wished: bool) -> 
 /// The cluster's members, if each hosts the service and has not founded it. Founding members supply
 /// their own contacts. Members hidden from clients cannot be asked, and cannot have founded it
 /// without the others.
-fn all_who_wait(nodes: &Nodes, name: &str) -> Option<Membership> {
+fn waiting_members(nodes: &Nodes, name: &str) -> Option<Membership> {
     let cluster = &nodes.leader()?.log;
     if !cluster.members_settled || cluster.members.is_joint() {
         return None;
@@ -108,8 +114,8 @@ fn all_who_wait(nodes: &Nodes, name: &str) -> Option<Membership> {
         }
         let node = nodes.iter().find(|node| node.id == Some(member.node))?;
         let service = node.services.iter().find(|service| service.name == name)?;
-        let said = node.report.as_ref().ok()?.contact.clone();
-        let contact = member.contact.clone().or(Some(said));
+        let reported = node.report.as_ref().ok()?.contact.clone();
+        let contact = member.contact.clone().or(Some(reported));
         service.log.members.is_empty().then(|| Member { contact, ..member.clone() })
     });
     Membership::new(founders.collect::<Option<Vec<_>>>()?)

@@ -6,64 +6,68 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use synod_engines::EngineName;
+use synod_io::file::{rename_durably, write_durably};
 
 use crate::config::{Cluster, Member, Node, Services};
+#[allow(deprecated)]
+pub use crate::deprecated::Wish;
 use crate::error::{Error, Kind, Result};
-use crate::hold::{HOLD_FILE, Hold, hold, take};
+use crate::lock::{DirLock, LOCK_FILE, acquire, try_lock_dir};
 use crate::ports;
 
 /// Describes the cluster to clients.
 pub const CLUSTER_FILE: &str = "cluster.toml";
 /// The name of the cluster file until all other files are written.
-const BEGUN_FILE: &str = "cluster.toml.new";
+const PENDING_FILE: &str = "cluster.toml.new";
 /// The default number of nodes.
-const NODES: u64 = 3;
+const DEFAULT_NODES: u64 = 3;
 /// The default client port of the first node.
-const PORT: u16 = 7101;
-/// Peers listen on ports so much higher than clients, and HTTP twice as much.
+const DEFAULT_PORT: u16 = 7101;
+/// The distance from a node's client port to its peer port, and from there to its HTTP port.
 const PORT_STEP: u16 = 100;
 
 /// Options for a local cluster. An existing cluster keeps its nodes, log and ports.
 #[derive(Clone, Debug, Default)]
-pub struct Wish {
+pub struct LocalOptions {
     /// Services to add. A new cluster starts with the key-value store.
     pub services: Vec<String>,
     /// The number of nodes. The default is three.
     pub nodes: Option<u64>,
-    /// The replicated log; else Raft.
+    /// The replicated log. The default is Raft.
     pub engine: Option<EngineName>,
     /// The first node's client port, 7101 by default. Other nodes use the next ports. Peer ports
     /// are 100 higher and HTTP ports 200 higher. 0 takes free ports.
     pub port: Option<u16>,
-    /// Whether nodes are started again that were killed.
+    /// Whether killed nodes are restarted.
     pub restart: bool,
 }
 
 /// Locks and reads the cluster in `dir`. Creates one if the directory is empty or missing.
 ///
 /// # Errors
-/// If the existing cluster contradicts `wish` or is in use, or a new one cannot get its directory
-/// or ports.
-pub fn prepare(dir: &Path, wish: &Wish) -> Result<(Cluster, Hold)> {
+/// If the existing cluster contradicts `options` or is in use, or a new one cannot get its
+/// directory or ports.
+pub fn prepare(dir: &Path, options: &LocalOptions) -> Result<(Cluster, DirLock)> {
     if dir.join(CLUSTER_FILE).exists() {
-        let (cluster, hold) = (existing(dir, wish)?, hold(dir, wish.restart)?);
+        let (cluster, lock) = (existing(dir, options)?, acquire(dir, options.restart)?);
         for member in &cluster.nodes {
-            add_services(&node_file(dir, member.id), &wish.services)?;
+            add_services(&node_file(dir, member.id), &options.services)?;
         }
-        return Ok((cluster, hold));
+        return Ok((cluster, lock));
     }
-    is_blank(dir)?;
-    let cluster = new_cluster(wish)?;
-    are_free(&cluster)?;
+    check_empty(dir)?;
+    let cluster = new_cluster(options)?;
+    check_ports(&cluster)?;
     let missing: Vec<&Path> = dir.ancestors().take_while(|dir| !dir.exists()).collect();
     let made = std::fs::create_dir_all(dir).map_err(|error| cannot(dir, &error));
     let made = made.and_then(|()| {
-        let mut hold = take(dir)?;
-        let written = hold.tell(wish.restart).and_then(|()| write(dir, &cluster, wish));
+        let mut lock = try_lock_dir(dir)?;
+        let written =
+            lock.write_holder(options.restart).and_then(|()| write(dir, &cluster, options));
         if written.is_err() {
             clear(dir, &cluster);
         }
-        written.map(|()| hold).map_err(|error| cannot(dir, &error))
+        written.map(|()| lock).map_err(|error| cannot(dir, &error))
     });
     if made.is_err() {
         // Directories that are not empty stay.
@@ -77,8 +81,8 @@ pub(crate) fn cannot(dir: &Path, error: &std::io::Error) -> Error {
     Error::new(Kind::Data, what)
 }
 
-/// Reads the existing cluster and checks it against `wish`.
-fn existing(dir: &Path, wish: &Wish) -> Result<Cluster> {
+/// Reads the existing cluster and checks it against `options`.
+fn existing(dir: &Path, options: &LocalOptions) -> Result<Cluster> {
     let cluster = Cluster::read(&dir.join(CLUSTER_FILE))?;
     let refuse = |is: String, flag: &str| {
         let dir = dir.display();
@@ -89,10 +93,10 @@ fn existing(dir: &Path, wish: &Wish) -> Result<Cluster> {
         Error::new(Kind::Usage, what)
     };
     let has = cluster.nodes.len() as u64;
-    if let Some(wanted) = wish.nodes.filter(|wanted| *wanted != has) {
+    if let Some(wanted) = options.nodes.filter(|wanted| *wanted != has) {
         return Err(refuse(format!("of {has} nodes, not {wanted}"), "--nodes"));
     }
-    if let Some(wanted) = wish.engine.filter(|wanted| *wanted != cluster.engine) {
+    if let Some(wanted) = options.engine.filter(|wanted| *wanted != cluster.engine) {
         return Err(refuse(format!("on {}, not on {wanted}", cluster.engine), "--engine"));
     }
     Ok(cluster)
@@ -100,8 +104,8 @@ fn existing(dir: &Path, wish: &Wish) -> Result<Cluster> {
 
 /// Checks that a cluster may be created here. Files of an unfinished `synod up` may be overwritten,
 /// since no node has run on them.
-fn is_blank(dir: &Path) -> Result<()> {
-    if !dir.exists() || dir.join(BEGUN_FILE).exists() {
+fn check_empty(dir: &Path) -> Result<()> {
+    if !dir.exists() || dir.join(PENDING_FILE).exists() {
         return Ok(());
     }
     let entries = std::fs::read_dir(dir).map_err(|error| cannot(dir, &error))?;
@@ -110,7 +114,7 @@ fn is_blank(dir: &Path) -> Result<()> {
             entry.and_then(|entry| entry.metadata()).map_err(|error| cannot(dir, &error))?;
         if !there.is_file() || there.len() > 0 {
             let what = format!(
-                "{} holds something else than a cluster; nothing was changed; choose another directory \
+                "{} is not empty and holds no cluster; nothing was changed; choose another directory \
                  with --dir",
                 dir.display()
             );
@@ -121,13 +125,13 @@ fn is_blank(dir: &Path) -> Result<()> {
 }
 
 /// Writes the files of a new cluster. `cluster.toml` gets its name last: a directory with it is complete.
-fn write(dir: &Path, cluster: &Cluster, wish: &Wish) -> std::io::Result<()> {
+fn write(dir: &Path, cluster: &Cluster, options: &LocalOptions) -> std::io::Result<()> {
     let write = |path: PathBuf, text: String| {
         let mut file = File::create(path)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()
     };
-    write(dir.join(BEGUN_FILE), cluster.to_toml())?;
+    write(dir.join(PENDING_FILE), cluster.to_toml())?;
     for member in &cluster.nodes {
         let node = Node {
             id: member.id,
@@ -137,18 +141,17 @@ fn write(dir: &Path, cluster: &Cluster, wish: &Wish) -> std::io::Result<()> {
             listen: Default::default(),
             engine: cluster.engine,
             log: Default::default(),
-            services: Services::default().with(&wish.services),
+            services: Services::default().with(&options.services),
             limits: Default::default(),
             tls: None,
             nodes: cluster.nodes.clone(),
         };
         write(node_file(dir, member.id), node.to_toml())?;
     }
-    std::fs::rename(dir.join(BEGUN_FILE), dir.join(CLUSTER_FILE))?;
-    File::open(dir)?.sync_all()
+    rename_durably(&dir.join(PENDING_FILE), &dir.join(CLUSTER_FILE))
 }
 
-/// Has a node host these services too: in its file, of which nothing else changes.
+/// Adds services to a node's file. The rest of the file stays as it is.
 fn add_services(file: &Path, services: &[String]) -> Result<()> {
     let node = Node::read(file)?;
     let wanted = node.services.with(services);
@@ -157,23 +160,17 @@ fn add_services(file: &Path, services: &[String]) -> Result<()> {
     }
     let cannot = |error| cannot(file, &error);
     let text = std::fs::read_to_string(file).map_err(cannot)?;
-    let text = wanted.write_into(&text);
-    if !Node::of(file, &text).is_ok_and(|node| node.services == wanted) {
-        let what = format!("{}: write `services` by hand; nothing was changed", file.display());
-        return Err(Error::new(Kind::Usage, what));
-    }
-    let new = file.with_extension("toml.new");
-    let written = File::create(&new).and_then(|mut file| {
-        file.write_all(text.as_bytes())?;
-        file.sync_all()
-    });
-    written.and_then(|()| std::fs::rename(&new, file)).map_err(cannot)
+    let text = wanted.write_into(&text).ok_or_else(|| {
+        let what = format!("{} changed while it was read; try again", file.display());
+        Error::new(Kind::Usage, what)
+    })?;
+    write_durably(file, text.as_bytes()).map_err(cannot)
 }
 
-/// Removes the files of a cluster that could not be made. If that fails too, the next attempt does not mind them.
+/// Removes the files of a cluster that could not be created. The next attempt overwrites leftovers.
 fn clear(dir: &Path, cluster: &Cluster) {
     let nodes = cluster.nodes.iter().map(|node| node_file(dir, node.id));
-    let others = [CLUSTER_FILE, HOLD_FILE, BEGUN_FILE].map(|name| dir.join(name));
+    let others = [CLUSTER_FILE, LOCK_FILE, PENDING_FILE].map(|name| dir.join(name));
     nodes.chain(others).for_each(|file| drop(std::fs::remove_file(file)));
 }
 
@@ -230,10 +227,9 @@ pub fn last_line(file: &Path) -> Option<String> {
     Some(lines[last..].join(" "))
 }
 
-fn new_cluster(wish: &Wish) -> Result<Cluster> {
-    let (nodes, port) = (wish.nodes.unwrap_or(NODES), wish.port.unwrap_or(PORT));
-    let mut id = [0; 8];
-    getrandom(&mut id)?;
+fn new_cluster(options: &LocalOptions) -> Result<Cluster> {
+    let (nodes, port) =
+        (options.nodes.unwrap_or(DEFAULT_NODES), options.port.unwrap_or(DEFAULT_PORT));
     let mut free = match port {
         0 => ports::free(3 * nodes as usize)?,
         _ => Vec::new(),
@@ -243,26 +239,26 @@ fn new_cluster(wish: &Wish) -> Result<Cluster> {
             let port = match free.pop() {
                 Some(free) => free,
                 None => port.checked_add(step * PORT_STEP + (id - 1) as u16).ok_or_else(|| {
-                    Error::new(Kind::Usage, "--port is too high for so many nodes")
+                    Error::new(Kind::Usage, "--port is too high for this number of nodes")
                 })?,
             };
             Ok(format!("127.0.0.1:{port}"))
         };
         Ok(Member { id, client: address(0)?, peer: address(1)?, http: Some(address(2)?) })
     });
-    let (engine, nodes) = (wish.engine.unwrap_or_default(), members.collect::<Result<_>>()?);
-    Ok(Cluster { cluster: u64::from_le_bytes(id), engine, tls: None, nodes })
+    let (engine, nodes) = (options.engine.unwrap_or_default(), members.collect::<Result<_>>()?);
+    Ok(Cluster { cluster: synod_io::random::u64(), engine, tls: None, nodes })
 }
 
-/// Tries all addresses of a new cluster before anything is made of them.
-fn are_free(cluster: &Cluster) -> Result<()> {
+/// Checks that all addresses of a new cluster are free, before any file is written.
+fn check_ports(cluster: &Cluster) -> Result<()> {
     let addresses = cluster.nodes.iter().flat_map(|node| {
         [&node.client, &node.peer].into_iter().chain(&node.http).map(|address| (node.id, address))
     });
     for (node, address) in addresses {
         TcpListener::bind(address).map_err(|error| {
             let what = format!(
-                "node {node} cannot have {address}: {error}; nothing was changed; choose other ports with \
+                "node {node} cannot listen on {address}: {error}; nothing was changed; choose other ports with \
                  --port (0 takes free ones)"
             );
             Error::new(Kind::Address, what)
@@ -271,24 +267,16 @@ fn are_free(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn getrandom(bytes: &mut [u8]) -> Result<()> {
-    use rustix::rand::{GetRandomFlags, getrandom};
-    match getrandom(&mut *bytes, GetRandomFlags::empty()) {
-        Ok(count) if count == bytes.len() => Ok(()),
-        _ => Err(Error::new(Kind::System, "the system gives no random bytes")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn of(nodes: u64, port: u16) -> Wish {
-        Wish { nodes: Some(nodes), port: Some(port), ..Wish::default() }
+    fn of(nodes: u64, port: u16) -> LocalOptions {
+        LocalOptions { nodes: Some(nodes), port: Some(port), ..LocalOptions::default() }
     }
 
-    fn prepare(dir: &Path, wish: &Wish) -> Result<Cluster> {
-        super::prepare(dir, wish).map(|(cluster, _)| cluster)
+    fn prepare(dir: &Path, options: &LocalOptions) -> Result<Cluster> {
+        super::prepare(dir, options).map(|(cluster, _)| cluster)
     }
 
     fn names(dir: &Path) -> Vec<String> {
@@ -306,33 +294,50 @@ mod tests {
         assert_eq!(made.nodes[1].peer, "127.0.0.1:9101");
         assert_eq!(Node::read(&node_file(&dir, 2)).unwrap().nodes, made.nodes);
         assert_eq!(names(&dir), ["cluster.toml", "node1.toml", "node2.toml", "up.lock"]);
-        let same = Wish { engine: Some(EngineName::Raft), port: Some(1), ..Wish::default() };
+        let same = LocalOptions {
+            engine: Some(EngineName::Raft),
+            port: Some(1),
+            ..LocalOptions::default()
+        };
         assert_eq!(prepare(&dir, &same).unwrap(), made);
         assert_eq!(prepare(&dir, &of(3, 1)).unwrap_err().kind, Kind::Usage);
     }
 
     #[test]
-    fn a_service_is_added_to_a_cluster_that_is_there_and_nothing_else_changes() {
+    fn adding_a_service_changes_nothing_else() {
         let dir = tempfile::tempdir().unwrap();
-        let wish = |name: &str| Wish { services: vec![name.to_owned()], ..of(2, 0) };
-        let made = prepare(dir.path(), &wish("kv")).unwrap();
+        let options = |name: &str| LocalOptions { services: vec![name.to_owned()], ..of(2, 0) };
+        let made = prepare(dir.path(), &options("kv")).unwrap();
         let file = node_file(dir.path(), 2);
         let text = std::fs::read_to_string(&file).unwrap();
         assert!(!text.contains("services"), "{text}");
         let mine = text.replacen("[[node]]", "# Mine.\n[limits]\nmax_in_flight = 9\n\n[[node]]", 1);
         std::fs::write(&file, &mine).unwrap();
-        assert_eq!(prepare(dir.path(), &wish("queue")).unwrap(), made);
+        assert_eq!(prepare(dir.path(), &options("queue")).unwrap(), made);
         let names = |node: &Node| node.services.names().map(str::to_owned).collect::<Vec<_>>();
         assert_eq!(names(&Node::read(&file).unwrap()), ["kv", "queue"]);
         let text = std::fs::read_to_string(&file).unwrap();
-        assert_eq!(text.replacen("services = [\"kv\", \"queue\"]\n\n", "", 1), mine);
-        prepare(dir.path(), &wish("mail")).unwrap();
-        prepare(dir.path(), &Wish::default()).unwrap();
+        assert_eq!(text.replacen("services = [\"kv\", \"queue\"]\n", "", 1), mine);
+        prepare(dir.path(), &options("mail")).unwrap();
+        prepare(dir.path(), &LocalOptions::default()).unwrap();
         assert_eq!(names(&Node::read(&file).unwrap()), ["kv", "queue", "mail"]);
     }
 
     #[test]
-    fn a_port_in_use_is_named_and_nothing_is_made() {
+    fn a_service_is_added_to_a_list_that_spans_lines() {
+        let dir = tempfile::tempdir().unwrap();
+        prepare(dir.path(), &of(1, 0)).unwrap();
+        let file = node_file(dir.path(), 1);
+        let list = "services = [\n  # Required.\n  \"kv\",\n] # Ours.\n";
+        std::fs::write(&file, list.to_owned() + &std::fs::read_to_string(&file).unwrap()).unwrap();
+        prepare(dir.path(), &LocalOptions { services: vec!["fs".into()], ..of(1, 0) }).unwrap();
+        assert!(Node::read(&file).unwrap().services.names().eq(["kv", "fs"]));
+        let text = std::fs::read_to_string(&file).unwrap();
+        assert!(text.contains("# Required.") && text.contains("] # Ours."), "{text}");
+    }
+
+    #[test]
+    fn a_port_in_use_is_named_and_nothing_is_created() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port();
         let dir = tempfile::tempdir().unwrap();
@@ -344,21 +349,21 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_finished_is_taken_back() {
+    fn a_failed_creation_is_undone() {
         let above = tempfile::tempdir().unwrap();
         let dir = above.path().join("a/b");
-        // Nobody can write a file where a directory is.
+        // A directory in the file's place makes the write fail.
         std::fs::create_dir_all(dir.join("node2.toml")).unwrap();
-        std::fs::write(dir.join(BEGUN_FILE), "half").unwrap();
+        std::fs::write(dir.join(PENDING_FILE), "half").unwrap();
         let failure = prepare(&dir, &of(2, 0)).unwrap_err();
         assert!(failure.kind == Kind::Data && failure.what.contains("nothing was changed"));
         assert_eq!(names(&dir), ["node2.toml"]);
     }
 
     #[test]
-    fn what_was_begun_and_not_finished_is_begun_again() {
+    fn an_interrupted_creation_is_repeated() {
         let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join(BEGUN_FILE), "cluster = \"54").unwrap();
+        std::fs::write(dir.path().join(PENDING_FILE), "cluster = \"54").unwrap();
         std::fs::write(dir.path().join("node1.toml"), "id = 1").unwrap();
         let made = prepare(dir.path(), &of(1, 0)).unwrap();
         assert_eq!(Node::read(&node_file(dir.path(), 1)).unwrap().nodes, made.nodes);
@@ -369,24 +374,24 @@ mod tests {
     fn a_directory_with_something_else_is_left_alone() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("thesis.txt"), "precious").unwrap();
-        assert_eq!(prepare(dir.path(), &Wish::default()).unwrap_err().kind, Kind::Data);
+        assert_eq!(prepare(dir.path(), &LocalOptions::default()).unwrap_err().kind, Kind::Data);
         assert_eq!(names(dir.path()), ["thesis.txt"]);
     }
 
     #[test]
-    fn an_error_of_several_lines_is_the_last_that_was_said() {
+    fn the_last_message_may_span_lines() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("node1.log");
-        let said = |text: &str| {
+        let last_message = |text: &str| {
             std::fs::write(&file, text).unwrap();
             last_line(&file)
         };
-        assert_eq!(said(""), None);
+        assert_eq!(last_message(""), None);
         let logged = "error: of yesterday\n2026-12-18T10:00:00Z  INFO a: serving\n";
-        assert_eq!(said(logged).unwrap(), "2026-12-18T10:00:00Z  INFO a: serving");
+        assert_eq!(last_message(logged).unwrap(), "2026-12-18T10:00:00Z  INFO a: serving");
         let error = "error: a.toml: no key\n  |\n1 | nonsense\n  | ^^^\nrestore it\n\n";
         let whole = "error: a.toml: no key | 1 | nonsense | ^^^ restore it";
-        assert_eq!(said(&format!("{logged}{error}")).unwrap(), whole);
+        assert_eq!(last_message(&format!("{logged}{error}")).unwrap(), whole);
     }
 
     #[test]

@@ -2,12 +2,12 @@
 //! benchmarks.
 //!
 //! ```no_run
-//! use synod_cluster::{Local, Program, Wish};
+//! use synod_cluster::{Local, LocalOptions, Program};
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! // Three nodes with Raft beneath them. The same directory starts them again with their data.
-//! let wish = Wish { port: Some(0), ..Wish::default() };
-//! let mut cluster = Local::start("target/cluster".as_ref(), &wish, Program::from("synod"))?;
+//! let options = LocalOptions { port: Some(0), ..LocalOptions::default() };
+//! let mut cluster = Local::start("target/cluster".as_ref(), &options, Program::from("synod"))?;
 //! let leader = cluster.ready().await;
 //! println!("node {leader} leads, clients go to {}", cluster.described.nodes[0].client);
 //! cluster.nodes.stop().await;
@@ -23,29 +23,33 @@
 //! | `nodeN.toml` | a node's configuration ([`config::Node`]) |
 //! | `nodeN.log`, `nodeN.log.1` | its log, and the rotated older part |
 //! | `nodeN/` | its data |
-//! | `up.lock` | the process that runs the nodes ([`hold`](mod@hold)) |
+//! | `up.lock` | the process that runs the nodes ([`lock`]) |
 //!
-//! Read on: [`config`], [`layout`], [`hold`](mod@hold), [`processes`], [`sign`] (discovery of the
-//! running cluster), [`ports`]; for the node itself [`listening`], [`distance`], [`founding`] and
-//! [`notify`].
+//! Read on: [`config`], [`layout`], [`lock`], [`processes`], [`discovery`], [`ports`]; for the node
+//! itself [`listening`], [`distance`], [`founding`] and [`notify`].
 
 mod background;
 pub mod config;
+mod deprecated;
+pub mod discovery;
 pub mod distance;
 mod error;
 pub mod founding;
-pub mod hold;
 pub mod layout;
 pub mod lifecycle;
 pub mod listening;
 mod local;
+pub mod lock;
 pub mod notify;
 pub mod ports;
 pub mod processes;
-pub mod sign;
 
 pub use background::Background;
+#[allow(deprecated)]
+pub use deprecated::Wish;
 pub use error::{Error, Kind, Result};
-pub use layout::Wish;
+pub use layout::LocalOptions;
 pub use local::Local;
 pub use processes::Program;
+#[doc(hidden)]
+pub use {discovery as sign, lock as hold};

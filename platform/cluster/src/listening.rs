@@ -26,10 +26,10 @@ pub struct Listening {
 }
 
 impl Listening {
-    /// Takes all addresses of a node.
+    /// Reserves all addresses of a node.
     ///
     /// # Errors
-    /// If one of them is taken, or is none of this host's.
+    /// If an address is in use or does not belong to this host.
     pub fn take(config: &Node, resolver: &Resolver) -> Result<Self> {
         let Self { clients, peers, http } = Self::reserve(config, resolver)?;
         let shown = |taken: &[Reserved]| {
@@ -52,7 +52,7 @@ impl Listening {
     fn reserve(config: &Node, resolver: &Resolver) -> Result<Self> {
         let (client, peer, http) = config.listen();
         let outward = || outward(config, resolver);
-        let take = |place: &str, whom| take(place, whom, resolver, outward);
+        let take = |endpoint: &str, purpose| take(endpoint, purpose, resolver, outward);
         let clients = take(client, "clients")?;
         let peers = take(peer, "peers")?;
         let http = http.map_or(Ok(Vec::new()), |http| take(http, "metrics and health"))?;
@@ -78,10 +78,10 @@ pub fn listen(taken: Vec<Reserved>) -> Result<Vec<TcpListener>> {
     taken.into_iter().map(listen).collect()
 }
 
-/// Asks the system for as many open files as all clients may take, and some for the node itself. If it
-/// allows fewer, connections beyond are not accepted, and peers may not be either.
+/// Raises the limit on open files to cover all clients and the node itself. Warns if the system
+/// allows fewer, because connections of clients and peers may then be refused.
 pub fn allow_connections(clients: u32) {
-    /// The log's files, snapshots, peers.
+    /// Descriptors for log segments, snapshots and peers.
     const OWN: u64 = 512;
     let wanted = u64::from(clients) + OWN;
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
@@ -100,35 +100,39 @@ pub fn allow_connections(clients: u32) {
     }
 }
 
-/// Takes every address of `place` that is one of this host's.
+/// Reserves every address of `endpoint` that belongs to this host.
 fn take(
-    place: &str,
-    whom: &str,
+    endpoint: &str,
+    purpose: &str,
     resolver: &Resolver,
     outward: impl FnOnce() -> Outward,
 ) -> Result<Vec<Reserved>> {
     let failed = |at: &str, why: &dyn std::fmt::Display, hint: &str| {
-        let what = format!("cannot listen on {at} for {whom}: {why}; nothing was changed{hint}");
+        let what = format!("cannot listen on {at} for {purpose}: {why}; nothing was changed{hint}");
         Error::new(Kind::Address, what)
     };
-    let mut addresses = resolver.find(place).map_err(|error| {
-        failed(place, &error, "; `[listen]` says where, if not where others reach the node")
+    let mut addresses = resolver.find(endpoint).map_err(|error| {
+        failed(
+            endpoint,
+            &error,
+            "; set `[listen]` to listen on another address than the advertised one",
+        )
     })?;
-    if is_name(place) && addresses.iter().all(|address| address.ip().is_loopback()) {
-        let means = addresses[0].ip();
+    if is_name(endpoint) && addresses.iter().all(|address| address.ip().is_loopback()) {
+        let resolved = addresses[0].ip();
         match outward() {
             Outward::From(ip) => {
                 tracing::warn!(
-                    "{place} means {means} on this host, where no other reaches it: listening for {whom} on \
-                     {ip} too; `[listen]` says where instead"
+                    "{endpoint} means {resolved} on this host, which other hosts cannot reach: also \
+                     listening for {purpose} on {ip}; set `[listen]` to choose the address"
                 );
                 addresses.push(SocketAddr::new(ip, addresses[0].port()));
             }
             Outward::Unknown => tracing::warn!(
-                "{place} means {means} on this host, where no other reaches it: write into `[listen]` where to \
-                 listen for {whom}"
+                "{endpoint} means {resolved} on this host, which other hosts cannot reach: set the \
+                 address for {purpose} in `[listen]`"
             ),
-            Outward::Nobody => {}
+            Outward::AllLocal => {}
         }
     }
     let mut taken = Vec::new();
@@ -147,24 +151,24 @@ fn take(
     }
     match elsewhere {
         Some((address, error)) if taken.is_empty() => {
-            let hint = "; it is no address of this host; `[listen]` says where";
+            let hint = "; this host does not have that address; set another one in `[listen]`";
             Err(failed(&address.to_string(), &error, hint))
         }
         _ => Ok(taken),
     }
 }
 
-/// From which address this host reaches the other nodes.
+/// The source address from which this host reaches the other nodes.
 enum Outward {
     From(IpAddr),
     /// All other nodes are on this host.
-    Nobody,
+    AllLocal,
     Unknown,
 }
 
 fn outward(config: &Node, resolver: &Resolver) -> Outward {
     let others = config.peers();
-    let others: Vec<_> = others.values().map(|place| resolver.find(place)).collect();
+    let others: Vec<_> = others.values().map(|endpoint| resolver.find(endpoint)).collect();
     let found = others.iter().flatten().flatten();
     let from = found.clone().filter(|address| !address.ip().is_loopback()).find_map(source);
     match from {
@@ -173,7 +177,7 @@ fn outward(config: &Node, resolver: &Resolver) -> Outward {
             && others.iter().all(std::result::Result::is_ok)
             && found.clone().all(|address| address.ip().is_loopback()) =>
         {
-            Outward::Nobody
+            Outward::AllLocal
         }
         None => Outward::Unknown,
     }
@@ -190,9 +194,9 @@ fn source(address: &SocketAddr) -> Option<IpAddr> {
     socket.local_addr().ok().map(|from| from.ip()).filter(|ip| !ip.is_loopback())
 }
 
-/// Whether `host:port` has a name, and one that is to mean more than this host.
-fn is_name(place: &str) -> bool {
-    let host = place.rsplit_once(':').map_or(place, |(host, _)| host);
+/// Whether `host:port` has a host name other than `localhost`.
+fn is_name(endpoint: &str) -> bool {
+    let host = endpoint.rsplit_once(':').map_or(endpoint, |(host, _)| host);
     let is_local = host == "localhost" || host.ends_with(".localhost");
-    place.parse::<SocketAddr>().is_err() && !is_local
+    endpoint.parse::<SocketAddr>().is_err() && !is_local
 }

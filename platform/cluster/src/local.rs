@@ -1,4 +1,4 @@
-//! A whole cluster: its directory held, its nodes started.
+//! Runs a whole local cluster: locks its directory and starts its nodes.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -11,17 +11,17 @@ use tokio::time::sleep;
 
 use crate::config::Cluster;
 use crate::error::Result;
-use crate::hold::Hold;
-use crate::layout::{self, Wish};
+use crate::layout::{self, LocalOptions};
+use crate::lock::DirLock;
 use crate::processes::{Processes, Program};
 
 /// Interval between readiness checks.
-const ASK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time after which a cluster with a leader counts as ready even if some nodes are not. A node with
-/// a low disk stays unready, and tells clients why.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// a low disk stays unready, and reports the reason to clients.
+const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A cluster that runs for as long as this value lives.
+/// A cluster that runs until this value is dropped.
 #[derive(Debug)]
 pub struct Local {
     /// The nodes and their addresses.
@@ -30,22 +30,23 @@ pub struct Local {
     pub nodes: Processes,
     /// The connector for the nodes. Create clients in its [scope](Connector::scope).
     pub connector: Connector,
-    _hold: Hold,
+    _lock: DirLock,
 }
 
 impl Local {
-    /// Starts the nodes of the cluster in `dir`, within a runtime; makes a new one as `wish` says if there is none.
+    /// Starts the nodes of the cluster in `dir`, or creates one from `options`. Needs a Tokio
+    /// runtime.
     ///
     /// # Errors
     /// As [`layout::prepare`] and [`Processes::start`].
-    pub fn start(dir: &Path, wish: &Wish, program: Program) -> Result<Self> {
-        let (described, hold) = layout::prepare(dir, wish)?;
+    pub fn start(dir: &Path, options: &LocalOptions, program: Program) -> Result<Self> {
+        let (described, lock) = layout::prepare(dir, options)?;
         let connector = described.own_connector()?;
-        let mut nodes = Processes::new(dir, program, wish.restart);
+        let mut nodes = Processes::new(dir, program, options.restart);
         for node in &described.nodes {
             nodes.start(node.id)?;
         }
-        Ok(Self { described, nodes, connector, _hold: hold })
+        Ok(Self { described, nodes, connector, _lock: lock })
     }
 
     /// Waits until a node leads and every reachable node is ready, and returns the leader. Other
@@ -67,8 +68,8 @@ impl Local {
                     }
                 }
                 match leader {
-                    Some(leader) if is_ready || begin.elapsed() > PATIENCE => return leader,
-                    _ => sleep(ASK_EVERY).await,
+                    Some(leader) if is_ready || begin.elapsed() > READY_TIMEOUT => return leader,
+                    _ => sleep(POLL_INTERVAL).await,
                 }
             }
         })

@@ -11,14 +11,15 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 /// Timeout for sending a notification.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The node has read its log and listens. It does not wait for a leader: the first node of three would wait for ever.
+/// Reports that the node has read its log and listens. Readiness does not include a leader, because
+/// the first of three nodes would wait forever.
 pub fn ready() {
     notify("READY=1");
 }
 
-/// The node has begun to stop.
+/// Reports that the node has begun to stop.
 pub fn stopping() {
     notify("STOPPING=1");
 }
@@ -26,7 +27,7 @@ pub fn stopping() {
 fn notify(state: &str) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = send(&socket, state) {
-        tracing::warn!(?socket, "systemd cannot be told {state}: {error}");
+        tracing::warn!(?socket, "cannot send {state} to systemd: {error}");
     }
 }
 
@@ -37,6 +38,6 @@ fn send(socket: &OsStr, state: &str) -> io::Result<()> {
         _ => SocketAddr::from_pathname(socket)?,
     };
     let sender = UnixDatagram::unbound()?;
-    sender.set_write_timeout(Some(PATIENCE))?;
+    sender.set_write_timeout(Some(SEND_TIMEOUT))?;
     sender.send_to_addr(state.as_bytes(), &address).map(drop)
 }

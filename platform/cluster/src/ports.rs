@@ -1,6 +1,5 @@
-//! Ports for nodes that are started again and again.
+//! Allocates ports that stay available while their node restarts.
 
-use std::hash::{BuildHasher, RandomState};
 use std::net::{TcpListener, UdpSocket};
 
 use crate::error::{Error, Kind, Result};
@@ -22,20 +21,21 @@ const TRIES: u32 = 10_000;
 /// # Errors
 /// If there are none.
 pub fn free(count: usize) -> Result<Vec<u16>> {
-    let (random, places) = (RandomState::new(), COUNT.saturating_sub(count));
-    let rows = (0..TRIES).filter_map(|time| {
-        let first = FIRST + (random.hash_one(time) as usize).checked_rem(places)?;
+    let starts = COUNT.saturating_sub(count);
+    let ranges = (0..TRIES).filter_map(|_| {
+        let first = FIRST + (synod_io::random::u64() as usize).checked_rem(starts)?;
         Some(Vec::from_iter((first..first + count).map(|port| port as u16)))
     });
-    for row in rows {
-        // Claimed first: to try a port that is another's would take it from its owner for a moment.
-        let claims = row.iter().map(|port| claim(*port).filter(|_| is_free(*port)));
+    for range in ranges {
+        // Claim before probing: a probe would briefly take the port from its owner.
+        let claims = range.iter().map(|port| claim(*port).filter(|_| is_free(*port)));
         if let Some(claims) = claims.collect::<Option<Vec<_>>>() {
             claims.into_iter().for_each(std::mem::forget);
-            return Ok(row);
+            return Ok(range);
         }
     }
-    let what = format!("no {count} ports in a row are free from {FIRST} on; nothing was changed");
+    let what =
+        format!("no {count} consecutive ports are free from {FIRST} on; nothing was changed");
     Err(Error::new(Kind::Address, what))
 }
 
@@ -65,10 +65,10 @@ fn claim(port: u16) -> Option<impl Sized> {
 #[cfg(not(target_os = "linux"))]
 fn claim(port: u16) -> Option<impl Sized> {
     use std::collections::BTreeSet;
-    use std::sync::{Mutex, PoisonError};
+    use std::sync::Mutex;
 
     static CLAIMS: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    CLAIMS.lock().unwrap_or_else(PoisonError::into_inner).insert(port).then_some(())
+    synod_io::sync::lock(&CLAIMS).insert(port).then_some(())
 }
 
 #[cfg(test)]
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_do_not_follow_each_other() {
+    fn ranges_are_scattered() {
         let firsts = [(); 4].map(|()| free(1).unwrap()[0]);
         assert!(firsts.windows(2).any(|pair| pair[0].abs_diff(pair[1]) > 10), "{firsts:?}");
     }

@@ -1,14 +1,13 @@
-//! The processes of a local cluster: started, watched, stopped. They die with this one.
+//! Starts, monitors and stops the node processes of a local cluster.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};
-use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use synod_io::process::{Child, Monitor, Signal, describe_exit, die_with_parent};
 use tokio::process::Command;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -17,7 +16,7 @@ use crate::error::{Error, Kind, Result};
 use crate::layout;
 
 /// Time that nodes get to stop before they are killed. Killing loses no data.
-const PATIENCE: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between SIGINT and SIGTERM.
 const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause before a node is restarted.
@@ -25,11 +24,11 @@ const RESTART_PAUSE: Duration = Duration::from_millis(500);
 /// Size at which a log is rotated, replacing the previous rotated file.
 const MAX_LOG_BYTES: u64 = 64 << 20;
 /// Interval between checks of the log file's size.
-const LOOK_AT_LOG: Duration = Duration::from_secs(1);
+const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Exit codes after which a node is not restarted: a requested stop, or unusable configuration,
 /// data or addresses.
-const FINAL: [i32; 4] = [0, 2, 6, 7];
+const FINAL_EXIT_CODES: [i32; 4] = [0, 2, 6, 7];
 
 /// The program whose command `node` runs a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -63,17 +62,17 @@ impl<T: Into<PathBuf>> From<T> for Program {
     }
 }
 
-/// The nodes that run. They are killed when this value goes, and where the system can do that (Linux) also when this
-/// process is killed.
+/// The running nodes. They are killed when this value is dropped and, on Linux, when this process
+/// dies.
 #[derive(Debug)]
 pub struct Processes {
     dir: PathBuf,
     program: Program,
     restart: bool,
-    pids: BTreeMap<u64, u32>,
+    running: BTreeMap<u64, Monitor>,
     started: usize,
-    ends: mpsc::Receiver<Ended>,
-    ending: mpsc::Sender<Ended>,
+    exits: mpsc::Receiver<Ended>,
+    exit_sender: mpsc::Sender<Ended>,
 }
 
 /// A node that ended.
@@ -81,11 +80,11 @@ pub struct Processes {
 pub struct Ended {
     /// The node's id.
     pub node: u64,
-    /// Its process.
+    /// The process id.
     pub pid: u32,
     /// A description of the exit, with the log's last message unless the node was killed.
     pub how: String,
-    /// Its exit code; `None` if it was killed.
+    /// The exit code; `None` if the node was killed.
     pub code: Option<i32>,
 }
 
@@ -93,12 +92,12 @@ impl Processes {
     /// Creates an empty set for the cluster in `dir`. With `restart`, killed nodes are restarted.
     #[must_use]
     pub fn new(dir: &Path, program: Program, restart: bool) -> Self {
-        let (ending, ends) = mpsc::channel(16);
-        let (dir, pids) = (dir.to_owned(), BTreeMap::new());
-        Self { dir, program, restart, pids, started: 0, ends, ending }
+        let (exit_sender, exits) = mpsc::channel(16);
+        let (dir, running) = (dir.to_owned(), BTreeMap::new());
+        Self { dir, program, restart, running, started: 0, exits, exit_sender }
     }
 
-    /// Starts a node, within a runtime. Its log goes on at the end of its file.
+    /// Starts a node, which appends to its log file. Needs a Tokio runtime.
     ///
     /// # Errors
     /// If its log cannot be written, or the system starts no process.
@@ -115,35 +114,33 @@ impl Processes {
         };
         let log = layout::open_log(&log);
         let log = log.map_err(|error| cannot("write its log", error))?;
-        let mut child = Command::new(&self.program.path)
+        let mut command = Command::new(&self.program.path);
+        command
             .args(&self.program.arguments)
             .args(["node", "--config"])
             .arg(layout::node_file(&self.dir, node))
             .args(["--parent", &std::process::id().to_string()])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(log)
-            // Ctrl-C is for this process; it passes on what it means.
-            .process_group(0)
-            .spawn()
-            .map_err(|error| cannot("start a process", error))?;
-        let pid = child.id().expect("it has not been waited for");
-        self.pids.insert(node, pid);
-        let (ending, log) = (self.ending.clone(), layout::log_file(&self.dir, node));
+            .stderr(log);
+        let child = Child::spawn(&mut command).map_err(|error| cannot("start a process", error))?;
+        let child = child.monitor();
+        self.running.insert(node, child.clone());
+        let (exit_sender, log) = (self.exit_sender.clone(), layout::log_file(&self.dir, node));
         let restart = self.restart;
         tokio::spawn(async move {
             let status = loop {
                 tokio::select! {
                     status = child.wait() => break status,
-                    () = sleep(LOOK_AT_LOG) => rotate(&log, pid, MAX_LOG_BYTES),
+                    () = sleep(LOG_CHECK_INTERVAL) => rotate(&log, &child),
                 }
             };
-            let ended = Ended::of(node, pid, status, &log);
+            let ended = Ended::of(node, child.pid(), status, &log);
             if restart && !ended.is_final() {
                 sleep(RESTART_PAUSE).await;
             }
             // The receiver is gone once the cluster is being stopped.
-            ending.send(ended).await.ok();
+            exit_sender.send(ended).await.ok();
         });
         Ok(())
     }
@@ -151,19 +148,19 @@ impl Processes {
     /// The process of a node that runs.
     #[must_use]
     pub fn pid(&self, node: u64) -> Option<u32> {
-        self.pids.get(&node).copied()
+        self.running.get(&node).map(Monitor::pid)
     }
 
     /// The processes of all nodes that run.
     #[must_use]
     pub fn pids(&self) -> BTreeMap<u64, u32> {
-        self.pids.clone()
+        self.running.iter().map(|(node, child)| (*node, child.pid())).collect()
     }
 
     /// The number of running nodes.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.pids.len()
+        self.running.len()
     }
 
     /// The number of nodes started, not counting restarts.
@@ -172,17 +169,17 @@ impl Processes {
         self.started
     }
 
-    /// Whether none runs.
+    /// Whether no node is running.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.pids.is_empty()
+        self.running.is_empty()
     }
 
-    /// Waits for a node to end; starts it again if that was asked for and it was killed. Safe to
+    /// Waits for a node to exit, and restarts it if restarts are on and it was killed. Safe to
     /// cancel.
     pub async fn ended(&mut self) -> Ended {
-        let mut ended = self.ends.recv().await.expect("this value holds a sender");
-        self.pids.remove(&ended.node);
+        let mut ended = self.exits.recv().await.expect("this value holds a sender");
+        self.running.remove(&ended.node);
         if self.restart
             && !ended.is_final()
             && let Err(error) = self.spawn(ended.node)
@@ -192,36 +189,36 @@ impl Processes {
         ended
     }
 
-    /// Asks all to stop, and waits until they have, within bounds.
+    /// Asks all nodes to stop, and waits for at most ten seconds.
     ///
     /// They get SIGINT, after which a node leaves no process behind. SIGTERM follows, because a node that inherits an
     /// ignored SIGINT misses it while it starts.
     pub async fn stop(&mut self) {
         self.stop_with(Signal::INT, INTERRUPT_TIMEOUT).await;
-        self.stop_with(Signal::TERM, PATIENCE - INTERRUPT_TIMEOUT).await;
+        self.stop_with(Signal::TERM, STOP_TIMEOUT - INTERRUPT_TIMEOUT).await;
     }
 
     async fn stop_with(&mut self, signal: Signal, timeout: Duration) {
         self.signal(signal);
         let deadline = Instant::now() + timeout;
-        while !self.pids.is_empty() {
-            match timeout_at(deadline, self.ends.recv()).await {
+        while !self.running.is_empty() {
+            match timeout_at(deadline, self.exits.recv()).await {
                 Ok(Some(ended)) => {
-                    self.pids.remove(&ended.node);
+                    self.running.remove(&ended.node);
                 }
                 Ok(None) | Err(_) => break,
             }
         }
     }
 
-    /// Kills all that still run.
+    /// Kills the remaining nodes.
     pub fn kill(&mut self) {
         self.signal(Signal::KILL);
-        self.pids.clear();
+        self.running.clear();
     }
 
     fn signal(&self, signal: Signal) {
-        self.pids.values().for_each(|pid| send(*pid, signal));
+        self.running.values().for_each(|child| child.signal(signal));
     }
 }
 
@@ -231,23 +228,17 @@ impl Drop for Processes {
     }
 }
 
-fn send(pid: u32, signal: Signal) {
-    if let Some(pid) = Pid::from_raw(pid as i32) {
-        // The process may have exited meanwhile.
-        kill_process(pid, signal).ok();
-    }
-}
-
-/// Rotates a log longer than `max_bytes` and signals the node to reopen it. No lines are lost
-/// meanwhile.
-fn rotate(log: &Path, pid: u32, max_bytes: u64) {
+/// Rotates a log that is too long, and signals the node to reopen it. No lines are lost.
+fn rotate(log: &Path, node: &Monitor) {
     let is_due = match std::fs::metadata(log) {
-        Ok(file) => file.len() > max_bytes && std::fs::rename(log, layout::old_log(log)).is_ok(),
+        Ok(file) => {
+            file.len() > MAX_LOG_BYTES && std::fs::rename(log, layout::old_log(log)).is_ok()
+        }
         // The node has not reopened it yet, or another program moved it.
         Err(error) => error.kind() == ErrorKind::NotFound,
     };
     if is_due {
-        send(pid, Signal::HUP);
+        node.signal(Signal::HUP);
     }
 }
 
@@ -259,18 +250,15 @@ impl Ended {
                 let why = layout::last_line(log).unwrap_or_default();
                 format!("exit code {code}: {}", why.trim_start_matches("error: "))
             }
-            (None, Ok(status)) => match status.signal() {
-                Some(signal) => format!("killed by signal {signal}"),
-                None => status.to_string(),
-            },
+            (None, Ok(status)) => describe_exit(status),
             (None, Err(error)) => error.to_string(),
         };
         Self { node, pid, how, code }
     }
 
-    /// Whether there is no use in starting it again.
+    /// Whether a restart would be pointless.
     fn is_final(&self) -> bool {
-        self.code.is_some_and(|code| FINAL.contains(&code))
+        self.code.is_some_and(|code| FINAL_EXIT_CODES.contains(&code))
     }
 }
 
@@ -280,14 +268,6 @@ impl Ended {
 /// # Errors
 /// If the parent is gone.
 pub fn die_with(parent: i32) -> Result<()> {
-    #[cfg(target_os = "linux")]
-    {
-        use rustix::process::set_parent_process_death_signal;
-        let cannot = |error| Error::new(Kind::System, format!("cannot follow the parent: {error}"));
-        set_parent_process_death_signal(Some(Signal::KILL)).map_err(cannot)?;
-    }
-    match rustix::process::getppid() {
-        Some(pid) if pid.as_raw_nonzero().get() == parent => Ok(()),
-        _ => Err(Error::new(Kind::System, "the parent is gone; nothing was changed")),
-    }
+    die_with_parent(parent as u32)
+        .map_err(|error| Error::new(Kind::System, format!("{error}; nothing was changed")))
 }

@@ -1,13 +1,14 @@
 //! Selects a replicated log by name.
 //!
 //! Services, drivers and servers name no log; this crate binds them. [`Wired`] extends [`Scripted`]
-//! with what programs need to know about a log, with one file per engine. [`knobs`] holds the
+//! with what programs need to know about a log, with one file per engine. [`settings`] holds the
 //! settings of all engines. To add an engine, add a name, an arm in `with_engine!`, and a file.
 
-pub mod knobs;
+mod deprecated;
 mod paxos;
 mod raft;
 mod restored;
+pub mod settings;
 mod zab;
 
 use std::fmt;
@@ -19,8 +20,10 @@ use synod_consensus::Scripted;
 use synod_engine::ConfigError;
 use synod_log::Part;
 
-use knobs::LogKnobs;
 pub use restored::Restorable;
+#[doc(hidden)]
+pub use settings as knobs;
+use settings::LogSettings;
 
 /// The name of a replicated log.
 #[derive(
@@ -93,16 +96,16 @@ pub trait Wired: Scripted {
     /// The engine's own coverage points, which a thousand simulations must reach.
     const POINTS: &'static [&'static str];
 
-    /// Whether a voter may be without the log.
+    /// Whether the engine supports arbiters: voters that store no log.
     const ARBITERS: bool;
 
     /// The settings that the engine lacks. A file that sets one is refused.
     const LACKS: &'static [&'static str];
 
     /// Builds the configuration of a node with this part in its group.
-    fn config(part: Part, knobs: &LogKnobs, rules: Self::Rules) -> Self::Config;
+    fn config(part: Part, settings: &LogSettings, rules: Self::Rules) -> Self::Config;
 
-    /// The minimum time for which a node waits for a silent leader.
+    /// The leader timeout: the minimum time for which a node waits for a silent leader.
     fn patience(config: &Self::Config) -> Duration;
 
     /// Checks the settings against each other.
@@ -121,8 +124,8 @@ pub trait Wired: Scripted {
 impl EngineName {
     /// Whether the engine lacks this setting.
     #[must_use]
-    pub fn lacks(self, knob: &str) -> bool {
-        with_engine!(self, Log => Log::LACKS.contains(&knob))
+    pub fn lacks(self, setting: &str) -> bool {
+        with_engine!(self, Log => Log::LACKS.contains(&setting))
     }
 
     /// The names of its safety rules.
@@ -143,7 +146,7 @@ impl EngineName {
         with_engine!(self, Log => Log::POINTS)
     }
 
-    /// Its name.
+    /// The engine's name, as users write it.
     #[must_use]
     pub fn name(self) -> &'static str {
         with_engine!(self, Log => Log::NAME)
@@ -162,7 +165,7 @@ impl EngineName {
         Some(self.name()).filter(|_| !self.is_default())
     }
 
-    /// The engine that a directory names so.
+    /// The engine for a name that [`EngineName::written`] returned.
     #[must_use]
     pub fn read(name: Option<&str>) -> Option<Self> {
         name.map_or(Some(Self::default()), Self::named)

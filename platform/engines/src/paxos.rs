@@ -7,7 +7,7 @@ use synod_log::Part;
 use synod_paxos::multi::{Config, MultiPaxos, Rules};
 
 use super::Wired;
-use super::knobs::{LogKnobs, turn};
+use super::settings::{LogSettings, apply_settings};
 
 impl<R: Rules> Wired for MultiPaxos<R> {
     const RULES: &'static [&'static str] = synod_paxos::multi::RULES;
@@ -27,11 +27,11 @@ impl<R: Rules> Wired for MultiPaxos<R> {
     const LACKS: &'static [&'static str] =
         &["hibernate_after_heartbeats", "sync_limit_ms", "init_limit_ms"];
 
-    fn config(part: Part, knobs: &LogKnobs, rules: R) -> Config<R> {
+    fn config(part: Part, settings: &LogSettings, rules: R) -> Config<R> {
         let mut config = Config::of(part, rules);
-        (config.timing, config.bounds) = (knobs.timing(), knobs.bounds());
-        turn!(config, knobs, forward_proposals);
-        config.priority_takeover_ms = knobs.takeover_ms(config.priority_takeover_ms);
+        (config.timing, config.bounds) = (settings.timing(), settings.bounds());
+        apply_settings!(config, settings, forward_proposals);
+        config.priority_takeover_ms = settings.takeover_ms(config.priority_takeover_ms);
         config
     }
 

@@ -7,7 +7,7 @@ use synod_log::Part;
 use synod_raft::{Config, Raft, Rules};
 
 use super::Wired;
-use super::knobs::{LogKnobs, turn};
+use super::settings::{LogSettings, apply_settings};
 
 impl<R: Rules> Wired for Raft<R> {
     const RULES: &'static [&'static str] = synod_raft::RULES;
@@ -29,12 +29,12 @@ impl<R: Rules> Wired for Raft<R> {
 
     const LACKS: &'static [&'static str] = &["sync_limit_ms", "init_limit_ms"];
 
-    fn config(part: Part, knobs: &LogKnobs, rules: R) -> Config<R> {
+    fn config(part: Part, settings: &LogSettings, rules: R) -> Config<R> {
         let mut config = Config::of(part, rules);
-        (config.timing, config.bounds) = (knobs.timing(), knobs.bounds());
-        turn!(config, knobs, forward_proposals);
-        config.hibernate_after_heartbeats = knobs.hibernate_after_heartbeats;
-        config.priority_takeover_ms = knobs.takeover_ms(config.priority_takeover_ms);
+        (config.timing, config.bounds) = (settings.timing(), settings.bounds());
+        apply_settings!(config, settings, forward_proposals);
+        config.hibernate_after_heartbeats = settings.hibernate_after_heartbeats;
+        config.priority_takeover_ms = settings.takeover_ms(config.priority_takeover_ms);
         config
     }
 

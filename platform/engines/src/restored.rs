@@ -9,7 +9,8 @@ use crate::{MultiPaxos, Raft, Wired, Zab};
 
 /// A replicated log that can be founded on a snapshot.
 pub trait Restorable: Wired {
-    /// The latest epoch that it can begin in. A node that joins later, in epoch 0, must still believe its leader.
+    /// The highest epoch in which a restored log may start. A node that joins later, in epoch 0,
+    /// must still accept the leader's epoch.
     const LATEST_EPOCH: Epoch;
 
     /// The first record of each founding member. The snapshot must hold at least one entry. All

@@ -7,7 +7,7 @@ use synod_log::Part;
 use synod_zab::{Config, Rules, Zab};
 
 use super::Wired;
-use super::knobs::{LogKnobs, turn};
+use super::settings::{LogSettings, apply_settings};
 
 impl<R: Rules> Wired for Zab<R> {
     const RULES: &'static [&'static str] = synod_zab::RULES;
@@ -32,16 +32,23 @@ impl<R: Rules> Wired for Zab<R> {
         "lease_max_drift_percent",
     ];
 
-    fn config(part: Part, knobs: &LogKnobs, rules: R) -> Config<R> {
+    fn config(part: Part, settings: &LogSettings, rules: R) -> Config<R> {
         let mut config = Config::of(part, rules);
-        config.bounds = knobs.bounds();
-        if let Some(patience_ms) = knobs.election_timeout_min_ms {
+        config.bounds = settings.bounds();
+        if let Some(timeout_ms) = settings.election_timeout_min_ms {
             // Only simulations set this. Both settings are the timeout for a silent leader.
-            config.sync_limit_ms = patience_ms;
-            config.init_limit_ms = config.init_limit_ms.max(2 * patience_ms);
+            config.sync_limit_ms = timeout_ms;
+            config.init_limit_ms = config.init_limit_ms.max(2 * timeout_ms);
         }
-        turn!(config, knobs, heartbeat_ms, sync_limit_ms, init_limit_ms, forward_proposals);
-        config.priority_takeover_ms = knobs.takeover_ms(config.priority_takeover_ms);
+        apply_settings!(
+            config,
+            settings,
+            heartbeat_ms,
+            sync_limit_ms,
+            init_limit_ms,
+            forward_proposals
+        );
+        config.priority_takeover_ms = settings.takeover_ms(config.priority_takeover_ms);
         config
     }
 

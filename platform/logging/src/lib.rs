@@ -1,8 +1,9 @@
 //! Logging for server processes: writes [`tracing`] events and panic messages to standard error.
 //!
-//! A background thread writes the log ([`Aside`]), so a full disk or a closed or unread pipe only
-//! loses lines. Lost lines are counted ([`lost`], a metric), and repeated lines are suppressed. If
-//! standard error is a file, it is reopened by name after [`hang_up`], as log rotation expects.
+//! A background thread writes the log ([`BackgroundWriter`]), so a full disk or a closed or unread
+//! pipe only loses lines. Lost lines are counted ([`lost`], a metric), and repeated lines are
+//! suppressed. If standard error is a file, it is reopened by name after [`hang_up`], as log
+//! rotation expects.
 //!
 //! ```no_run
 //! use synod_logging::Format;
@@ -11,7 +12,7 @@
 //! // SYNOD_LOG=debug in the environment asks for more.
 //! synod_logging::start(Format::Json, "info")?;
 //! tracing::info!(node = 1, "serving");
-//! // Before the process ends: the last lines may be on their way.
+//! // Flush before the process exits: the last lines may still be queued.
 //! synod_logging::finish();
 //! # Ok(())
 //! # }
@@ -31,24 +32,28 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::prelude::*;
 
-mod aside;
+mod writer;
 
-pub use aside::Aside;
+pub use writer::BackgroundWriter;
+
+/// The former name of [`BackgroundWriter`].
+#[deprecated(note = "renamed to `BackgroundWriter`")]
+pub type Aside = BackgroundWriter;
 
 /// The format of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
-    /// For people.
+    /// Plain text.
     Text,
     /// One JSON object per line.
     Json,
 }
 
 /// Time to wait at exit for the last lines to be written.
-const PATIENCE: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The log of this process, if it has one.
-static LOG: OnceLock<Aside> = OnceLock::new();
+static LOG: OnceLock<BackgroundWriter> = OnceLock::new();
 
 /// Whether to reopen the file before the next line.
 static IS_MOVED: AtomicBool = AtomicBool::new(false);
@@ -71,11 +76,12 @@ pub fn start(format: Format, level: &str) -> io::Result<()> {
             None => io::stderr().write(bytes),
         }
     };
-    let log = Aside::start("log", write)?;
+    let log = BackgroundWriter::start("log", write)?;
     let lines = Lines(LOG.get_or_init(|| log));
-    let wished = std::env::var("SYNOD_LOG").ok().and_then(|wished| wished.parse::<Targets>().ok());
-    let told = wished.or_else(|| level.parse().ok()).unwrap_or_default();
-    let log = tracing_subscriber::registry().with(told);
+    let configured =
+        std::env::var("SYNOD_LOG").ok().and_then(|configured| configured.parse::<Targets>().ok());
+    let filter = configured.or_else(|| level.parse().ok()).unwrap_or_default();
+    let log = tracing_subscriber::registry().with(filter);
     let lines = tracing_subscriber::fmt::layer().with_writer(lines);
     match format {
         Format::Text => log.with(lines.with_ansi(false)).init(),
@@ -104,9 +110,9 @@ pub fn lost() -> Counter {
     LOG.get().map(|log| log.lost().clone()).unwrap_or_default()
 }
 
-/// Waits until the log is written, but not for ever.
+/// Waits until the log is written, for at most one second.
 pub fn finish() {
-    LOG.get().into_iter().for_each(|log| log.finish(PATIENCE));
+    LOG.get().into_iter().for_each(|log| log.finish(FLUSH_TIMEOUT));
 }
 
 /// Handles SIGHUP. Returns `true` if standard error is a terminal, which has then been closed.
@@ -117,9 +123,7 @@ pub fn hang_up() -> bool {
         return true;
     }
     IS_MOVED.store(true, Ordering::Relaxed);
-    tracing::info!(
-        "SIGHUP: the log goes on under its name; the configuration is read at the start only"
-    );
+    tracing::info!("SIGHUP: reopening the log file; the configuration is only read at startup");
     false
 }
 
@@ -129,25 +133,25 @@ fn path() -> Option<PathBuf> {
     path.is_file().then_some(path)
 }
 
-/// The file that now has this name.
+/// Opens the log file by name, after it was rotated.
 fn reopen(path: &Path) -> Option<File> {
     let file = File::options().append(true).create(true).open(path);
-    let say = |error: &io::Error| {
+    let warn = |error: &io::Error| {
         tracing::warn!(
-            "{} cannot be opened anew, the log goes on where it was: {error}",
+            "cannot reopen {}, so the old log file stays in use: {error}",
             path.display()
         );
     };
-    file.inspect_err(say).ok()
+    file.inspect_err(warn).ok()
 }
 
-/// Takes the lines that tracing formats.
+/// Passes the lines that `tracing` formats to the background writer.
 #[derive(Clone, Copy)]
-struct Lines(&'static Aside);
+struct Lines(&'static BackgroundWriter);
 
 /// The writer for one line, which arrives in a single write.
 struct Line {
-    log: &'static Aside,
+    log: &'static BackgroundWriter,
     may_repeat: bool,
 }
 

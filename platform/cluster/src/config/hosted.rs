@@ -19,7 +19,7 @@ impl Node {
             .peers(self.peers())
             .advertise(&me.peer, &me.client)
             .advertise_http(me.http.as_deref().unwrap_or_default())
-            .on_round_trip(move |peer, round_trip| distance.hear(peer, round_trip));
+            .on_round_trip(move |peer, round_trip| distance.observe(peer, round_trip));
         let node = self.runtime_config(peers[0].address());
         (node, peers.into_iter().fold(endpoints, Endpoints::listen))
     }

@@ -1,14 +1,14 @@
 //! The limits in a node's file. Each default comes from the crate that enforces it.
 
 use serde::{Deserialize, Serialize};
-use synod_engines::knobs::turn;
+use synod_engines::settings::apply_settings;
 use synod_kv::limits::MAX_COMMAND_BYTES;
 use synod_runtime::PeerVersion;
 
 /// Bounds; see [`synod_runtime::Limits`] and [`synod_native::Limits`].
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct LimitKnobs {
+pub struct LimitSettings {
     peer_version: Option<u16>,
     disk_reserve_bytes: Option<u64>,
     disk_watch_ms: Option<u64>,
@@ -23,7 +23,7 @@ pub struct LimitKnobs {
     max_http_connections: Option<usize>,
 }
 
-impl LimitKnobs {
+impl LimitSettings {
     pub(super) fn is_default(&self) -> bool {
         *self == Self::default()
     }
@@ -33,7 +33,7 @@ impl LimitKnobs {
     pub fn runtime(&self) -> synod_runtime::Limits {
         let mut limits =
             synod_runtime::Limits { max_command_bytes: MAX_COMMAND_BYTES, ..Default::default() };
-        turn!(
+        apply_settings!(
             limits,
             self,
             disk_reserve_bytes,
@@ -56,7 +56,7 @@ impl LimitKnobs {
     #[must_use]
     pub fn native(&self) -> synod_native::Limits {
         let mut limits = synod_native::Limits::default();
-        turn!(
+        apply_settings!(
             limits,
             self,
             max_connections,

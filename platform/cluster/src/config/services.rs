@@ -1,8 +1,9 @@
 //! The names of the services that a node hosts. The program that starts the node interprets them.
 
 use serde::{Deserialize, Serialize};
+use toml_edit::{Array, DocumentMut};
 
-/// The store, by which a node serves clients.
+/// The key-value store. Every node hosts it, because its protocol serves clients and operators.
 pub const STORE: &str = "kv";
 
 /// Users and roles, which every node with TLS hosts.
@@ -41,31 +42,29 @@ impl Services {
         Self(all)
     }
 
-    /// The text of a node's file with these services: in the line that names them, or in one before the first section.
-    pub(crate) fn write_into(&self, text: &str) -> String {
-        let line = format!("services = {:?}", self.0);
-        let mut lines: Vec<&str> = text.lines().collect();
-        let sections = lines.iter().position(|line| line.starts_with('['));
-        let sections = sections.unwrap_or(lines.len());
-        let is_there = |line: &&str| {
-            line.strip_prefix("services").is_some_and(|rest| rest.trim_start().starts_with('='))
-        };
-        match lines[..sections].iter().position(is_there) {
-            Some(place) => lines[place] = &line,
-            None => lines.splice(sections..sections, [&line[..], ""]).for_each(drop),
+    /// Adds the missing ones of these services to the text of a node's file, keeping its comments
+    /// and layout. Returns `None` if the text is not a valid node file.
+    pub(crate) fn write_into(&self, text: &str) -> Option<String> {
+        let mut document: DocumentMut = text.parse().ok()?;
+        let listed = document.entry("services").or_insert(toml_edit::value(Array::new()));
+        let listed = listed.as_array_mut()?;
+        for name in self.names() {
+            if !listed.iter().any(|value| value.as_str() == Some(name)) {
+                listed.push(name);
+            }
         }
-        lines.join("\n") + "\n"
+        Some(document.to_string())
     }
 
     /// Checks that no service is repeated and that the key-value store is present.
     pub(super) fn check(&self) -> Result<(), String> {
-        let is_twice = |name: &&String| self.0.iter().filter(|it| it == name).count() > 1;
+        let is_twice = |name: &&String| self.0.iter().filter(|other| other == name).count() > 1;
         if let Some(name) = self.0.iter().find(is_twice) {
             return Err(format!("{name:?} is named twice"));
         }
         match self.0.iter().any(|name| name == STORE) {
             true => Ok(()),
-            false => Err(format!("{STORE:?} is missing, by which a node serves clients")),
+            false => Err(format!("{STORE:?} is missing; every node must host it")),
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::error::{Error, Kind, Result};
 /// The TLS settings. Paths are relative to the configuration file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct TlsKnobs {
+pub struct TlsSettings {
     /// The certificates of the authorities.
     pub ca: PathBuf,
     /// This side's certificate. Optional for a client.
@@ -29,8 +29,8 @@ pub struct TlsKnobs {
     pub accept_plain: bool,
 }
 
-impl TlsKnobs {
-    /// Makes its paths count from the directory of `file`.
+impl TlsSettings {
+    /// Resolves relative paths against the directory of `file`.
     pub(super) fn resolve(&mut self, file: &Path) {
         let Self { ca, cert, key, revoked, accept_plain: _ } = self;
         for path in [Some(ca), cert.as_mut(), key.as_mut(), revoked.as_mut()].into_iter().flatten()
@@ -39,7 +39,7 @@ impl TlsKnobs {
         }
     }
 
-    /// The files.
+    /// The paths of the certificates and keys.
     #[must_use]
     pub fn files(&self) -> Files {
         let with_key = |cert: PathBuf| {
@@ -64,7 +64,7 @@ impl Cluster {
     /// # Errors
     /// If a file cannot be used.
     pub fn connector(&self) -> Result<Connector> {
-        Connector::from_environment(self.tls.as_ref().map(TlsKnobs::files)).map_err(unusable)
+        Connector::from_environment(self.tls.as_ref().map(TlsSettings::files)).map_err(unusable)
     }
 
     /// The connector for the process that runs the cluster, from `[tls]` alone.
@@ -76,20 +76,20 @@ impl Cluster {
 }
 
 impl Node {
-    /// Whether it is to host users and roles.
+    /// Whether the node hosts the user service.
     #[must_use]
     pub fn has_users(&self) -> bool {
         self.services.names().any(|name| name == AUTH)
     }
 
-    /// Faults of its TLS files that do not keep it from starting, each with advice.
+    /// Problems with the node's TLS files that do not prevent its start, each with advice.
     #[must_use]
     pub fn tls_warnings(&self, connector: &Connector) -> Vec<(String, String)> {
-        let own = self.tls.as_ref().and_then(|knobs| knobs.files().own);
+        let own = self.tls.as_ref().and_then(|settings| settings.files().own);
         let Some((tls, (certificate, key))) = connector.tls().zip(own) else { return Vec::new() };
         let addresses = [&self.me().client].into_iter().chain(&self.me().http);
         let hosts: BTreeSet<_> = addresses.map(|address| host(address)).collect();
-        let lacking = hosts.into_iter().filter(|host| !tls.is_for(host)).map(|host| {
+        let missing_hosts = hosts.into_iter().filter(|host| !tls.is_for(host)).map(|host| {
             let certificate = certificate.display();
             (
                 format!(
@@ -103,7 +103,7 @@ impl Node {
             let key = key.display();
             (format!("the mode of {key} lets every user read it"), format!("run `chmod 600 {key}`"))
         });
-        lacking.chain(public).collect()
+        missing_hosts.chain(public).collect()
     }
 
     /// The node's connector for other nodes. Its TLS settings, if any, are also used for accepting.
@@ -111,19 +111,19 @@ impl Node {
     /// # Errors
     /// If a file cannot be used, or the node has users but no TLS.
     pub fn connector(&self) -> Result<Connector> {
-        let knobs = match &self.tls {
-            Some(knobs) => knobs,
+        let settings = match &self.tls {
+            Some(settings) => settings,
             // A restore of a secure cluster must not start unprotected by accident.
             None if self.has_users() => {
                 return Err(unusable(
-                    "`services` has \"auth\", whose users count only with a [tls]: add that, or take it out",
+                    "`services` has \"auth\", which needs a [tls] section: add one, or remove \"auth\"",
                 ));
             }
             None => return Ok(Connector::default()),
         };
-        let mode = if knobs.accept_plain { Mode::Accept } else { Mode::Require };
-        let tls =
-            Tls::node(knobs.files(), mode).map_err(|error| unusable(format!("[tls] {error}")))?;
+        let mode = if settings.accept_plain { Mode::Accept } else { Mode::Require };
+        let tls = Tls::node(settings.files(), mode)
+            .map_err(|error| unusable(format!("[tls] {error}")))?;
         Ok(Connector::new(tls))
     }
 }

@@ -1,7 +1,7 @@
 //! Finds the default cluster of this machine, for commands that name none.
 //!
-//! A running `synod up` leaves a discovery file (`Sign`) for the same user's commands in any
-//! directory.
+//! A running `synod up` leaves a discovery file (`DiscoveryFile`) for the same user's commands in
+//! any directory.
 
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -9,17 +9,19 @@ use std::path::{Path, PathBuf};
 use rustix::process::getuid;
 
 use crate::config::Cluster;
-use crate::hold::{Holder, holder};
+#[allow(deprecated)]
+pub use crate::deprecated::Sign;
+use crate::lock::{Holder, holder};
 
 /// The default cluster file of `synod up`.
-const USUAL: &str = "synod-data/cluster.toml";
+const DEFAULT_CLUSTER_FILE: &str = "synod-data/cluster.toml";
 
 /// The `cluster.toml` of the default cluster. Prefers a running cluster in this directory, then
 /// that of any running `synod up`, then a stopped one in this directory.
 #[must_use]
 pub fn local() -> Option<PathBuf> {
-    let here = || Some(PathBuf::from(USUAL)).filter(|file| file.exists());
-    here().filter(|file| runner_of(file).is_some()).or_else(signed).or_else(here)
+    let here = || Some(PathBuf::from(DEFAULT_CLUSTER_FILE)).filter(|file| file.exists());
+    here().filter(|file| runner_of(file).is_some()).or_else(discovered).or_else(here)
 }
 
 /// The directory of the default cluster.
@@ -33,7 +35,7 @@ pub fn local_dir() -> Option<PathBuf> {
 pub fn is_default(cluster: &Path) -> bool {
     let is_same = |file: PathBuf| file.canonicalize().ok() == cluster.canonicalize().ok();
     let is_named = std::env::var_os("SYNOD_CLUSTER").is_none_or(|file| is_same(file.into()));
-    is_named && signed().is_some_and(is_same) && local().is_some_and(is_same)
+    is_named && discovered().is_some_and(is_same) && local().is_some_and(is_same)
 }
 
 /// The `synod up` that runs the cluster of this file, if one does.
@@ -52,14 +54,14 @@ pub fn serves(cluster: &Path, addresses: &[String]) -> bool {
 
 /// The discovery file of a running `synod up`, for the same user's commands. Removed when dropped.
 #[derive(Debug)]
-pub struct Sign(Option<PathBuf>);
+pub struct DiscoveryFile(Option<PathBuf>);
 
-impl Sign {
+impl DiscoveryFile {
     /// Writes the discovery file. If that fails, commands must name the cluster.
     #[must_use]
-    pub fn put_up(cluster: &Path) -> Self {
-        let (mut path, pid) = (sign(), std::process::id());
-        if signed().is_some() {
+    pub fn create(cluster: &Path) -> Self {
+        let (mut path, pid) = (primary_path(), std::process::id());
+        if discovered().is_some() {
             // The first cluster stays the default while it runs.
             path.set_file_name(format!("up-{pid}"));
         }
@@ -75,11 +77,11 @@ impl Sign {
     }
 }
 
-impl Drop for Sign {
+impl Drop for DiscoveryFile {
     fn drop(&mut self) {
         // Another `synod up` may have replaced the file after finding it stale.
         if let Some(path) = &self.0
-            && read_sign(path).is_some_and(|(pid, _)| pid == std::process::id() as i32)
+            && read_file(path).is_some_and(|(pid, _)| pid == std::process::id() as i32)
         {
             std::fs::remove_file(path).ok();
         }
@@ -88,17 +90,18 @@ impl Drop for Sign {
 
 /// The running cluster that has a discovery file. Of several, the first one started, or any after
 /// it has stopped.
-fn signed() -> Option<PathBuf> {
-    let first = sign();
+fn discovered() -> Option<PathBuf> {
+    let first = primary_path();
     let others = std::fs::read_dir(first.parent()?).ok()?.flatten().map(|entry| entry.path());
-    std::iter::once(first.clone()).chain(others).find_map(|sign| {
-        let (pid, file) = read_sign(&sign)?;
+    std::iter::once(first.clone()).chain(others).find_map(|path| {
+        let (pid, file) = read_file(&path)?;
         runner_of(&file).is_some_and(|runner| runner.pid.as_raw_pid() == pid).then_some(file)
     })
 }
 
-/// A file in the user's runtime directory; where there is none, in one that we make.
-fn sign() -> PathBuf {
+/// The path of the first cluster's discovery file: in the user's runtime directory or, without one,
+/// in the temporary directory.
+fn primary_path() -> PathBuf {
     let dir = match std::env::var_os("XDG_RUNTIME_DIR").filter(|dir| !dir.is_empty()) {
         Some(dir) => PathBuf::from(dir).join("synod"),
         None => std::env::temp_dir().join(format!("synod-{}", getuid().as_raw())),
@@ -107,7 +110,7 @@ fn sign() -> PathBuf {
 }
 
 /// Reads the pid and cluster path from a discovery file. Another user's file is ignored.
-fn read_sign(path: &Path) -> Option<(i32, PathBuf)> {
+fn read_file(path: &Path) -> Option<(i32, PathBuf)> {
     if std::fs::metadata(path).ok()?.uid() != getuid().as_raw() {
         return None;
     }

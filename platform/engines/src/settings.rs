@@ -8,7 +8,7 @@ use synod_log::{Bounds, Lease, Timing};
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 #[allow(missing_docs, reason = "each is documented where it is used")]
-pub struct LogKnobs {
+pub struct LogSettings {
     pub election_timeout_min_ms: Option<u64>,
     pub election_timeout_max_ms: Option<u64>,
     pub heartbeat_ms: Option<u64>,
@@ -39,20 +39,23 @@ pub struct LogKnobs {
     pub max_command_bytes: Option<usize>,
 }
 
-/// Copies the listed settings that are set from `$knobs` to `$target`.
+/// Copies the listed settings that are set from `$settings` to `$target`.
 #[macro_export]
-macro_rules! turn {
-    ($target:expr, $knobs:expr, $($knob:ident),+ $(,)?) => {
-        $(if let Some(value) = $knobs.$knob { $target.$knob = value; })+
+macro_rules! apply_settings {
+    ($target:expr, $settings:expr, $($setting:ident),+ $(,)?) => {
+        $(if let Some(value) = $settings.$setting { $target.$setting = value; })+
     };
 }
-pub use turn;
+pub use apply_settings;
 
-impl LogKnobs {
+#[allow(deprecated)]
+pub use crate::deprecated::{LogKnobs, turn};
+
+impl LogSettings {
     /// The limits on what a node accepts, sends and keeps.
     pub(crate) fn bounds(&self) -> Bounds {
         let mut bounds = Bounds::default();
-        turn!(
+        apply_settings!(
             bounds,
             self,
             max_append_bytes,
@@ -74,7 +77,13 @@ impl LogKnobs {
     /// The heartbeat, election and lease timing, for engines that elect by timeout.
     pub(crate) fn timing(&self) -> Timing {
         let mut timing = Timing::default();
-        turn!(timing, self, election_timeout_min_ms, election_timeout_max_ms, heartbeat_ms);
+        apply_settings!(
+            timing,
+            self,
+            election_timeout_min_ms,
+            election_timeout_max_ms,
+            heartbeat_ms
+        );
         timing.lease =
             self.lease_max_drift_percent.map(|max_drift_percent| Lease { max_drift_percent });
         timing

@@ -13,26 +13,27 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::counter::Counter;
+use synod_io::sync;
 
 mod repeats;
 
 use repeats::Repeats;
 
-/// Bytes of lines that may wait.
+/// Maximum size of the queued lines.
 const MAX_BYTES: usize = 4 << 20;
 
 /// Pause before a write to a non-blocking device is retried.
-const REST: Duration = Duration::from_millis(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// The line queue of a background writer. Clones share it.
 #[derive(Clone, Debug)]
-pub struct Aside {
-    desk: Arc<Desk>,
+pub struct BackgroundWriter {
+    queue: Arc<Queue>,
     lost: Counter,
 }
 
 #[derive(Debug, Default)]
-struct Desk {
+struct Queue {
     waiting: Mutex<Waiting>,
     changed: Condvar,
 }
@@ -76,7 +77,7 @@ impl Lines {
     }
 }
 
-impl Aside {
+impl BackgroundWriter {
     /// Starts the thread, which passes the lines to `write`. `name` names the thread and appears in
     /// warnings.
     ///
@@ -86,24 +87,24 @@ impl Aside {
         name: &'static str,
         write: impl FnMut(&[u8]) -> io::Result<usize> + Send + 'static,
     ) -> io::Result<Self> {
-        let aside = Self { desk: Arc::default(), lost: Counter::default() };
-        let (desk, lost) = (aside.desk.clone(), aside.lost.clone());
-        let writer = Writer { name, write, lost, told: 0, error: None, is_torn: false };
-        thread::Builder::new().name(format!("synod-{name}")).spawn(move || run(&desk, writer))?;
-        Ok(aside)
+        let writer = Self { queue: Arc::default(), lost: Counter::default() };
+        let (queue, lost) = (writer.queue.clone(), writer.lost.clone());
+        let sink = Sink { name, write, lost, reported: 0, error: None, is_torn: false };
+        thread::Builder::new().name(format!("synod-{name}")).spawn(move || run(&queue, sink))?;
+        Ok(writer)
     }
 
     /// Queues a line, including its newline. With `may_repeat`, frequent repeats are counted
     /// instead of written.
     pub fn put(&self, line: &[u8], may_repeat: bool) {
-        let mut waiting = self.desk.lock();
+        let mut waiting = self.queue.lock();
         if waiting.lines.bytes.len() + line.len() > MAX_BYTES {
             self.lost.inc();
             return;
         }
         waiting.lines.push(line, may_repeat);
         drop(waiting);
-        self.desk.changed.notify_all();
+        self.queue.changed.notify_all();
     }
 
     /// The number of lost lines.
@@ -112,30 +113,30 @@ impl Aside {
         &self.lost
     }
 
-    /// Waits until everything is written, for at most `patience`.
-    pub fn finish(&self, patience: Duration) {
-        let mut waiting = self.desk.lock();
+    /// Waits until everything is written, for at most `timeout`.
+    pub fn finish(&self, timeout: Duration) {
+        let mut waiting = self.queue.lock();
         waiting.is_ending = true;
-        self.desk.changed.notify_all();
+        self.queue.changed.notify_all();
         let is_busy = |waiting: &mut Waiting| waiting.is_ending || waiting.is_writing;
-        drop(self.desk.changed.wait_timeout_while(waiting, patience, is_busy));
+        drop(self.queue.changed.wait_timeout_while(waiting, timeout, is_busy));
     }
 }
 
-impl Desk {
+impl Queue {
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.waiting)
     }
 
-    /// Waits for lines, until `due` at most, and moves them to `lines`, which is empty; whether nothing is to be held
-    /// back.
+    /// Waits for lines, at most until `due`, and moves them to the empty `lines`. Returns whether a
+    /// flush was requested.
     fn next(&self, lines: &mut Lines, due: Option<Instant>) -> bool {
         let mut waiting = self.lock();
         waiting.is_writing = false;
         self.changed.notify_all();
         while waiting.lines.ends.is_empty() && !waiting.is_ending {
             let Some(due) = due else {
-                waiting = self.changed.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+                waiting = sync::wait(&self.changed, waiting);
                 continue;
             };
             let rest = due.saturating_duration_since(Instant::now());
@@ -151,39 +152,39 @@ impl Desk {
     }
 }
 
-/// The thread; it ends with the process.
-fn run(desk: &Desk, mut writer: Writer<impl FnMut(&[u8]) -> io::Result<usize>>) {
+/// The loop of the writer thread, which runs until the process exits.
+fn run(queue: &Queue, mut sink: Sink<impl FnMut(&[u8]) -> io::Result<usize>>) {
     let (mut lines, mut out, mut repeats) =
         (Lines::default(), Lines::default(), Repeats::default());
     loop {
-        let is_ending = desk.next(&mut lines, repeats.due());
+        let is_ending = queue.next(&mut lines, repeats.due());
         let now = Instant::now();
         for (line, may_repeat) in lines.iter() {
             if !may_repeat || repeats.pass(now, line) {
                 out.push(line, false);
             }
         }
-        repeats.tell(now, is_ending, |line| out.push(line, false));
-        writer.write_all(&out);
+        repeats.emit_counts(now, is_ending, |line| out.push(line, false));
+        sink.write_all(&out);
         lines.clear();
         out.clear();
     }
 }
 
-/// Writes, and keeps count of what is lost.
-struct Writer<W> {
+/// Writes lines to the device and counts those that are lost.
+struct Sink<W> {
     name: &'static str,
     write: W,
     lost: Counter,
     /// The number of lost lines already reported.
-    told: u64,
+    reported: u64,
     /// The last write error.
     error: Option<io::Error>,
     /// The last line was written in part.
     is_torn: bool,
 }
 
-impl<W: FnMut(&[u8]) -> io::Result<usize>> Writer<W> {
+impl<W: FnMut(&[u8]) -> io::Result<usize>> Sink<W> {
     fn write_all(&mut self, lines: &Lines) {
         if lines.ends.is_empty() {
             return;
@@ -197,7 +198,7 @@ impl<W: FnMut(&[u8]) -> io::Result<usize>> Writer<W> {
             self.is_torn = lines.bytes[written - 1] != b'\n';
         }
         match result {
-            Ok(()) => self.tell_losses(),
+            Ok(()) => self.report_losses(),
             Err(error) => self.error = Some(error),
         }
     }
@@ -210,7 +211,7 @@ impl<W: FnMut(&[u8]) -> io::Result<usize>> Writer<W> {
                 Ok(0) => return (written, Err(ErrorKind::WriteZero.into())),
                 Ok(count) => written += count,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => thread::sleep(REST),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => thread::sleep(RETRY_PAUSE),
                 Err(error) => return (written, Err(error)),
             }
         }
@@ -219,14 +220,14 @@ impl<W: FnMut(&[u8]) -> io::Result<usize>> Writer<W> {
 
     /// Logs the number of lost lines after a successful write. That line may itself be lost and
     /// counted.
-    fn tell_losses(&mut self) {
+    fn report_losses(&mut self) {
         let lost = self.lost.get();
-        let lines = lost - std::mem::replace(&mut self.told, lost);
+        let lines = lost - std::mem::replace(&mut self.reported, lost);
         if lines > 0 {
             let why = self
                 .error
                 .take()
-                .map_or("they came too fast".to_owned(), |error| error.to_string());
+                .map_or("the queue was full".to_owned(), |error| error.to_string());
             tracing::warn!(
                 since_start = lost,
                 "{lines} lines of the {} were lost: {why}",
@@ -242,41 +243,41 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 
     /// The bytes written so far.
-    type Page = Arc<Mutex<Vec<u8>>>;
+    type Output = Arc<Mutex<Vec<u8>>>;
 
-    fn text(page: &Page) -> String {
-        String::from_utf8(page.lock().unwrap().clone()).unwrap()
+    fn text(output: &Output) -> String {
+        String::from_utf8(output.lock().unwrap().clone()).unwrap()
     }
 
     #[test]
-    fn who_tells_something_does_not_wait_for_who_reads_it() {
-        let page = Page::default();
+    fn a_blocked_reader_does_not_block_callers() {
+        let output = Output::default();
         let (go, stuck) = channel::<()>();
-        let to = page.clone();
+        let to = output.clone();
         let write = move |bytes: &[u8]| {
             stuck.recv().ok();
             to.lock().unwrap().extend_from_slice(bytes);
             Ok(bytes.len())
         };
-        let aside = Aside::start("stuck", write).unwrap();
+        let writer = BackgroundWriter::start("stuck", write).unwrap();
         let line = [vec![b'x'; 1023], vec![b'\n']].concat();
-        let told = 3 * MAX_BYTES / line.len();
-        (0..told).for_each(|_| aside.put(&line, false));
-        assert!(aside.lost().get() as usize >= told / 3);
-        aside.finish(Duration::from_millis(1));
+        let total = 3 * MAX_BYTES / line.len();
+        (0..total).for_each(|_| writer.put(&line, false));
+        assert!(writer.lost().get() as usize >= total / 3);
+        writer.finish(Duration::from_millis(1));
         drop(go);
-        aside.finish(PATIENCE);
-        assert_eq!(text(&page).lines().count() as u64 + aside.lost().get(), told as u64);
+        writer.finish(FLUSH_TIMEOUT);
+        assert_eq!(text(&output).lines().count() as u64 + writer.lost().get(), total as u64);
     }
 
     #[test]
-    fn lines_that_cannot_be_written_are_counted_and_the_next_begins_anew() {
-        let page = Page::default();
+    fn failed_lines_are_counted_and_a_torn_line_is_terminated() {
+        let output = Output::default();
         let room = Arc::new(Mutex::new(6));
-        let (to, left) = (page.clone(), room.clone());
+        let (to, left) = (output.clone(), room.clone());
         let write = move |bytes: &[u8]| {
             let mut left = left.lock().unwrap();
             let count = bytes.len().min(*left);
@@ -287,15 +288,15 @@ mod tests {
             to.lock().unwrap().extend_from_slice(&bytes[..count]);
             Ok(count)
         };
-        let aside = Aside::start("full", write).unwrap();
+        let writer = BackgroundWriter::start("full", write).unwrap();
         for line in ["one\n", "two\n", "three\n"] {
-            aside.put(line.as_bytes(), false);
-            aside.finish(PATIENCE);
+            writer.put(line.as_bytes(), false);
+            writer.finish(FLUSH_TIMEOUT);
         }
-        assert_eq!((text(&page).as_str(), aside.lost().get()), ("one\ntw", 2));
+        assert_eq!((text(&output).as_str(), writer.lost().get()), ("one\ntw", 2));
         *room.lock().unwrap() = 100;
-        aside.put(b"four\n", false);
-        aside.finish(PATIENCE);
-        assert_eq!((text(&page).as_str(), aside.lost().get()), ("one\ntw\nfour\n", 2));
+        writer.put(b"four\n", false);
+        writer.finish(FLUSH_TIMEOUT);
+        assert_eq!((text(&output).as_str(), writer.lost().get()), ("one\ntw\nfour\n", 2));
     }
 }

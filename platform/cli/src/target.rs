@@ -7,26 +7,26 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use synod_clerk::{Clerk, Operator, Options};
 use synod_cluster::config::{Cluster, is_host_and_port};
-use synod_cluster::hold::Holder;
-use synod_cluster::sign::{local, runner_of, serves};
+use synod_cluster::discovery::{local, runner_of, serves};
+use synod_cluster::lock::Holder;
 use synod_engine::{ClusterId, NodeId};
 use synod_tls::Connector;
 
 use crate::exit::{Exit, Failure, Result};
 
 /// Default timeout of a command, in milliseconds.
-const USUAL_TIMEOUT_MS: u64 = 5_000;
+const DEFAULT_TIMEOUT_MS: u64 = 5_000;
 
 /// Upper limit on timeouts, so that adding one to an instant cannot overflow.
 const YEAR_MS: u64 = 365 * 86_400_000;
 
-/// Which cluster a command is about.
+/// The flags that select a command's cluster.
 #[derive(Args, Clone, Debug)]
 pub struct ClusterArgs {
-    /// A cluster.toml, or addresses `host:port,host:port`; else the cluster of the running `synod up`
+    /// A cluster.toml, or addresses `host:port,host:port` [default: the running `synod up`]
     #[arg(long, value_name = "FILE|ADDRESSES", env = "SYNOD_CLUSTER", global = true)]
     pub cluster: Option<String>,
-    /// How long the command may wait for the cluster, in milliseconds [default: 5000]
+    /// Maximum time to wait for the cluster, in milliseconds [default: 5000]
     #[arg(long, global = true, value_parser = clap::value_parser!(u64).range(1..))]
     pub timeout_ms: Option<u64>,
     /// Print JSON, for programs
@@ -39,9 +39,9 @@ pub struct ClusterArgs {
 pub struct Target {
     /// The client addresses of the nodes.
     pub addresses: Vec<String>,
-    /// Known if a file described it.
+    /// The contents of `cluster.toml`, unless the user gave addresses.
     pub cluster: Option<Cluster>,
-    /// The `synod up` that runs it, as far as that can be seen from here.
+    /// The `synod up` process that runs the cluster, if it is on this machine.
     pub runner: Option<Holder>,
     /// The client options.
     pub options: Options,
@@ -50,7 +50,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// A clerk whose calls all end by the deadline, however long connecting took.
+    /// Connects a client whose calls all end by the command's deadline.
     pub async fn connect(&self) -> Result<Clerk> {
         let clerk = Clerk::connect(self.addresses.clone(), self.options.clone()).await?;
         Ok(clerk.with_deadline(self.deadline))
@@ -73,7 +73,7 @@ impl ClusterArgs {
     }
 
     fn find(&self) -> Result<Target> {
-        let timeout_ms = self.timeout_ms.unwrap_or(USUAL_TIMEOUT_MS);
+        let timeout_ms = self.timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS);
         let deadline = Instant::now() + Duration::from_millis(timeout_ms.min(YEAR_MS));
         let options = Options { timeout_ms, ..Options::default() };
         let file = match &self.cluster {
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_taken_as_people_have_them() {
+    fn addresses_may_have_spaces_and_an_http_prefix() {
         for typed in ["db1:7101", " db1:7101 ", "http://db1:7101", "http://db1:7101/"] {
             assert_eq!(address(typed).unwrap(), "db1:7101");
         }
