@@ -15,7 +15,7 @@ pub enum OpenError {
     /// lost its promises, so it must rejoin under a new incarnation.
     #[error(
         "{file} is damaged at offset {offset}: {why}; nothing was changed; restore the file, or \
-         repair the node so that it joins anew", file = file.display()
+         repair the node so that it can rejoin", file = file.display()
     )]
     Damaged {
         /// The file.

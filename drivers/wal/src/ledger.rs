@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_lives_as_long_as_a_checkpoint_keeps_one_of_its_records() {
+    fn a_segment_is_kept_as_long_as_a_checkpoint_keeps_one_of_its_records() {
         let mut ledger = Ledger::default();
         for segment in [1, 1, 2, 3] {
             ledger.append(A, Kind::Fact, segment, 10);

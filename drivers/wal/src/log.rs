@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use synod_codec::hash;
 use synod_engine::GroupId;
+use synod_io::sync::lock;
 
 use crate::batch::Batch;
 use crate::copy::{Copier, Older};
@@ -321,7 +322,7 @@ impl Log {
         let needed = self.ledger().oldest_segment();
         let needed = needed.unwrap_or(self.current.sequence);
         self.floor = self.floor.max(needed.min(self.current.sequence));
-        self.spare_the_disk().map_err(io("look at the disk of the log"))?;
+        self.spare_the_disk().map_err(io("check the free space for the log"))?;
         let is_frugal = self.spared < self.options.max_spare_segments.max(1);
         let waiting = self.supply.is_short() || is_frugal;
         if waiting
@@ -358,11 +359,6 @@ impl Log {
         }
         self.supply.keep_spares(keeps(spared))
     }
-}
-
-/// Locks the ledger. Poisoning is ignored, because readers do not modify it.
-fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
-    ledger.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Gives each of `records` its position.

@@ -1,7 +1,6 @@
 //! Opens an existing log, or creates a new one.
 
 use std::collections::VecDeque;
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -140,7 +139,7 @@ fn first_segment(pool: &mut Pool) -> io::Result<Findings> {
     if pool.disk.list()?.iter().any(|name| name == UNFINISHED) {
         pool.disk.remove(UNFINISHED)?;
     }
-    pool.log = RandomState::new().build_hasher().finish();
+    pool.log = synod_io::random::u64();
     let current = pool.prepare(1)?;
     Ok(Findings::of_a_new_log(pool.log, current))
 }

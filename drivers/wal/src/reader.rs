@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use synod_codec::hash;
 use synod_engine::GroupId;
@@ -62,7 +62,7 @@ impl Reader {
         let cursor = self.take_cursor(group, first);
         for cursor in [cursor, None] {
             let segments = {
-                let ledger = self.ledger.lock().unwrap_or_else(PoisonError::into_inner);
+                let ledger = synod_io::sync::lock(&self.ledger);
                 ledger.segments_with(group, first)
             };
             for segment in segments {

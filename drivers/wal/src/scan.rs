@@ -51,7 +51,7 @@ impl<'a> Image<'a> {
 }
 
 impl<'a> Sound<'a> {
-    /// Its records; `None` in place of the first one that does not fit the batch.
+    /// The batch's records. The first one that does not fit the batch is `None`.
     pub(crate) fn records(&self) -> impl Iterator<Item = Option<RawRecord<'a>>> {
         let mut rest = self.body;
         std::iter::from_fn(move || {

@@ -80,7 +80,7 @@ fn a_bit_flipped_below_the_last_mark_is_damage_wherever_it_is() {
 }
 
 #[test]
-fn a_last_batch_that_rots_cannot_be_told_from_a_torn_one_and_is_cut() {
+fn a_corrupt_last_batch_is_cut_like_a_torn_one() {
     for byte in 0..64 + 25 + 5 {
         let disk = log_of_three();
         disk.flip(FIRST, (5120 + byte) * 8);
@@ -252,7 +252,7 @@ fn a_segment_that_rots_is_noticed_when_it_is_copied_forward() {
 }
 
 #[test]
-fn a_failed_sync_poisons_the_log_and_the_next_life_trusts_no_memory() {
+fn a_failed_sync_poisons_the_log_and_recovery_ignores_the_page_cache() {
     let disk = log_of_three();
     let (mut log, _) = open(&disk).unwrap();
     disk.fail_sync_after(0);

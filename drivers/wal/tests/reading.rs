@@ -76,5 +76,5 @@ fn what_was_copied_forward_is_found() {
     }
     let mut log = open(&disk);
     write(&mut log, B, Kind::Fact);
-    assert_eq!(log.reader().read(B, 1, 6).unwrap(), payloads(B, 1, 6), "also in the next life");
+    assert_eq!(log.reader().read(B, 1, 6).unwrap(), payloads(B, 1, 6), "also after reopening");
 }

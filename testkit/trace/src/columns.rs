@@ -48,10 +48,10 @@ impl Columns {
     }
 
     /// Adds a column for this node, if it has none.
-    pub fn seat(&mut self, node: &str) {
+    pub fn add_node(&mut self, node: &str) {
         let order = |name: &str| (name.len(), name.to_owned());
-        if let Err(place) = self.nodes.binary_search_by_key(&order(node), |node| order(node)) {
-            self.nodes.insert(place, node.to_owned());
+        if let Err(index) = self.nodes.binary_search_by_key(&order(node), |node| order(node)) {
+            self.nodes.insert(index, node.to_owned());
             self.rows = None;
         }
     }
@@ -59,7 +59,7 @@ impl Columns {
     /// Appends the rows of an entry to `page`, preceded by the header if it is due.
     pub fn write(&mut self, entry: &Entry, page: &mut String) {
         if let Some(node) = &entry.node {
-            self.seat(node);
+            self.add_node(node);
         }
         if self.rows.is_none_or(|rows| rows + MAX_ROWS > self.height) {
             self.head(page);
@@ -75,11 +75,11 @@ impl Columns {
             Level::WARN => AnsiColor::Yellow.on_default().bold(),
             _ => entry.topic.style(),
         };
-        let place = self.nodes.iter().position(|node| Some(node) == entry.node.as_ref());
-        let (before, rows) = match place.filter(|_| entry.topic != Topic::Faults) {
-            Some(place) => {
+        let index = self.nodes.iter().position(|node| Some(node) == entry.node.as_ref());
+        let (before, rows) = match index.filter(|_| entry.topic != Topic::Faults) {
+            Some(index) => {
                 let column = self.column();
-                (place * (column + GAP), wrap(&entry.text, column, MAX_ROWS))
+                (index * (column + GAP), wrap(&entry.text, column, MAX_ROWS))
             }
             None => (0, self.across(entry)),
         };
@@ -87,7 +87,7 @@ impl Columns {
             let time = if number == 0 { &*time } else { "" };
             let margin = self.margin();
             let text = format!("{time:>margin$}{:1$}", "", GAP + before);
-            writeln!(page, "{text}{style}{row}{style:#}").expect("memory takes any text");
+            writeln!(page, "{text}{style}{row}{style:#}").expect("writing to a string cannot fail");
         }
         self.rows = self.rows.map(|before| before + rows.len());
     }
@@ -97,7 +97,8 @@ impl Columns {
         let names = self.nodes.iter().map(|node| format!("{node:column$}"));
         let names = names.collect::<Vec<_>>().join(&" ".repeat(GAP));
         let head = format!("{:>margin$}{:GAP$}{names}", "time", "");
-        writeln!(page, "{bold}{}{bold:#}", head.trim_end()).expect("memory takes any text");
+        writeln!(page, "{bold}{}{bold:#}", head.trim_end())
+            .expect("writing to a string cannot fail");
         self.rows = Some(1);
         self.shown.clear();
     }
@@ -174,7 +175,7 @@ mod tests {
     fn page(clock: Clock, width: usize, height: Option<usize>, lines: &str) -> String {
         let mut columns = Columns::new(clock, width, height);
         let mut page = String::new();
-        ["n10", "n2"].into_iter().for_each(|node| columns.seat(node));
+        ["n10", "n2"].into_iter().for_each(|node| columns.add_node(node));
         for line in lines.lines() {
             columns.write(&Writer::Simulation.read(line, None), &mut page);
         }

@@ -64,27 +64,28 @@ impl Writer {
             return Self::Torture;
         }
         let id = |text: &str| {
-            let end = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
+            let end =
+                text.find(|character: char| !character.is_ascii_digit()).unwrap_or(text.len());
             Some(format!("n{}", &text[..end])).filter(|_| end > 0)
         };
         let named = stem.strip_prefix("node").and_then(id);
         // A node logs its id when it starts serving.
-        let said = || {
-            let ways = [" node=", "\"node\":"];
-            ways.iter().find_map(|way| beginning.split(way).nth(1).and_then(id))
+        let logged_id = || {
+            let markers = [" node=", "\"node\":"];
+            markers.iter().find_map(|marker| beginning.split(marker).nth(1).and_then(id))
         };
-        Self::Node(named.or_else(said).unwrap_or_else(|| stem.to_owned()))
+        Self::Node(named.or_else(logged_id).unwrap_or_else(|| stem.to_owned()))
     }
 
     /// Parses a line. A line without a timestamp gets the timestamp `last`.
     #[must_use]
     pub fn read(&self, line: &str, last: Option<Moment>) -> Entry {
-        let (told, node) = match self {
+        let (parsed, node) = match self {
             Self::Simulation => (traced(line), None),
             Self::Torture => (logged(line), None),
             Self::Node(name) => (logged(line).or_else(|| logged_as_json(line)), Some(name.clone())),
         };
-        if let Some(entry) = told {
+        if let Some(entry) = parsed {
             return Entry { node: entry.node.or(node), ..entry };
         }
         // A final error or panic message bypasses the logger.
@@ -120,7 +121,7 @@ fn logged(line: &str) -> Option<Entry> {
         Some((module, text)) if !module.contains(' ') => (Some(module), text),
         _ => (None, rest),
     };
-    Some(told_by_node(at, level.parse().ok()?, module, text))
+    Some(node_entry(at, level.parse().ok()?, module, text))
 }
 
 /// Parses a JSON log line: `timestamp`, `level`, `target`, `message` and further fields.
@@ -140,10 +141,10 @@ fn logged_as_json(line: &str) -> Option<Entry> {
         let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         text += &format!(" {name}={value}");
     }
-    Some(told_by_node(at, level, module.as_deref(), &text))
+    Some(node_entry(at, level, module.as_deref(), &text))
 }
 
-fn told_by_node(at: Moment, level: Level, module: Option<&str>, text: &str) -> Entry {
+fn node_entry(at: Moment, level: Level, module: Option<&str>, text: &str) -> Entry {
     let topic = Topic::of(Some(module.unwrap_or_default()), text);
     let text = leadership(text).unwrap_or_else(|| text.replace(" group=g0", ""));
     Entry { at: Some(at), node: None, level, topic, text }
@@ -173,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn who_writes_is_seen_by_the_name_or_the_beginning() {
+    fn the_writer_is_detected_from_the_name_or_the_first_lines() {
         assert_eq!(Writer::of("node4", ""), node());
         assert_eq!(Writer::of("machine", SERVING), node());
         assert_eq!(
@@ -203,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn text_and_json_say_the_same() {
+    fn text_and_json_lines_parse_alike() {
         let text = "2026-12-18T19:21:42.603807Z  INFO synod_runtime::outlets: leadership group=g0 \
                     role=follower leader=Some(n2) epoch=1";
         let json = "{\"timestamp\":\"2026-12-18T19:21:42.603807Z\",\"level\":\"INFO\",\"message\":\
@@ -223,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_program_wrote_belongs_to_what_was_told_before() {
+    fn foreign_lines_get_the_previous_timestamp() {
         let last = Some(Moment(7));
         let read = |line| node().read(line, last);
         let torn = read("2026-12-18T19:21:42.6038");

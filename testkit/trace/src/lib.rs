@@ -5,12 +5,12 @@
 //! and may still be growing.
 //!
 //! ```no_run
-//! use synod_trace::{Columns, Clock, Topic, Trace, Wish, logs_in};
+//! use synod_trace::{Columns, Clock, Topic, Filter, Trace, logs_in};
 //!
 //! # fn main() -> Result<(), synod_trace::Unreadable> {
-//! // Who voted for whom, in the cluster that `synod up` runs here.
-//! let wish = Wish { topics: vec![Topic::Votes, Topic::Leader], ..Wish::default() };
-//! let mut trace = Trace::open(&logs_in("synod-data".as_ref())?, wish)?;
+//! // Show the elections of the cluster that `synod up` runs in this directory.
+//! let filter = Filter { topics: vec![Topic::Votes, Topic::Leader], ..Filter::default() };
+//! let mut trace = Trace::open(&logs_in("synod-data".as_ref())?, filter)?;
 //! let mut columns = Columns::new(Clock::Since(trace.begin()), 160, None);
 //! let mut page = String::new();
 //! while let Some(entry) = trace.next()? {
@@ -22,19 +22,21 @@
 //! ```
 //!
 //! Read on: `trace`, `entry`, `topic`. `source` reads one file, `merge` merges many, `columns`
-//! formats entries, `moment` handles timestamps, and [`span`] handles durations.
+//! formats entries, and `moment` handles timestamps.
 
 mod columns;
+mod deprecated;
 mod entry;
 mod merge;
 mod moment;
 mod source;
-pub mod span;
 mod topic;
 mod trace;
 
 pub use columns::{Clock, Columns};
+#[allow(deprecated)]
+pub use deprecated::{Wish, diary, span};
 pub use entry::{Entry, Writer};
 pub use moment::{Mark, Moment};
 pub use topic::Topic;
-pub use trace::{Trace, Unreadable, Wish, diary, logs_in};
+pub use trace::{Filter, Trace, Unreadable, logs_in, torture_log};

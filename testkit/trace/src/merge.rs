@@ -51,25 +51,25 @@ impl Merged {
     fn take(&mut self) -> io::Result<Option<Entry>> {
         // Poll until no lane changes. A growing file that was exhausted may now have an entry
         // earlier than the one just read from another file.
-        while self.look()? {}
+        while self.fill_heads()? {}
         let heads = self.lanes.iter_mut().filter(|lane| lane.head.is_some());
         Ok(heads.min_by_key(|lane| lane.reached).and_then(|lane| lane.head.take()))
     }
 
     /// Reads the next entry of each lane that has none. Returns whether any was found.
-    fn look(&mut self) -> io::Result<bool> {
-        let mut is_news = false;
+    fn fill_heads(&mut self) -> io::Result<bool> {
+        let mut has_read = false;
         for lane in self.lanes.iter_mut().filter(|lane| lane.head.is_none()) {
             lane.head = lane.source.next(self.follows)?;
             if let Some(entry) = &lane.head {
                 lane.reached = lane.reached.max(entry.at);
-                is_news = true;
+                has_read = true;
             }
         }
-        Ok(is_news)
+        Ok(has_read)
     }
 
-    /// Whether more may come once there is nothing left.
+    /// Whether more entries may arrive after `next` has returned `None`.
     pub(crate) fn may_grow(&self) -> bool {
         self.follows && self.lanes.iter().any(|lane| lane.source.may_grow())
     }
@@ -94,11 +94,11 @@ mod tests {
     }
 
     fn drain(merged: &mut Merged) -> String {
-        let mut told = Vec::new();
+        let mut texts = Vec::new();
         while let Some(entry) = merged.next().unwrap() {
-            told.push(entry.text);
+            texts.push(entry.text);
         }
-        told.join(" ")
+        texts.join(" ")
     }
 
     #[test]
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_meanwhile_is_told_once_its_line_is_whole() {
+    fn an_appended_line_is_returned_once_it_is_complete() {
         let dir = tempfile::tempdir().unwrap();
         let (mut one, first) = log(&dir, 1, &[("10:00:01", "a")]);
         let (mut two, second) = log(&dir, 2, &[]);

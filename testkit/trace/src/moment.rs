@@ -2,9 +2,9 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use crate::span;
+use synod_io::{clock, duration};
 
 const SECOND: u64 = 1_000_000_000;
 const DAY: u64 = 86_400 * SECOND;
@@ -17,24 +17,21 @@ impl Moment {
     /// Reads `2026-12-18T19:21:42.191925Z`, as nodes write it.
     #[must_use]
     pub fn read(stamp: &str) -> Option<Self> {
-        let (date, clock) = stamp.strip_suffix('Z')?.split_once('T')?;
+        let (date, time) = stamp.strip_suffix('Z')?.split_once('T')?;
         let mut date = date.splitn(3, '-').map(|part| part.parse::<u64>().ok());
         let (year, month, day) = (date.next()??, date.next()??, date.next()??);
-        if !(1970..=2500).contains(&year) || !(1..=12).contains(&month) || !(1..=31).contains(&day)
-        {
+        if year > 2500 || !(1..=31).contains(&day) {
             return None;
         }
-        // Years begin in March here, so that the leap day comes last.
-        let (year, month) = if month < 3 { (year - 1, month + 9) } else { (year, month - 3) };
-        let days = year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day;
-        Some(Self((days - 719_469) * DAY + time_of_day(clock)?))
+        // Users may leave out the seconds and leading zeros, which RFC 3339 requires.
+        let first_of_month = clock::parse(&format!("{year}-{month:02}-01T00:00:00Z"))?;
+        Some(Self(first_of_month.as_secs() * SECOND + (day - 1) * DAY + time_of_day(time)?))
     }
 
     /// The current time on this machine's clock.
     #[must_use]
     pub fn now() -> Self {
-        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-        Self(since.map_or(0, |since| since.as_nanos().try_into().unwrap_or(u64::MAX)))
+        Self(clock::now_ns())
     }
 
     /// Reads seconds with a fraction, as simulations write them.
@@ -60,14 +57,7 @@ impl Moment {
 /// Formats the timestamp in the form that [`Moment::read`] parses.
 impl fmt::Display for Moment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let days = self.0 / DAY + 719_468;
-        let (era, day) = (days / 146_097, days % 146_097);
-        let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-        let day = day - (365 * year + year / 4 - year / 100);
-        let month = (5 * day + 2) / 153;
-        let day = day - (153 * month + 2) / 5 + 1;
-        let (next, month) = if month < 10 { (0, month + 3) } else { (1, month - 9) };
-        write!(f, "{}-{month:02}-{day:02}T{}Z", era * 400 + year + next, self.clock())
+        f.write_str(&clock::format_micros(Duration::from_nanos(self.0)))
     }
 }
 
@@ -130,15 +120,15 @@ impl FromStr for Mark {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let after = || {
-            let length = span::parse(text).ok()?;
+            let length = duration::parse_nonzero(text).ok()?;
             u64::try_from(length.as_nanos()).ok().map(Self::After)
         };
         (seconds(text).map(Self::After).or_else(after))
             .or_else(|| time_of_day(text).map(Self::Clock))
             .or_else(|| Moment::read(text).map(Self::At))
             .ok_or_else(|| {
-                "write 12.5 or 2m for a time after the beginning, 19:21:42 for one on the clock (UTC), or \
-                 2026-12-18T19:21:42Z"
+                "expected a time after the start (12.5 or 2m), a time of day in UTC (19:21:42), or a \
+                 date and time (2026-12-18T19:21:42Z)"
                     .into()
             })
     }
@@ -149,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stamp_that_is_read_is_written_the_same() {
+    fn timestamps_round_trip() {
         for stamp in [
             "1970-01-01T00:00:00.000000Z",
             "2000-02-29T23:59:59.999999Z",
@@ -177,7 +167,8 @@ mod tests {
         assert_eq!(named("23:59:59"), "2026-12-18T23:59:59.000000Z");
         assert_eq!(named("00:00"), "2026-12-19T00:00:00.000000Z");
         assert_eq!(named("2026-12-18T10:00:00Z"), "2026-12-18T10:00:00.000000Z");
-        // Neither is in the logs.
+        assert_eq!(named("2026-3-5T9:05Z"), "2026-03-05T09:05:00.000000Z");
+        // Neither time of day is in the logs.
         assert_eq!(named("23:50"), "2026-12-18T23:50:00.000000Z");
         assert_eq!(named("01:30"), "2026-12-19T01:30:00.000000Z");
         for wrong in ["", "soon", "1.5.5", "25:00", "-3", "1.0000000001"] {

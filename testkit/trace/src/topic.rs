@@ -7,31 +7,31 @@ use clap::ValueEnum;
 /// The topic of a log entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Topic {
-    /// Who stands for election, and who gets whose vote or promise
+    /// Elections: candidacies, votes and promises
     Votes,
-    /// Who leads, since when, and who takes over
+    /// Changes of leader, and leadership transfers
     Leader,
-    /// Heartbeats and their answers; left out unless named
+    /// Heartbeats and their replies; shown only on request
     Heartbeats,
-    /// Entries on their way into logs
+    /// Replication of log entries
     Entries,
-    /// What is committed, chosen and applied
+    /// Entries that are committed, chosen and applied
     Commit,
     /// Snapshots that are written, sent and installed
     Snapshots,
-    /// Who belongs to the cluster
+    /// Membership changes
     Members,
-    /// What is durable, and what ails the disk
+    /// Syncs, recovery and disk problems
     Disk,
     /// Links between nodes
     Links,
-    /// What clients ask, and what they are told
+    /// Client requests and replies
     Clients,
-    /// Timers that are set and cancelled; left out unless named
+    /// Timers that are set and cancelled; shown only on request
     Timers,
-    /// Starts, stops, crashes and all that is done to a cluster; across all columns
+    /// Starts, stops, crashes and injected faults; shown across all columns
     Faults,
-    /// Whatever else
+    /// Everything else
     Other,
 }
 
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn steps_are_about_what_is_said_written_or_told() {
+    fn steps_are_classified_by_message_record_or_event() {
         for (text, topic) in [
             ("n2 says Vote t1 last 0@0", Topic::Votes),
             ("    send others now PreVote t1 last 0@0", Topic::Votes),
@@ -182,8 +182,8 @@ mod tests {
     }
 
     #[test]
-    fn whatever_else_nodes_say_is_told_by_its_module() {
-        let of = |module| Topic::of(Some(module), "refused n3: it was known by another life");
+    fn other_lines_are_classified_by_module() {
+        let of = |module| Topic::of(Some(module), "refused n3: its incarnation changed");
         assert_eq!(of("synod_runtime::transport::dial"), Topic::Links);
         assert_eq!(of("synod_runtime::recovery"), Topic::Disk);
         assert_eq!(of("hyper::proto"), Topic::Other);

@@ -16,7 +16,7 @@ const LOOK_AHEAD: usize = 200;
 
 /// Filter options for a trace. The default selects everything except [noise](Topic::is_noise).
 #[derive(Clone, Debug, Default)]
-pub struct Wish {
+pub struct Filter {
     /// Topics to include. Empty means all except noise.
     pub topics: Vec<Topic>,
     /// Topics to exclude.
@@ -39,7 +39,7 @@ pub struct Unreadable(String);
 
 /// Entries of many files, the earliest first.
 pub struct Trace {
-    wish: Wish,
+    filter: Filter,
     merged: Merged,
     /// The nodes whose logs are read.
     writers: Vec<String>,
@@ -54,7 +54,7 @@ impl Trace {
     ///
     /// # Errors
     /// If one cannot be read, or they have no time in common.
-    pub fn open(files: &[PathBuf], wish: Wish) -> Result<Self, Unreadable> {
+    pub fn open(files: &[PathBuf], filter: Filter) -> Result<Self, Unreadable> {
         let mut sources = Vec::new();
         for path in files {
             let source =
@@ -63,12 +63,11 @@ impl Trace {
         }
         let (begin, end) = (begin(&sources)?, end(&sources, files)?);
         let within = |mark: Mark| {
-            mark.within(begin, end.filter(|_| !wish.follow).unwrap_or_else(Moment::now))
+            mark.within(begin, end.filter(|_| !filter.follow).unwrap_or_else(Moment::now))
         };
-        let (mut since, until) = (wish.since.map(within), wish.until.map(within));
-        if let Some(length) = wish.last {
-            let what =
-                "nobody knows when standard input ends: --last is for files that tell the time";
+        let (mut since, until) = (filter.since.map(within), filter.until.map(within));
+        if let Some(length) = filter.last {
+            let what = "--last needs files with timestamps; it does not work on standard input";
             let end = end.ok_or_else(|| Unreadable(what.into()))?;
             let length = length.as_nanos().try_into().unwrap_or(u64::MAX);
             since = Some(Moment(end.0.saturating_sub(length)));
@@ -83,8 +82,8 @@ impl Trace {
             Writer::Simulation | Writer::Torture => None,
         });
         let writers = writers.collect();
-        let merged = Merged::new(sources, wish.follow);
-        Ok(Self { wish, merged, writers, begin, since, until, is_over: false })
+        let merged = Merged::new(sources, filter.follow);
+        Ok(Self { filter, merged, writers, begin, since, until, is_over: false })
     }
 
     /// The time of the first entry. 0 for simulations.
@@ -99,7 +98,7 @@ impl Trace {
     /// If a file can no longer be read.
     pub fn nodes(&mut self) -> Result<Vec<String>, Unreadable> {
         let mut nodes = self.writers.clone();
-        if !self.wish.follow {
+        if !self.filter.follow {
             let ahead =
                 self.merged.look_ahead(LOOK_AHEAD).map_err(|error| Unreadable::some(&error))?;
             nodes.extend(ahead.cloned());
@@ -110,7 +109,7 @@ impl Trace {
         Ok(nodes)
     }
 
-    /// The next entry that is wanted, if there is one by now.
+    /// The next entry that passes the filter, if one is available.
     ///
     /// # Errors
     /// If a file cannot be read any more.
@@ -127,18 +126,18 @@ impl Trace {
         Ok(None)
     }
 
-    /// Whether more may come once there is nothing left.
+    /// Whether more entries may arrive after `next` has returned `None`.
     #[must_use]
     pub fn may_grow(&self) -> bool {
         !self.is_over && self.merged.may_grow()
     }
 
     fn has_node(&self, node: &String) -> bool {
-        self.wish.nodes.is_empty() || self.wish.nodes.contains(node)
+        self.filter.nodes.is_empty() || self.filter.nodes.contains(node)
     }
 
     fn has(&self, entry: &Entry) -> bool {
-        let (Wish { topics, not, .. }, topic) = (&self.wish, entry.topic);
+        let (Filter { topics, not, .. }, topic) = (&self.filter, entry.topic);
         let is_named = topics.contains(&topic) || (topics.is_empty() && !topic.is_noise());
         is_named
             && !not.contains(&topic)
@@ -165,7 +164,7 @@ pub fn logs_in(dir: &Path) -> Result<Vec<PathBuf>, Unreadable> {
     if files.is_empty() {
         return Err(Unreadable(format!("{} has no logs of nodes (nodeN.log)", dir.display())));
     }
-    files.push(diary(dir));
+    files.push(torture_log(dir));
     files.retain(|path| path.exists());
     files.sort();
     Ok(files)
@@ -173,7 +172,7 @@ pub fn logs_in(dir: &Path) -> Result<Vec<PathBuf>, Unreadable> {
 
 /// The path of the log in which a torture run records its faults.
 #[must_use]
-pub fn diary(dir: &Path) -> PathBuf {
+pub fn torture_log(dir: &Path) -> PathBuf {
     dir.join("torture.log")
 }
 
@@ -185,7 +184,7 @@ fn begin(sources: &[Source]) -> Result<Moment, Unreadable> {
     }
     if simulations < sources.len() {
         let what =
-            "a simulation and the nodes of a cluster have no time in common: look at one of them";
+            "a simulation and the nodes of a cluster have no time in common: show them separately";
         return Err(Unreadable(what.into()));
     }
     Ok(Moment::default())
@@ -223,7 +222,7 @@ mod tests {
     use super::*;
 
     /// Returns the filtered trace of two nodes and a torture log.
-    fn told(wish: Wish) -> String {
+    fn filtered(filter: Filter) -> String {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, lines: &[&str]| {
             let lines = lines.iter().map(|line| format!("2026-12-18T10:00:{line}\n"));
@@ -238,29 +237,32 @@ mod tests {
             &["02Z  INFO synod_runtime::links: b", "05Z  INFO synod_runtime::links: e"],
         );
         write("torture.log", &["03Z  INFO synod::torture::timeline: c"]);
-        let mut trace = Trace::open(&logs_in(dir.path()).unwrap(), wish).unwrap();
+        let mut trace = Trace::open(&logs_in(dir.path()).unwrap(), filter).unwrap();
         assert!(trace.nodes().unwrap().iter().all(|node| ["n1", "n2"].contains(&&**node)));
-        let mut told = String::new();
+        let mut filtered = String::new();
         while let Some(entry) = trace.next().unwrap() {
-            told += &entry.text;
+            filtered += &entry.text;
         }
         assert!(!trace.may_grow());
-        told
+        filtered
     }
 
     #[test]
-    fn only_what_is_wanted_is_told() {
+    fn filters_select_by_topic_node_and_time() {
         let mark = |text: &str| Some(text.parse().unwrap());
         let node = || vec!["n2".to_owned()];
-        assert_eq!(told(Wish::default()), "abcde");
-        assert_eq!(told(Wish { topics: vec![Topic::Links], ..Wish::default() }), "abe");
-        assert_eq!(told(Wish { not: vec![Topic::Disk], nodes: node(), ..Wish::default() }), "bce");
+        assert_eq!(filtered(Filter::default()), "abcde");
+        assert_eq!(filtered(Filter { topics: vec![Topic::Links], ..Filter::default() }), "abe");
         assert_eq!(
-            told(Wish { since: mark("10:00:02"), until: mark("3"), ..Wish::default() }),
+            filtered(Filter { not: vec![Topic::Disk], nodes: node(), ..Filter::default() }),
+            "bce"
+        );
+        assert_eq!(
+            filtered(Filter { since: mark("10:00:02"), until: mark("3"), ..Filter::default() }),
             "bcd"
         );
         let last = Some(Duration::from_secs(1));
-        assert_eq!(told(Wish { last, ..Wish::default() }), "de");
+        assert_eq!(filtered(Filter { last, ..Filter::default() }), "de");
     }
 
     #[test]
@@ -269,7 +271,7 @@ mod tests {
         let files = ["trace", "node1.log"].map(|name| dir.path().join(name));
         std::fs::write(&files[0], "   0.002190315 n4   start\n").unwrap();
         std::fs::write(&files[1], "2026-12-18T10:00:01Z  INFO synod: a\n").unwrap();
-        let refused = Trace::open(&files, Wish::default()).err().unwrap();
+        let refused = Trace::open(&files, Filter::default()).err().unwrap();
         assert!(refused.to_string().contains("no time in common"), "{refused}");
     }
 }

@@ -20,7 +20,7 @@ const SECTOR: usize = 512;
 pub(crate) struct FaultyDisk {
     state: Arc<Mutex<State>>,
     /// The crash count when this handle was created. Handles from before a crash fail.
-    life: u64,
+    generation: u64,
 }
 
 struct State {
@@ -34,7 +34,7 @@ struct State {
     fuse: Option<u64>,
     /// The number of file syncs that succeed before one fails.
     syncs_before_failure: Option<u64>,
-    life: u64,
+    generation: u64,
     random: Random,
 }
 
@@ -69,10 +69,10 @@ impl FaultyDisk {
             capacity_bytes: u64::MAX,
             fuse: None,
             syncs_before_failure: None,
-            life: 0,
+            generation: 0,
             random: Random::new(seed),
         };
-        Self { state: Arc::new(Mutex::new(state)), life: 0 }
+        Self { state: Arc::new(Mutex::new(state)), generation: 0 }
     }
 
     /// The disk as a `Disk` trait object.
@@ -91,10 +91,10 @@ impl FaultyDisk {
             capacity_bytes: state.capacity_bytes,
             fuse: None,
             syncs_before_failure: None,
-            life: 0,
+            generation: 0,
             random: state.random.clone(),
         };
-        Self { state: Arc::new(Mutex::new(copy)), life: 0 }
+        Self { state: Arc::new(Mutex::new(copy)), generation: 0 }
     }
 
     /// The process dies in the middle of the operation after `operations` more.
@@ -125,13 +125,13 @@ impl FaultyDisk {
     /// Simulates a crash. Returns the handle to use after the restart.
     pub(crate) fn crash(&self, crash: Crash) -> Self {
         let mut state = self.state();
-        state.life += 1;
+        state.generation += 1;
         state.fuse = None;
         state.syncs_before_failure = None;
         if crash != Crash::Kill {
             state.lose_power(crash);
         }
-        Self { state: Arc::clone(&self.state), life: state.life }
+        Self { state: Arc::clone(&self.state), generation: state.generation }
     }
 
     /// The names and contents of all files.
@@ -173,8 +173,8 @@ impl FaultyDisk {
     /// Locks the state for one operation. Fails if the process has died.
     fn operate(&self) -> io::Result<MutexGuard<'_, State>> {
         let mut state = self.state();
-        if state.life != self.life {
-            return Err(io::Error::other("a handle of an earlier life"));
+        if state.generation != self.generation {
+            return Err(io::Error::other("a handle from before the crash"));
         }
         match &mut state.fuse {
             Some(0) => return Err(io::Error::other("the process is dead")),
