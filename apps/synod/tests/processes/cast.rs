@@ -247,7 +247,7 @@ fn what_cannot_be_sent_or_received_is_named() {
     fails(&["receive", "a", "--via", "::1"], 2, "not of one kind");
     let mut command = synod(place.dir.path());
     let ran = run(command.args(["cast", "receive", "a", "--group", "127.0.0.1:9"]));
-    assert!(ran.code == Some(2) && ran.err.contains("no multicast address"), "{ran:?}");
+    assert!(ran.code == Some(2) && ran.err.contains("not a multicast address"), "{ran:?}");
     let holder = UdpSocket::bind("127.0.0.1:0").unwrap();
     let taken = holder.local_addr().unwrap().to_string();
     fails(&["receive", "a", "--listen", &taken], 7, "cannot be used");

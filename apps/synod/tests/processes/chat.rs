@@ -298,7 +298,7 @@ fn one_alone_talks_to_itself_and_wrong_arguments_get_the_usage() {
     assert_eq!(&shown[..3], ["0 says: hello", "0 says: /who", "0 says: last"], "{alone:?}");
     assert!(alone.code == Some(0) && shown[3].contains("causal order held"), "{alone:?}");
     let unknown = run(&mut talk.command(1, GOOD, "config.py"));
-    assert!(unknown.code == Some(7) && unknown.err.contains("means nothing here"), "{unknown:?}");
+    assert!(unknown.code == Some(7) && unknown.err.contains("cannot resolve"), "{unknown:?}");
 
     talk.write("group.toml", &format!("hosts = ['127.0.0.1:{port}']\nmulticast = '[ff02::1:7]:9'"));
     let group = run(&mut talk.command(0, GOOD, "group.toml"));

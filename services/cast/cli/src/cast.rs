@@ -6,35 +6,36 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
-use synod_cast::files::{self, Arrival, Error, Place, Progress, Receiving, Sending, Summary};
+use synod_cast::files::{self, Arrival, Error, Network, Progress, Receiving, Sending, Summary};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
-use synod_cli::output::{shown, start_logging, table, tell};
-use synod_cli::{LogFormat, block_on, note, say};
+use synod_cli::output::{escape_for_terminal, print_json, start_logging, table};
+use synod_cli::{LogFormat, block_on, note, outln};
+use synod_io::size;
 
 const EXAMPLES: &str = "\
-Example, on this machine; each receiver in a terminal of its own, and then the sender:
+Example on one machine (start each receiver in its own terminal, then the sender):
   synod cast receive inbox1
   synod cast receive inbox2
   synod cast send image.iso notes.txt
 
-Between machines, --via names the network: the address that the machine has in it. Whoever is in that network can then \
-put files into the receiver's folder.
+Between machines, give --via the machine's own address on the network. There is no authentication: \
+any host on that network can put files into the receiver's folder.
   synod cast receive inbox --via 10.0.0.2        # on one machine
   synod cast send image.iso --via 10.0.0.1       # on another
 
-Where multicast does not pass, receivers listen at a port of their own, and are named to the sender:
+Where multicast is blocked, give each receiver its own port, and list it with --to:
   synod cast receive inbox --via 10.0.0.2 --listen 10.0.0.2:7471
   synod cast send image.iso --via 10.0.0.1 --to 10.0.0.2:7471
 
-Whatever was interrupted goes on where it was when the same file is sent again.";
+An interrupted transfer resumes when the same file is sent again.";
 
 /// The subcommands of `synod cast`.
 #[derive(Subcommand, Debug)]
 pub enum Cast {
-    /// Send files to all who receive, as fast as they take them in
+    /// Send files to all receivers, at the speed of the slowest
     #[command(after_help = EXAMPLES)]
     Send(SendArgs),
     /// Receive files into a folder, until stopped
@@ -44,12 +45,12 @@ pub enum Cast {
 
 /// Options shared by sender and receiver.
 #[derive(Args, Debug)]
-struct PlaceArgs {
-    /// The address that this machine has in the network to use; by default that reaches this machine alone
-    #[arg(long, value_name = "ADDRESS", default_value_t = Place::default().via)]
+struct NetworkArgs {
+    /// This machine's address on the network to use; the default reaches only this machine
+    #[arg(long, value_name = "ADDRESS", default_value_t = Network::default().via)]
     via: IpAddr,
     /// The multicast address and port where senders and receivers meet
-    /// [default: 239.255.77.71:7471, or [ff02::7471]:7471 if --via is of IPv6]
+    /// [default: 239.255.77.71:7471, or [ff02::7471]:7471 if --via is an IPv6 address]
     #[arg(long, value_name = "ADDRESS:PORT")]
     group: Option<SocketAddr>,
     /// Print one JSON object per line, for programs
@@ -60,48 +61,49 @@ struct PlaceArgs {
 /// The arguments of `synod cast send`.
 #[derive(Args, Debug)]
 pub struct SendArgs {
-    /// What to send
+    /// The files to send
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Receivers that multicast does not reach; each must answer within --wait
     #[arg(long, value_name = "ADDRESS:PORT,...", value_delimiter = ',')]
     to: Vec<SocketAddr>,
-    /// Begin once so many receivers are there; more may join later
+    /// Start once this number of receivers has joined; more may join later
     /// [default: begin with the first, and look for others for at least a second]
     #[arg(long, value_name = "N")]
     receivers: Option<usize>,
-    /// Wait so long for them
+    /// Maximum time to wait for receivers to join
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     wait: u64,
-    /// Give up a receiver that is silent for so long
+    /// Timeout after which a silent receiver is given up
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     patience: u64,
     #[command(flatten)]
-    place: PlaceArgs,
+    place: NetworkArgs,
 }
 
 /// The arguments of `synod cast receive`.
 #[derive(Args, Debug)]
 pub struct ReceiveArgs {
-    /// The folder that files go to; made if it is missing
+    /// The destination folder; created if missing
     dir: PathBuf,
     /// Stop after one sender has sent everything
     #[arg(long)]
     once: bool,
-    /// What the sender calls this receiver [default: the name of this machine and the folder]
+    /// The name that the sender shows for this receiver [default: host name and folder]
     #[arg(long)]
     name: Option<String>,
-    /// Where a sender finds this receiver if multicast does not reach it [default: any free port]
+    /// The address for senders whose multicast does not reach this receiver [default: any free
+    /// port]
     #[arg(long, value_name = "ADDRESS:PORT")]
     listen: Option<SocketAddr>,
-    /// Give a file its name only when it is safe on the disk
+    /// Sync each file to disk before it gets its final name
     #[arg(long)]
     sync: bool,
-    /// Lose this part of all datagrams, to see what happens: from 0 to less than 1
+    /// Drop this share of incoming datagrams, for testing: from 0 to less than 1
     #[arg(long, value_name = "RATE", default_value_t = 0.0)]
     drop_rate: f64,
     #[command(flatten)]
-    place: PlaceArgs,
+    place: NetworkArgs,
 }
 
 /// Runs `synod cast`.
@@ -117,22 +119,22 @@ pub fn run(what: Cast, log_format: LogFormat) -> Result<Exit> {
     }
 }
 
-impl PlaceArgs {
-    fn place(&self) -> Result<Place> {
+impl NetworkArgs {
+    fn place(&self) -> Result<Network> {
         let via = self.via;
-        let group = self.group.unwrap_or(Place::via(via).group);
+        let group = self.group.unwrap_or(Network::via(via).group);
         if !group.ip().is_multicast() {
             let what = format!(
-                "--group {group} is no multicast address: those begin with 224 to 239, or ff"
+                "--group {group} is not a multicast address: these start with 224 to 239, or with ff"
             );
             return Err(Failure::usage(what));
         }
         if group.is_ipv4() != via.is_ipv4() {
             return Err(Failure::usage(format!(
-                "--group {group} and --via {via} are not of one kind"
+                "--group {group} and --via {via} must both be IPv4 or both IPv6"
             )));
         }
-        Ok(Place { group, via })
+        Ok(Network { group, via })
     }
 }
 
@@ -146,13 +148,13 @@ async fn send(args: &SendArgs) -> Result<Exit> {
         patience: Duration::from_secs(args.patience),
     };
     let (mut stop, bar) = (Stop::listen()?, bar(args.place.json));
-    let summary = files::send(&config, stop.asked(), |progress| match progress {
+    let summary = files::send(&config, stop.requested(), |progress| match progress {
         Progress::Calls { files, bytes } => {
             bar.set_length(bytes);
             bar.set_message(format!("{files} files, looking for receivers"));
         }
         Progress::Joined { name, address } if args.place.json => {
-            tell(&json!({ "event": "joined", "name": name, "address": address.to_string() }));
+            print_json(&json!({ "event": "joined", "name": name, "address": address.to_string() }));
         }
         Progress::Joined { .. } => {}
         Progress::Sent { least, receivers } => {
@@ -164,7 +166,7 @@ async fn send(args: &SendArgs) -> Result<Exit> {
     bar.finish_and_clear();
     let summary = summary.map_err(|error| hint(error, &config))?;
     if args.place.json {
-        tell(&as_json(&summary));
+        print_json(&as_json(&summary));
     } else {
         show(&summary);
     }
@@ -188,7 +190,7 @@ fn bar(is_quiet: bool) -> ProgressBar {
         return ProgressBar::hidden();
     }
     let template = "{bar:30} {bytes}/{total_bytes} {binary_bytes_per_sec} {eta} {msg}";
-    let style = ProgressStyle::with_template(template).expect("it is well-formed");
+    let style = ProgressStyle::with_template(template).expect("the template is valid");
     ProgressBar::new(0).with_style(style)
 }
 
@@ -199,34 +201,34 @@ fn per_second(bytes: u64, elapsed: Duration) -> u64 {
 fn show(summary: &Summary) {
     let Summary { files, bytes, sent_bytes, elapsed, receivers } = summary;
     let mut rows = table(&["RECEIVER", "ADDRESS", "TIME", "LOST ON THE WAY", "RESULT"]);
-    for it in receivers {
-        let result = it.outcome.as_ref().map_or_else(String::clone, |()| "whole".to_owned());
+    for receiver in receivers {
+        let result = receiver.outcome.as_ref().map_or_else(String::clone, |()| "whole".to_owned());
         rows.add_row([
-            it.name.clone(),
-            it.address.to_string(),
-            format!("{:.2} s", it.elapsed.as_secs_f64()),
-            HumanBytes(it.repeated_bytes).to_string(),
-            String::from_utf8_lossy(&shown(result.as_bytes())).into_owned(),
+            receiver.name.clone(),
+            receiver.address.to_string(),
+            format!("{:.2} s", receiver.elapsed.as_secs_f64()),
+            size::format(receiver.repeated_bytes),
+            String::from_utf8_lossy(&escape_for_terminal(result.as_bytes())).into_owned(),
         ]);
     }
-    say!("{rows}");
-    let (seconds, rate) = (elapsed.as_secs_f64(), HumanBytes(per_second(*bytes, *elapsed)));
-    say!(
+    outln!("{rows}");
+    let (seconds, rate) = (elapsed.as_secs_f64(), size::format(per_second(*bytes, *elapsed)));
+    outln!(
         "{files} files, {} in {seconds:.2} s, {rate}/s to each; {} were sent",
-        HumanBytes(*bytes),
-        HumanBytes(*sent_bytes)
+        size::format(*bytes),
+        size::format(*sent_bytes)
     );
 }
 
 fn as_json(summary: &Summary) -> serde_json::Value {
-    let receivers = summary.receivers.iter().map(|it| {
+    let receivers = summary.receivers.iter().map(|receiver| {
         json!({
-            "name": it.name,
-            "address": it.address.to_string(),
-            "seconds": it.elapsed.as_secs_f64(),
-            "lost_bytes": it.repeated_bytes,
-            "whole": it.outcome.is_ok(),
-            "why": it.outcome.as_ref().err(),
+            "name": receiver.name,
+            "address": receiver.address.to_string(),
+            "seconds": receiver.elapsed.as_secs_f64(),
+            "lost_bytes": receiver.repeated_bytes,
+            "whole": receiver.outcome.is_ok(),
+            "why": receiver.outcome.as_ref().err(),
         })
     });
     json!({
@@ -241,7 +243,7 @@ fn as_json(summary: &Summary) -> serde_json::Value {
 
 async fn receive(args: &ReceiveArgs) -> Result<Exit> {
     if !(0.0..1.0).contains(&args.drop_rate) {
-        return Err(Failure::usage("--drop-rate is from 0 to less than 1"));
+        return Err(Failure::usage("--drop-rate must be from 0 to less than 1"));
     }
     let config = Receiving {
         dir: args.dir.clone(),
@@ -254,14 +256,14 @@ async fn receive(args: &ReceiveArgs) -> Result<Exit> {
     };
     let (mut stop, bar, json) = (Stop::listen()?, bar(args.place.json), args.place.json);
     if !json {
-        let Place { group, via } = config.place;
-        note!("receives into {} at {group}, by way of {via}", args.dir.display());
+        let Network { group, via } = config.place;
+        note!("receiving into {} from the group {group}, via {via}", args.dir.display());
     }
     let mut has_failed = false;
-    let ended = files::receive(&config, stop.asked(), |arrival| {
+    let ended = files::receive(&config, stop.requested(), |arrival| {
         has_failed |=
             matches!(arrival, Arrival::Failed { .. } | Arrival::Ended { failed: 1.., .. });
-        if json { tell(&arrival_as_json(&arrival)) } else { show_arrival(&arrival, &bar) }
+        if json { print_json(&arrival_as_json(&arrival)) } else { show_arrival(&arrival, &bar) }
     });
     ended.await.map_err(failure)?;
     Ok(if has_failed && args.once { Exit::NotDone } else { Exit::Done })
@@ -273,7 +275,8 @@ fn name_of(args: &ReceiveArgs) -> String {
 }
 
 fn show_arrival(arrival: &Arrival, bar: &ProgressBar) {
-    let shown = |text: &str| String::from_utf8_lossy(&shown(text.as_bytes())).into_owned();
+    let shown =
+        |text: &str| String::from_utf8_lossy(&escape_for_terminal(text.as_bytes())).into_owned();
     match arrival {
         Arrival::Begun { files, bytes, from } => {
             bar.reset();
@@ -282,7 +285,7 @@ fn show_arrival(arrival: &Arrival, bar: &ProgressBar) {
         }
         Arrival::Progress(part) => bar.set_position(bar.length().unwrap_or(0) * part / 1_000),
         Arrival::Whole { name, bytes } => {
-            bar.suspend(|| say!("{} {}", shown(name), HumanBytes(*bytes)));
+            bar.suspend(|| outln!("{} {}", shown(name), size::format(*bytes)));
         }
         Arrival::Failed { name, why } => bar.suspend(|| note!("{} failed: {why}", shown(name))),
         Arrival::Ended { whole, failed } => {
@@ -292,7 +295,7 @@ fn show_arrival(arrival: &Arrival, bar: &ProgressBar) {
         }
         Arrival::Broken => {
             bar.finish_and_clear();
-            note!("the sender has gone; what is here is kept for the next time");
+            note!("the sender has gone; partial files are kept, so that the transfer can resume");
         }
     }
 }

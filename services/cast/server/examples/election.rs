@@ -13,7 +13,8 @@ use synod_cast::{Config, Event, Events, Group, Order};
 type Voter = (Group, Events);
 
 /// Stands for election once `count` members are present. Returns the id of the winner.
-async fn elect((group, events): &mut Voter, count: usize) -> Result<u64, Box<dyn Error>> {
+async fn elect(voter: &mut Voter, count: usize) -> Result<u64, Box<dyn Error>> {
+    let (group, events) = voter;
     let mut is_complete = false;
     while let Some(event) = events.next().await {
         match event? {

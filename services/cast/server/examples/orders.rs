@@ -18,29 +18,29 @@ async fn main() -> Result<()> {
     first.cast(Order::Fifo, "open the valve").await?;
     first.cast(Order::Fifo, "close the valve").await?;
     for (_, events) in &mut members {
-        assert_eq!(hear(events, 2).await?, ["open the valve", "close the valve"]);
+        assert_eq!(receive(events, 2).await?, ["open the valve", "close the valve"]);
     }
 
     // Causal: an answer arrives after its question, though they come from two members.
     members[0].0.cast(Order::Causal, "who has the key?").await?;
-    assert_eq!(hear(&mut members[1].1, 1).await?, ["who has the key?"]);
+    assert_eq!(receive(&mut members[1].1, 1).await?, ["who has the key?"]);
     members[1].0.cast(Order::Causal, "I have").await?;
-    assert_eq!(hear(&mut members[2].1, 2).await?, ["who has the key?", "I have"]);
-    hear(&mut members[0].1, 2).await?;
-    hear(&mut members[1].1, 1).await?;
+    assert_eq!(receive(&mut members[2].1, 2).await?, ["who has the key?", "I have"]);
+    receive(&mut members[0].1, 2).await?;
+    receive(&mut members[1].1, 1).await?;
 
     // Total: all members receive all messages in the same order, even concurrent ones.
     for (at, (member, _)) in members.iter().enumerate() {
         member.cast(Order::Total, format!("bid of {at}")).await?;
     }
-    let order = hear(&mut members[0].1, 3).await?;
-    assert_eq!(hear(&mut members[1].1, 3).await?, order);
-    assert_eq!(hear(&mut members[2].1, 3).await?, order);
+    let order = receive(&mut members[0].1, 3).await?;
+    assert_eq!(receive(&mut members[1].1, 3).await?, order);
+    assert_eq!(receive(&mut members[2].1, 3).await?, order);
     println!("everybody agrees on the order of the bids: {order:?}");
 
     // Unordered: delivered on arrival. Suits values that soon become stale.
     members[2].0.cast(Order::Unordered, "23 degrees").await?;
-    assert_eq!(hear(&mut members[0].1, 1).await?, ["23 degrees"]);
+    assert_eq!(receive(&mut members[0].1, 1).await?, ["23 degrees"]);
     Ok(())
 }
 
@@ -61,14 +61,14 @@ async fn join(hosts: [&str; 3]) -> Result<Vec<(Group, Events)>> {
 }
 
 /// Receives the next `count` messages of a member.
-async fn hear(events: &mut Events, count: usize) -> Result<Vec<String>> {
-    let mut heard = Vec::new();
-    while heard.len() < count
+async fn receive(events: &mut Events, count: usize) -> Result<Vec<String>> {
+    let mut received = Vec::new();
+    while received.len() < count
         && let Some(event) = events.next().await
     {
         if let Event::Delivered { payload, .. } = event? {
-            heard.push(String::from_utf8(payload.into())?);
+            received.push(String::from_utf8(payload.into())?);
         }
     }
-    Ok(heard)
+    Ok(received)
 }

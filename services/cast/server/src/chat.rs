@@ -1,12 +1,12 @@
 //! A chat among processes. Each delivers messages in the chosen order, and checks that the order
 //! held.
 
+mod checker;
 mod config;
 mod python;
 mod search;
 #[cfg(test)]
-mod trial;
-mod witness;
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -17,8 +17,8 @@ use tokio::time::{Instant, sleep_until};
 
 pub use config::Plan;
 
+use self::checker::{Evidence, OrderChecker};
 use self::search::Search;
-use self::witness::{Evidence, Witness};
 use crate::group::{Config, Counts, Error, Events, Group};
 
 /// Number of recent lines replayed to a late joiner. On a bad network every process is late,
@@ -30,7 +30,7 @@ pub struct Chat {
     group: Group,
     events: Events,
     order: Order,
-    witness: Witness,
+    checker: OrderChecker,
     here: BTreeSet<usize>,
     report: Report,
     /// Lines that wait to be sent.
@@ -46,8 +46,8 @@ pub struct Chat {
 /// A process's progress in leaving the chat.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    Talks,
-    Leaves,
+    Active,
+    Leaving,
     HasLeft,
 }
 
@@ -115,7 +115,7 @@ pub struct Report {
 
 /// The wire format of a chat message.
 #[derive(Serialize, Deserialize)]
-enum Talk {
+enum ChatMessage {
     Line { text: String, evidence: Evidence },
 }
 
@@ -131,15 +131,15 @@ impl Chat {
         let here = BTreeSet::from([config.member]);
         let (group, events) = Group::join(&config)?;
         let report = Report { order: order.to_string(), ..Report::default() };
-        let witness = Witness::new(order);
-        let (lines, stage) = (VecDeque::new(), Stage::Talks);
+        let checker = OrderChecker::new(order);
+        let (lines, stage) = (VecDeque::new(), Stage::Active);
         let (mut search, listed, missed) = (Search::start(), config.hosts.len(), BTreeMap::new());
         search.view(1, listed);
         Ok(Self {
             group,
             events,
             order,
-            witness,
+            checker,
             here,
             report,
             lines,
@@ -160,7 +160,7 @@ impl Chat {
     /// Sends a line to all processes, including this one. If the send queue is full, the line goes
     /// out while [`next`](Self::next) is awaited. In the first two seconds it also waits for the
     /// other processes, unless all are found sooner.
-    pub fn say(&mut self, text: impl Into<String>) {
+    pub fn send_line(&mut self, text: impl Into<String>) {
         self.lines.push_back(text.into());
         // Send now: `next` returns only with an event, so its caller would not learn that there is
         // room again.
@@ -171,7 +171,7 @@ impl Chat {
 
     /// Leaves once all members have this process's lines. No events follow after that.
     pub fn leave(&mut self) {
-        self.stage = Stage::Leaves;
+        self.stage = Stage::Leaving;
     }
 
     /// The next event to display, or `None` once this process has left.
@@ -196,7 +196,7 @@ impl Chat {
         loop {
             let deadline = self.search.deadline();
             let may_send = match self.lines.is_empty() {
-                true => self.stage == Stage::Leaves,
+                true => self.stage == Stage::Leaving,
                 false => deadline.is_none(),
             };
             let event = tokio::select! {
@@ -213,7 +213,7 @@ impl Chat {
             let update = match event {
                 None => return Ok(None),
                 Some(Event::Lost { sender, .. }) => self.newly_missed(sender.0 as usize),
-                Some(event) => self.told(event).map(Update::Shown),
+                Some(event) => self.on_event(event).map(Update::Shown),
             };
             if update.is_some() {
                 return Ok(update);
@@ -244,7 +244,7 @@ impl Chat {
     fn send(&mut self) {
         let request = match self.lines.pop_front() {
             Some(text) => {
-                let talk = Talk::Line { text, evidence: self.witness.evidence() };
+                let talk = ChatMessage::Line { text, evidence: self.checker.evidence() };
                 let mut payload = Vec::new();
                 synod_codec::encode(&talk, &mut payload);
                 self.report.sent += 1;
@@ -256,31 +256,31 @@ impl Chat {
             }
         };
         // The queue has room. If the member has stopped, its last event gives the reason.
-        self.group.try_ask(request).ok();
+        self.group.try_request(request).ok();
     }
 
     /// Applies a group event, and returns the event to display, if any.
-    fn told(&mut self, event: Event) -> Option<Shown> {
+    fn on_event(&mut self, event: Event) -> Option<Shown> {
         match event {
             Event::View { id, members } => {
-                self.witness.view(id, &members);
+                self.checker.view(id, &members);
                 self.search.view(members.len(), self.listed);
                 let here = members.iter().map(|member| member.node.0 as usize).collect();
                 let before = std::mem::replace(&mut self.here, here);
                 let came: Vec<_> = self.here.difference(&before).copied().collect();
                 let went: Vec<_> = before.difference(&self.here).copied().collect();
-                let is_news = !came.is_empty() || !went.is_empty();
-                is_news.then_some(Shown::Changed { came, went })
+                let has_changed = !came.is_empty() || !went.is_empty();
+                has_changed.then_some(Shown::Changed { came, went })
             }
             Event::Delivered { sender, number, payload, .. } => {
                 // Ignore payloads that are not chat messages.
-                let Talk::Line { text, evidence } = synod_codec::decode(&payload).ok()?;
-                self.witness.shown(sender, number, &evidence);
+                let ChatMessage::Line { text, evidence } = synod_codec::decode(&payload).ok()?;
+                self.checker.delivered(sender, number, &evidence);
                 self.report.delivered += 1;
                 Some(Shown::Said { by: sender.0 as usize, text })
             }
             Event::Earlier { sender, payload, .. } => {
-                let Talk::Line { text, .. } = synod_codec::decode(&payload).ok()?;
+                let ChatMessage::Line { text, .. } = synod_codec::decode(&payload).ok()?;
                 Some(Shown::Earlier { by: sender.0 as usize, text })
             }
             Event::Slow { member, .. } => Some(Shown::Slow(member.0 as usize)),
@@ -300,7 +300,7 @@ impl Chat {
     /// The statistics and order check so far.
     #[must_use]
     pub fn report(&self) -> Report {
-        let broken = self.witness.broken.clone().or_else(|| {
+        let broken = self.checker.broken.clone().or_else(|| {
             let lines = self.missed_lines();
             (lines > 0).then(|| format!("{lines} lines were missed while this process was cut off"))
         });

@@ -14,36 +14,38 @@
 //! folder, but nowhere else.
 
 mod bits;
+mod congestion;
 mod list;
 mod message;
-mod pace;
 mod parts;
 mod receive;
 mod send;
 mod sender;
 mod source;
 mod store;
-mod transfer;
 #[cfg(test)]
-mod trial;
+mod tests;
+mod transfer;
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
+#[allow(deprecated)]
+pub use crate::deprecated::Place;
 pub use receive::{Arrival, Receiving, receive};
 pub use send::{Progress, Sending, Served, Summary, send};
 
 /// The multicast group and network interface of a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Place {
+pub struct Network {
     /// A multicast address, and the port of all receivers.
     pub group: SocketAddr,
     /// The address of this machine in the network that is used. The loopback address reaches this machine alone.
     pub via: IpAddr,
 }
 
-impl Place {
+impl Network {
     /// The default group on the network in which this machine has the address `via`. The group
     /// address is of local scope (RFC 2365, RFC 4291), so it needs no registration and is not
     /// routed.
@@ -57,7 +59,7 @@ impl Place {
     }
 }
 
-impl Default for Place {
+impl Default for Network {
     /// The default group on loopback.
     fn default() -> Self {
         Self::via(Ipv4Addr::LOCALHOST.into())
@@ -76,10 +78,10 @@ pub enum Error {
         error: io::Error,
     },
     /// Two files have the same name.
-    #[error("two of the files are called {0}: one would take the place of the other")]
+    #[error("two of the files are called {0}: one would overwrite the other")]
     Twice(String),
     /// The transfer is too large: block numbers have 32 bits, and the file list has a size limit.
-    #[error("these are more than 5 TB, or too many files: send them one by one")]
+    #[error("the transfer has more than 5 TB or too many files: split it into several")]
     TooMuch,
     /// Too few receivers joined in time.
     #[error("{found} receivers were found{}", refused.as_ref().map_or(String::new(), |error| format!(": {error}")))]
@@ -90,10 +92,12 @@ pub enum Error {
         refused: Option<io::Error>,
     },
     /// The caller stopped the transfer.
-    #[error("stopped before everything was sent; receivers keep what they have for the next time")]
+    #[error(
+        "stopped before everything was sent; receivers keep partial files, so send again to resume"
+    )]
     Stopped,
     /// The group cannot be joined.
-    #[error("the group {group} cannot be joined by way of {via}: {error}")]
+    #[error("the group {group} cannot be joined via {via}: {error}")]
     Join {
         /// The multicast group.
         group: SocketAddr,

@@ -21,11 +21,12 @@ mod peers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use synod_engine::{NodeId, Random, Token};
+use synod_io::sync::lock;
 use synod_multicast::{Multicast, Order, Request};
 use synod_runtime::Resolver;
 use synod_runtime::host::Host;
@@ -35,7 +36,6 @@ pub use config::{Config, Error, Faults};
 
 use self::core::{Clock, Core, HEARTBEAT_MS, Out, Published, heartbeats};
 pub use self::events::Events;
-use crate::random_u64;
 use crate::socket::Socket;
 
 /// Maximum number of members in a group.
@@ -73,7 +73,7 @@ pub struct Counts {
 
 /// The member has stopped. [`Events`] reports the reason.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("this member takes part no more; nothing was sent")]
+#[error("this member has stopped; nothing was sent")]
 pub struct Gone;
 
 impl Group {
@@ -91,13 +91,13 @@ impl Group {
         let address =
             hosts.get(member).copied().flatten().ok_or(Error::Nobody { member, count })?;
         let runtime = Runtime::start()?;
-        let (socket, crowd) = {
+        let (socket, multicast_socket) = {
             let _entered = runtime.0.as_ref().map(tokio::runtime::Runtime::enter);
             open(address, config.multicast)?
         };
         let address = socket.address()?;
-        let (requests, asked) = mpsc::channel(config.max_queued.max(1));
-        let (teller, events) = events::channel(config.max_queued.max(1));
+        let (requests, incoming) = mpsc::channel(config.max_queued.max(1));
+        let (event_sender, events) = events::channel(config.max_queued.max(1));
         let published = Arc::new(Mutex::default());
         let node = NodeId(member as u64);
         let all = (0..count as u64).map(NodeId);
@@ -111,17 +111,17 @@ impl Group {
         let me = datagram::From {
             group: synod_codec::hash(format!("group {}", config.name).as_bytes()),
             member: member as u32,
-            life: random_u64()?,
+            incarnation: synod_io::random::u64(),
         };
         let others = all.zip(hosts).filter(|(other, _)| *other != node);
-        let out = Out::new(me, socket, config, others, teller)?;
-        let random = Random::new(random_u64()?);
+        let out = Out::new(me, socket, config, others, event_sender);
+        let random = Random::new(synod_io::random::u64());
         let engine = <Multicast as synod_engine::Engine>::new(engine);
         let core = Core {
             host: Host::new(node, Vec::new(), engine, random),
             out,
-            crowd,
-            asked,
+            multicast_socket,
+            incoming,
             clock: Clock::start(),
             published: Arc::clone(&published),
         };
@@ -139,7 +139,7 @@ impl Group {
     /// # Errors
     /// [`Gone`].
     pub async fn cast(&self, order: Order, payload: impl Into<Bytes>) -> Result<Token, Gone> {
-        self.ask(Request::Cast { order, uniform: false, payload: payload.into() }).await
+        self.request(Request::Cast { order, uniform: false, payload: payload.into() }).await
     }
 
     /// Like `cast`, but no member delivers the message before all have it, so it survives the crash
@@ -152,14 +152,14 @@ impl Group {
         order: Order,
         payload: impl Into<Bytes>,
     ) -> Result<Token, Gone> {
-        self.ask(Request::Cast { order, uniform: true, payload: payload.into() }).await
+        self.request(Request::Cast { order, uniform: true, payload: payload.into() }).await
     }
 
     /// Leaves once all members have this member's messages. Events continue until then, and end
     /// with [`Event::Left`](crate::Event::Left).
     pub async fn leave(&self) {
         // A member that has stopped has already left.
-        self.ask(Request::Leave).await.ok();
+        self.request(Request::Leave).await.ok();
     }
 
     /// Whether the request queue has room.
@@ -176,14 +176,14 @@ impl Group {
     }
 
     /// Queues a request without waiting. Fails if the queue is full or closed.
-    pub(crate) fn try_ask(&self, request: Request) -> Result<Token, Gone> {
+    pub(crate) fn try_request(&self, request: Request) -> Result<Token, Gone> {
         let token = Token(self.tokens.fetch_add(1, Ordering::Relaxed));
         let requests = self.requests.as_ref().ok_or(Gone)?;
         requests.try_send((token, request)).map_err(|_| Gone)?;
         Ok(token)
     }
 
-    async fn ask(&self, request: Request) -> Result<Token, Gone> {
+    async fn request(&self, request: Request) -> Result<Token, Gone> {
         let token = Token(self.tokens.fetch_add(1, Ordering::Relaxed));
         let requests = self.requests.as_ref().ok_or(Gone)?;
         requests.send((token, request)).await.map_err(|_| Gone)?;
@@ -199,7 +199,7 @@ impl Group {
     /// The message and datagram counters so far.
     #[must_use]
     pub fn counts(&self) -> Counts {
-        self.published.lock().unwrap_or_else(PoisonError::into_inner).counts
+        lock(&self.published).counts
     }
 
     /// By sender, the number of messages that were sent since this member joined and that it will not get, because it was
@@ -207,7 +207,7 @@ impl Group {
     /// follows each increase.
     #[must_use]
     pub fn missed(&self) -> BTreeMap<usize, u64> {
-        let published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+        let published = lock(&self.published);
         published.missed.iter().map(|(sender, count)| (sender.0 as usize, *count)).collect()
     }
 }
@@ -255,8 +255,8 @@ fn open(
     let Some(group) = multicast else { return Ok((socket, None)) };
     let refused = |error| Error::Join { group, via: address, error };
     socket.cast_via(address.ip()).map_err(refused)?;
-    let crowd = Socket::join(group, address.ip()).map_err(refused)?;
-    Ok((socket, Some(crowd)))
+    let multicast_socket = Socket::join(group, address.ip()).map_err(refused)?;
+    Ok((socket, Some(multicast_socket)))
 }
 
 /// Resolves the addresses of all members. A peer whose name does not resolve, as when its machine
@@ -267,19 +267,19 @@ fn find(config: &Config) -> Result<Vec<Option<SocketAddr>>, Error> {
     for (member, host) in config.hosts.iter().enumerate() {
         let address = match resolver.find(host) {
             // Prefer IPv4, so that all members pick the same address of a dual-stack name.
-            Ok(all) => all.iter().find(|it| it.is_ipv4()).or(all.first()).copied(),
+            Ok(all) => all.iter().find(|address| address.is_ipv4()).or(all.first()).copied(),
             Err(error) if member == config.member => {
                 return Err(Error::Unknown { member, host: host.clone(), error });
             }
             Err(error) => {
                 tracing::warn!(
-                    "member {member} is not looked for until it is heard: {host}: {error}"
+                    "cannot resolve {host}: {error}; member {member} is unreachable until it sends a datagram"
                 );
                 None
             }
         };
         if let Some(address) = address.filter(|address| !taken.insert(*address)) {
-            let first = found.iter().position(|it| *it == Some(address)).unwrap_or(member);
+            let first = found.iter().position(|other| *other == Some(address)).unwrap_or(member);
             return Err(Error::Twice(first, member, address));
         }
         found.push(address);

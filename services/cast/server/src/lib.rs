@@ -13,7 +13,7 @@
 //! // This is member 0 of three, which need not run yet.
 //! let hosts = ["10.0.0.1:7470", "10.0.0.2:7470", "10.0.0.3:7470"];
 //! let (group, mut events) = Group::join(&Config::new(0, hosts))?;
-//! group.cast(Order::Total, "everybody hears this at the same place").await?;
+//! group.cast(Order::Total, "all members deliver this in the same order").await?;
 //! while let Some(event) = events.next().await {
 //!     if let Event::Delivered { sender, payload, .. } = event? {
 //!         println!("{sender}: {payload:?}");
@@ -24,18 +24,10 @@
 //! ```
 
 pub mod chat;
+mod deprecated;
 pub mod files;
 pub mod group;
 mod socket;
 
-use std::io;
-
 pub use group::{Config, Counts, Error, Events, Faults, Gone, Group};
 pub use synod_multicast::{Event, Order};
-
-/// A random number from the operating system.
-fn random_u64() -> io::Result<u64> {
-    let mut bytes = [0; 8];
-    rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty())?;
-    Ok(u64::from_le_bytes(bytes))
-}

@@ -59,7 +59,7 @@ impl Socket {
                 SocketAddrV6::new(*to.ip(), to.port(), 0, interface).into()
             }
             (SocketAddr::V4(_), IpAddr::V6(_)) | (SocketAddr::V6(_), IpAddr::V4(_)) => {
-                let what = format!("{group} and {via} are not of one kind: IPv4, or IPv6");
+                let what = format!("{group} and {via} must both be IPv4 or both IPv6");
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, what));
             }
         };
@@ -212,14 +212,14 @@ mod tests {
 
     const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-    async fn heard(socket: &mut Socket, count: usize) -> Vec<Vec<u8>> {
-        let mut heard = Vec::new();
-        while heard.len() < count {
+    async fn received(socket: &mut Socket, count: usize) -> Vec<Vec<u8>> {
+        let mut received = Vec::new();
+        while received.len() < count {
             let readable = tokio::time::timeout(Duration::from_secs(10), socket.readable()).await;
             readable.expect("it arrives").unwrap();
-            socket.receive(|_, all| heard.extend(all.map(<[u8]>::to_vec))).unwrap();
+            socket.receive(|_, all| received.extend(all.map(<[u8]>::to_vec))).unwrap();
         }
-        heard
+        received
     }
 
     #[tokio::test]
@@ -228,13 +228,13 @@ mod tests {
         let from = Socket::bind((LOOPBACK, 0).into()).unwrap();
         let all: Vec<u8> = (0..25).collect();
         assert!(from.send(to.address().unwrap(), &all, 10).unwrap());
-        let heard = heard(&mut to, 3).await;
-        assert_eq!(heard, [&all[..10], &all[10..20], &all[20..]]);
+        let received = received(&mut to, 3).await;
+        assert_eq!(received, [&all[..10], &all[10..20], &all[20..]]);
         assert!(to.room() >= 8 && from.batch(MAX_DATAGRAM_BYTES) >= 1);
     }
 
     #[tokio::test]
-    async fn what_nobody_takes_in_is_counted_by_the_kernel() {
+    async fn the_kernel_counts_overflowing_datagrams() {
         let to = Socket::bind((LOOPBACK, 0).into()).unwrap();
         let from = Socket::bind((LOOPBACK, 0).into()).unwrap();
         let (address, each) = (to.address().unwrap(), [7; 1_000]);
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_group_is_heard_by_all_who_joined_it() {
+    async fn all_members_of_a_group_receive_a_multicast() {
         let from = Socket::bind((LOOPBACK, 0).into()).unwrap();
         from.cast_via(LOOPBACK).unwrap();
         let port = from.address().unwrap().port();
@@ -254,7 +254,7 @@ mod tests {
         let mut joined = [(); 2].map(|()| Socket::join(group, LOOPBACK).unwrap());
         assert!(from.send(group, b"all", 3).unwrap());
         for socket in &mut joined {
-            assert_eq!(heard(socket, 1).await, [b"all"]);
+            assert_eq!(received(socket, 1).await, [b"all"]);
         }
         let no_group = Socket::join(([127, 0, 0, 1], port).into(), LOOPBACK);
         assert!(no_group.is_err());

@@ -9,13 +9,14 @@ use std::time::{Duration, Instant};
 
 use synod_election::{Elects, Event, Reign, Request, bully, maximum, ring};
 use synod_engine::{ClusterId, Engine, GroupId, NodeId, Sound, Token};
-use synod_engines::knobs::LogKnobs;
+use synod_engines::settings::LogSettings;
 use synod_engines::{EngineName, Wired, with_engine};
+use synod_io::file::write_durably;
 use synod_log::Part;
 use synod_runtime::solo::{self, Peers, User};
 use synod_runtime::{
     Endpoints, HostedEngine, Identity, Limits, Node, NodeConfig, NodeStatus, Oneshot, Operation,
-    Seed, StartError, StopReason, write_durably,
+    Seed, StartError, StopReason,
 };
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
@@ -27,12 +28,12 @@ use crate::config::{Algorithm, Config, Error};
 const MAX_DRIFT_PERCENT: u8 = 1;
 
 /// Maximum time that a resigning leader waits for its successor.
-const FAREWELL: Duration = Duration::from_secs(1);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The current leadership, as far as this node knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Standing {
-    /// The leader, and its epoch.
+pub struct LeaderStatus {
+    /// The current leadership: the leader and its epoch.
     pub reign: Option<Reign>,
     /// The time until which this node may act as the leader; `None` if it may not.
     pub until: Option<Instant>,
@@ -41,21 +42,21 @@ pub struct Standing {
 /// A node's participation in an election, which runs on its own thread.
 pub struct Campaign {
     /// The current leadership. The receiver is notified of changes.
-    pub standing: watch::Receiver<Standing>,
-    wishes: mpsc::Sender<Wish>,
+    pub standing: watch::Receiver<LeaderStatus>,
+    controls: mpsc::Sender<Control>,
     ended: watch::Receiver<Option<StopReason>>,
 }
 
 /// A request from the node to its election.
-enum Wish {
+enum Control {
     /// Replace this leadership with a new one, of this node or another.
-    Anew(Reign),
+    Reelect(Reign),
     /// Leave the election.
     Stop,
 }
 
 /// A node's identity, directory and addresses.
-struct Place {
+struct NodeSetup {
     node: NodeId,
     cluster: ClusterId,
     dir: PathBuf,
@@ -64,7 +65,7 @@ struct Place {
     /// The peers' addresses as configured, before name resolution.
     names: BTreeMap<NodeId, String>,
     /// The leader timeout.
-    patience: Duration,
+    leader_timeout: Duration,
 }
 
 impl Campaign {
@@ -76,17 +77,17 @@ impl Campaign {
         let peers = Peers::find(&config.peers)?;
         let (address, ids) = (peers.address(config.id)?, peers.addresses.keys());
         let name = format!("elect {} {:?} {ids:?}", config.name, config.algorithm);
-        let place = Place {
+        let setup = NodeSetup {
             node: NodeId(config.id),
             cluster: ClusterId(synod_codec::hash(name.as_bytes())),
             dir: config.dir.clone(),
             address,
             peers: peers.addresses,
             names: peers.names,
-            patience: Duration::from_millis(config.timeout_ms),
+            leader_timeout: Duration::from_millis(config.timeout_ms),
         };
-        let (node, silence_ms) = (place.node, config.timeout_ms);
-        let nodes = place.peers.keys().copied();
+        let (node, silence_ms) = (setup.node, config.timeout_ms);
+        let nodes = setup.peers.keys().copied();
         let ring = |variant| ring::Config {
             heartbeat_ms: silence_ms / 5,
             silence_ms,
@@ -95,70 +96,72 @@ impl Campaign {
             ..ring::Config::new(node, nodes.clone())
         };
         let started = match config.algorithm {
-            Algorithm::Raft => place.join_log(EngineName::Raft),
-            Algorithm::Paxos => place.join_log(EngineName::Paxos),
-            Algorithm::Zab => place.join_log(EngineName::Zab),
-            Algorithm::Bully => place.join::<bully::Bully>(bully::Config {
+            Algorithm::Raft => setup.join_log(EngineName::Raft),
+            Algorithm::Paxos => setup.join_log(EngineName::Paxos),
+            Algorithm::Zab => setup.join_log(EngineName::Zab),
+            Algorithm::Bully => setup.join::<bully::Bully>(bully::Config {
                 heartbeat_ms: silence_ms / 5,
                 silence_ms,
                 delay_ms: silence_ms / 5,
                 ..bully::Config::new(node, nodes)
             }),
-            Algorithm::Ring => place.join::<ring::Ring>(ring(ring::Variant::ChangRoberts)),
-            Algorithm::Lelann => place.join::<ring::Ring>(ring(ring::Variant::LeLann)),
+            Algorithm::Ring => setup.join::<ring::Ring>(ring(ring::Variant::ChangRoberts)),
+            Algorithm::Lelann => setup.join::<ring::Ring>(ring(ring::Variant::LeLann)),
             Algorithm::Maximum => {
                 let config = maximum::Config::new(node, nodes);
                 let rounds = config.silence_ms / config.round_ms;
-                place.join::<maximum::Maximum>(config.at_rounds_of((silence_ms / rounds).max(1)))
+                setup.join::<maximum::Maximum>(config.at_rounds_of((silence_ms / rounds).max(1)))
             }
         };
         Ok(started?)
     }
 
     /// Spawns the task that forwards requests to a running election and records why it stops.
-    fn attend(standing: watch::Receiver<Standing>, election: impl Election) -> Self {
-        let (wishes, mut wished) = mpsc::channel(1);
-        let (said, ended) = watch::channel(None);
+    fn supervise(standing: watch::Receiver<LeaderStatus>, election: impl Election) -> Self {
+        let (controls, mut received) = mpsc::channel(1);
+        let (stop_reason, ended) = watch::channel(None);
         let now = standing.clone();
         tokio::spawn(async move {
             let reason = loop {
                 tokio::select! {
-                    wish = wished.recv() => match wish {
-                        Some(Wish::Anew(reign)) => {
+                    control = received.recv() => match control {
+                        Some(Control::Reelect(leadership)) => {
                             // That leadership may have ended by now.
-                            let goes_on = now.borrow().reign == Some(reign);
-                            if goes_on {
-                                election.anew().await;
+                            let is_current = now.borrow().reign == Some(leadership);
+                            if is_current {
+                                election.reelect().await;
                             }
                         }
-                        Some(Wish::Stop) | None => break election.leave().await,
+                        Some(Control::Stop) | None => break election.leave().await,
                     },
                     reason = election.stopped() => break reason,
                 }
             };
-            said.send_replace(Some(reason));
+            stop_reason.send_replace(Some(reason));
         });
-        Self { standing, wishes, ended }
+        Self { standing, controls, ended }
     }
 
-    /// Requests a new leadership, with a new epoch, to replace `reign`.
-    pub fn anew(&self, reign: Reign) {
+    /// Requests a new leadership, with a new epoch, to replace `leadership`.
+    pub fn reelect(&self, leadership: Reign) {
         // A full queue means that a request is already pending, which is enough.
-        self.wishes.try_send(Wish::Anew(reign)).ok();
+        self.controls.try_send(Control::Reelect(leadership)).ok();
     }
 
     /// Waits for the election to end, and returns the reason.
     pub async fn ended(&mut self) -> StopReason {
         match self.ended.wait_for(Option::is_some).await {
             Ok(reason) => reason.clone().unwrap_or(StopReason::Shutdown),
-            Err(_) => StopReason::Fatal("the election ended without a word: a bug".into()),
+            Err(_) => {
+                StopReason::Fatal("the election task exited unexpectedly; this is a bug".into())
+            }
         }
     }
 
     /// Leaves the election. A leader first hands over, if the algorithm supports it.
     pub async fn stop(&mut self) -> StopReason {
         // The send fails only if the election has already ended.
-        self.wishes.send(Wish::Stop).await.ok();
+        self.controls.send(Control::Stop).await.ok();
         self.ended().await
     }
 }
@@ -166,7 +169,7 @@ impl Campaign {
 /// A running election of any algorithm.
 trait Election: Send + 'static {
     /// Starts a new leadership, if possible.
-    fn anew(&self) -> impl Future<Output = ()> + Send;
+    fn reelect(&self) -> impl Future<Output = ()> + Send;
 
     /// Waits until it stops by itself.
     fn stopped(&self) -> impl Future<Output = StopReason> + Send;
@@ -176,7 +179,7 @@ trait Election: Send + 'static {
 }
 
 impl<E: HostedEngine + Engine<Request = Request>> Election for solo::Node<E> {
-    async fn anew(&self) {
+    async fn reelect(&self) {
         // If the node is too busy, the request is repeated later.
         self.request(Token(0), Request::Elect).ok();
     }
@@ -192,8 +195,8 @@ impl<E: HostedEngine + Engine<Request = Request>> Election for solo::Node<E> {
 
 impl Election for Node<(), Oneshot<()>> {
     /// The transfer is refused if no node can take over. This node then keeps leading.
-    async fn anew(&self) {
-        timeout(FAREWELL, self.handle().operate(Operation::Transfer(None))).await.ok();
+    async fn reelect(&self) {
+        timeout(HANDOVER_TIMEOUT, self.handle().operate(Operation::Transfer(None))).await.ok();
     }
 
     async fn stopped(&self) -> StopReason {
@@ -201,32 +204,31 @@ impl Election for Node<(), Oneshot<()>> {
     }
 
     async fn leave(self) -> StopReason {
-        self.anew().await;
+        self.reelect().await;
         self.shutdown().await
     }
 }
 
-impl Place {
+impl NodeSetup {
     /// Joins a standalone election.
     fn join<E>(&self, engine: E::Config) -> Result<Campaign, StartError>
     where
         E: Elects + HostedEngine + Engine<Request = Request, Event = Event>,
     {
-        let (told, reign) = watch::channel(None);
-        let Self { node, cluster, dir, address, peers, patience, names: _ } = self;
+        let (leaders, leadership) = watch::channel(None);
+        let Self { node, cluster, dir, address, peers, leader_timeout, names: _ } = self;
         let config = solo::Config::new(*node, *cluster, dir, *address, peers.clone());
-        let running = solo::start::<E, _>(&config, |_| engine, Listener(told))?;
-        let standing = follow(*node, reign, *patience, |reign, borne| Standing {
-            reign: *reign,
-            until: Some(borne),
+        let running = solo::start::<E, _>(&config, |_| engine, Listener(leaders))?;
+        let standing = follow(*node, leadership, *leader_timeout, |leadership, timeout_end| {
+            LeaderStatus { reign: *leadership, until: Some(timeout_end) }
         });
-        Ok(Campaign::attend(standing, running))
+        Ok(Campaign::supervise(standing, running))
     }
 
     /// Takes part in the elections of a replicated log, on which nothing is ever written.
     fn join_log(&self, engine: EngineName) -> Result<Campaign, StartError> {
-        let Self { node, cluster, dir, address, peers, names, patience } = self;
-        let patience_ms = patience.as_millis() as u64;
+        let Self { node, cluster, dir, address, peers, names, leader_timeout } = self;
+        let timeout_ms = leader_timeout.as_millis() as u64;
         let config = NodeConfig {
             engine: engine.written(),
             limits: Limits {
@@ -239,78 +241,79 @@ impl Place {
             ..NodeConfig::new(*node, *cluster, dir, *address, BTreeMap::new())
         };
         let endpoints = Endpoints::default().peers(names.clone());
-        let knobs = LogKnobs {
-            election_timeout_min_ms: Some(patience_ms),
-            election_timeout_max_ms: Some(patience_ms * 3 / 2),
-            heartbeat_ms: Some(patience_ms / 10),
+        let settings = LogSettings {
+            election_timeout_min_ms: Some(timeout_ms),
+            election_timeout_max_ms: Some(timeout_ms * 3 / 2),
+            heartbeat_ms: Some(timeout_ms / 10),
             lease_max_drift_percent: Some(MAX_DRIFT_PERCENT),
             priority_takeover_ms: Some(0),
-            ..LogKnobs::default()
+            ..LogSettings::default()
         };
         let part = |identity: &Identity| Part {
             incarnation: Some(identity.incarnation),
             ..Part::founder(*node, peers.keys().copied())
         };
         // When `seed` runs, this node owns the directory and has made no promise yet.
-        let mut outlasted = Ok(());
+        let mut waited = Ok(());
         let running = with_engine!(engine, Log => {
             let seed = |identity: &Identity| {
-                outlasted = outlast(dir, patience_ms);
-                let engine = Log::config(part(identity), &knobs, Sound);
+                waited = wait_out_old_timeout(dir, timeout_ms);
+                let engine = Log::config(part(identity), &settings, Sound);
                 [Seed { group: GroupId(0), engine, empty: () }]
             };
             synod_runtime::start_at::<Log, _, Oneshot<_>, _>(&config, endpoints, seed)
         })?;
-        outlasted.map_err(|error| StartError::Io { path: dir.clone(), error })?;
+        waited.map_err(|error| StartError::Io { path: dir.clone(), error })?;
         let changes = running.handle().changes();
-        let standing = follow(*node, changes, *patience, move |status: &NodeStatus, borne| {
-            let leader = status.log.leader;
-            let reign = leader.map(|leader| Reign { epoch: status.log.epoch, leader });
-            // ZAB has no leases.
-            let until = if engine == EngineName::Zab { Some(borne) } else { status.lease };
-            Standing { reign, until }
-        });
-        Ok(Campaign::attend(standing, running))
+        let standing =
+            follow(*node, changes, *leader_timeout, move |status: &NodeStatus, timeout_end| {
+                let leader = status.log.leader;
+                let leadership = leader.map(|leader| Reign { epoch: status.log.epoch, leader });
+                // ZAB has no leases.
+                let until =
+                    if engine == EngineName::Zab { Some(timeout_end) } else { status.lease };
+                LeaderStatus { reign: leadership, until }
+            });
+        Ok(Campaign::supervise(standing, running))
     }
 }
 
 /// Waits out the previous timeout if it was longer, because the node may have promised not to vote
 /// for that long. Then records the new timeout.
-fn outlast(dir: &Path, patience_ms: u64) -> std::io::Result<()> {
+fn wait_out_old_timeout(dir: &Path, timeout_ms: u64) -> std::io::Result<()> {
     let note = dir.join("timeout_ms");
     let promised_ms = match std::fs::read_to_string(&note) {
         Ok(text) => text.trim().parse().map_err(std::io::Error::other)?,
-        Err(error) if error.kind() == ErrorKind::NotFound => patience_ms,
+        Err(error) if error.kind() == ErrorKind::NotFound => timeout_ms,
         Err(error) => return Err(error),
     };
-    if promised_ms > patience_ms {
-        tracing::warn!(
-            "waits for {promised_ms} ms, the --timeout-ms that it was last started with"
-        );
+    if promised_ms > timeout_ms {
+        tracing::warn!("waiting {promised_ms} ms, the --timeout-ms of this node's previous run");
         std::thread::sleep(Duration::from_millis(promised_ms));
     }
-    write_durably(&note, patience_ms.to_string().as_bytes())
+    write_durably(&note, timeout_ms.to_string().as_bytes())
 }
 
-/// Publishes leadership changes. `look` computes the standing from the election's state. It also
-/// receives the current time plus the leader timeout, which is the deadline for algorithms without
-/// leases.
+/// Publishes leadership changes. `compute_status` computes the standing from the election's state.
+/// It also receives the current time plus the leader timeout, which is the deadline for algorithms
+/// without leases.
 fn follow<T: Send + Sync + 'static>(
     me: NodeId,
-    mut told: watch::Receiver<T>,
-    patience: Duration,
-    look: impl Fn(&T, Instant) -> Standing + Send + 'static,
-) -> watch::Receiver<Standing> {
-    let (tell, standing) = watch::channel(Standing::default());
+    mut leaders: watch::Receiver<T>,
+    leader_timeout: Duration,
+    compute_status: impl Fn(&T, Instant) -> LeaderStatus + Send + 'static,
+) -> watch::Receiver<LeaderStatus> {
+    let (publisher, standing) = watch::channel(LeaderStatus::default());
     tokio::spawn(async move {
         loop {
-            let Standing { reign, until } =
-                look(&told.borrow_and_update(), Instant::now() + patience);
-            let leads = reign.is_some_and(|reign| reign.leader == me);
-            tell.send_replace(Standing { reign, until: until.filter(|_| leads) });
+            let LeaderStatus { reign: leadership, until } =
+                compute_status(&leaders.borrow_and_update(), Instant::now() + leader_timeout);
+            let leads = leadership.is_some_and(|leadership| leadership.leader == me);
+            publisher
+                .send_replace(LeaderStatus { reign: leadership, until: until.filter(|_| leads) });
             tokio::select! {
-                changed = told.changed() => if changed.is_err() { return },
-                () = sleep(patience / 5) => {}
+                changed = leaders.changed() => if changed.is_err() { return },
+                () = sleep(leader_timeout / 5) => {}
             }
         }
     });
@@ -323,7 +326,7 @@ struct Listener(watch::Sender<Option<Reign>>);
 impl<E: Engine<Event = Event>> User<E> for Listener {
     fn told(&mut self, event: Event) {
         self.0.send_replace(match event {
-            Event::Led(reign) => Some(reign),
+            Event::Led(leadership) => Some(leadership),
             Event::Leaderless => None,
         });
     }
@@ -334,11 +337,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_started_with_less_patience_waits_for_as_long_as_it_had_promised_once() {
+    fn a_node_restarted_with_a_shorter_timeout_waits_out_the_old_one() {
         let dir = tempfile::tempdir().expect("a directory");
-        let wait = |patience_ms| {
+        let wait = |timeout_ms| {
             let begin = Instant::now();
-            outlast(dir.path(), patience_ms).expect("a note");
+            wait_out_old_timeout(dir.path(), timeout_ms).expect("a note");
             begin.elapsed()
         };
         assert!(wait(30_000) < Duration::from_secs(30), "nothing was promised");

@@ -10,7 +10,7 @@ use synod_election::Reign;
 use synod_runtime::StartError;
 use synod_runtime::solo::BadPeers;
 
-use crate::tenure::Ended;
+use crate::command::Ended;
 
 /// The configuration of a node in a group that elects one of its members.
 #[derive(Clone, Debug)]
@@ -92,7 +92,7 @@ impl Config {
     pub fn new<T: Into<String>>(id: u64, peers: impl IntoIterator<Item = (u64, T)>) -> Self {
         Self {
             id,
-            peers: peers.into_iter().map(|(id, place)| (id, place.into())).collect(),
+            peers: peers.into_iter().map(|(id, address)| (id, address.into())).collect(),
             algorithm: Algorithm::Raft,
             name: String::new(),
             dir: PathBuf::from("synod-elect").join(format!("node{id}")),
@@ -103,9 +103,9 @@ impl Config {
         }
     }
 
-    /// The externally visible epoch of `reign`, including the configured offset.
-    pub(crate) fn epoch(&self, reign: Reign) -> u64 {
-        self.epochs_above.saturating_add(reign.epoch.0)
+    /// The externally visible epoch of `leadership`, including the configured offset.
+    pub(crate) fn epoch(&self, leadership: Reign) -> u64 {
+        self.epochs_above.saturating_add(leadership.epoch.0)
     }
 
     /// The time that the command may take to stop.
@@ -116,14 +116,15 @@ impl Config {
     /// Rejects an unusable configuration before this node can be elected.
     pub(crate) fn check(&self) -> Result<(), Error> {
         if self.stop() * 2 > Duration::from_millis(self.timeout_ms) {
-            let what = "--stop-ms must be at most half of --timeout-ms: the command must have stopped when others \
-                        lose patience";
+            let what = "--stop-ms must be at most half of --timeout-ms: the command must stop before \
+                another node takes over";
             return Err(Error::Senseless(what.into()));
         }
         let program = self.command.as_ref().and_then(|command| command.words.first());
         match program.filter(|program| !can_be_run(program)) {
             Some(program) => {
-                let what = format!("there is no program {} that can be run", program.display());
+                let what =
+                    format!("the program {} was not found or is not executable", program.display());
                 Err(Error::Senseless(what))
             }
             None => Ok(()),
@@ -134,7 +135,7 @@ impl Config {
 fn can_be_run(program: &OsStr) -> bool {
     let is_path = Path::new(program).components().count() > 1;
     let path = std::env::var_os("PATH").filter(|_| !is_path).unwrap_or_default();
-    let places = std::env::split_paths(&path).map(|dir| dir.join(program));
-    let mut places = places.chain(is_path.then(|| program.into()));
-    places.any(|place| place.is_file() && access(&place, Access::EXEC_OK).is_ok())
+    let candidates = std::env::split_paths(&path).map(|dir| dir.join(program));
+    let mut candidates = candidates.chain(is_path.then(|| program.into()));
+    candidates.any(|file| file.is_file() && access(&file, Access::EXEC_OK).is_ok())
 }

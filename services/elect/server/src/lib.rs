@@ -13,7 +13,7 @@
 //! loop {
 //!     let standing = *campaign.standing.borrow_and_update();
 //!     if let Some(until) = standing.until.filter(|until| *until > Instant::now()) {
-//!         // Nobody else leads before `until`; the epoch fences off whoever led before.
+//!         // No other node leads before `until`. The epoch fences off earlier leaders.
 //!     }
 //!     campaign.standing.changed().await?;
 //! }
@@ -24,9 +24,9 @@
 //! time:
 //!
 //! ```text
-//!   campaign ──▶ node ──▶ tenure ──▶ watchdog ──▶ the command
-//!   (an election  (the     (one reign    (a process     (a process
-//!    on a thread)  loop)    of this node)  of its own)    group of its own)
+//!   campaign ───▶ node ─────────▶ watchdog ────▶ the command
+//!   (an election  (the main loop,  (a separate    (a separate
+//!    on a thread)  and `command`)   process)       process group)
 //! ```
 //!
 //! The node repeatedly sends the command's deadline to the watchdog. The watchdog stops the command
@@ -38,14 +38,17 @@
 //! algorithms, each new leadership has a higher epoch.
 
 mod campaign;
+mod command;
 mod config;
-mod leash;
+mod deprecated;
 mod node;
-mod tenure;
+mod protocol;
 pub mod watchdog;
 
-pub use campaign::{Campaign, Standing};
+pub use campaign::{Campaign, LeaderStatus};
+pub use command::Ended;
 pub use config::{Algorithm, Command, Config, Error};
+#[allow(deprecated)]
+pub use deprecated::Standing;
 pub use node::{Event, run};
 pub use synod_election::Reign;
-pub use tenure::Ended;

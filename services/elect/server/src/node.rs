@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use synod_election::Reign;
 use synod_runtime::StopReason;
 
-use crate::campaign::{Campaign, Standing};
+use crate::campaign::{Campaign, LeaderStatus};
+use crate::command::{Ended, RunningCommand};
 use crate::config::{Config, Error};
-use crate::tenure::{Ended, Tenure};
 
 /// An event that a node reports.
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +54,7 @@ impl Event {
 
     /// Formats the event as text, from the point of view of `node`.
     #[must_use]
-    pub fn told_by(&self, node: u64) -> String {
+    pub fn describe(&self, node: u64) -> String {
         match self {
             Self::Led { leader, epoch } if *leader == node => {
                 format!("this node leads, epoch {epoch}")
@@ -67,28 +67,28 @@ impl Event {
     }
 }
 
-/// Runs a node until `asked` completes, and returns its output. Returns `None` if the command exits
-/// successfully by itself.
+/// Runs a node until `stop_request` completes, and returns its output. Returns `None` if the
+/// command exits successfully by itself.
 ///
 /// # Errors
 /// [`Error`], also if the command exits by itself with a failure.
 pub async fn run<T>(
     config: &Config,
-    asked: impl Future<Output = T>,
-    tell: impl FnMut(Event),
+    stop_request: impl Future<Output = T>,
+    report: impl FnMut(Event),
 ) -> Result<Option<T>, Error> {
     config.check()?;
-    tokio::pin!(asked);
+    tokio::pin!(stop_request);
     let campaign = Campaign::start(config)?;
-    let mut node = Node { config, campaign, tell, told: None, tenure: None, last: None };
+    let mut node = Node { config, campaign, report, reported: None, running: None, last: None };
     loop {
-        node.act()?;
+        node.reconcile()?;
         tokio::select! {
-            how = &mut asked => {
+            how = &mut stop_request => {
                 node.stop().await;
                 return Ok(Some(how));
             }
-            ended = ended(&mut node.tenure) => {
+            ended = ended(&mut node.running) => {
                 if node.end(ended).await? {
                     return Ok(None);
                 }
@@ -103,9 +103,9 @@ pub async fn run<T>(
 }
 
 /// Waits for the command to end. Never completes if none is running.
-async fn ended(tenure: &mut Option<Tenure>) -> Ended {
-    match tenure {
-        Some(tenure) => tenure.ended().await,
+async fn ended(running: &mut Option<RunningCommand>) -> Ended {
+    match running {
+        Some(running) => running.ended().await,
         None => std::future::pending().await,
     }
 }
@@ -113,10 +113,10 @@ async fn ended(tenure: &mut Option<Tenure>) -> Ended {
 struct Node<'a, F> {
     config: &'a Config,
     campaign: Campaign,
-    tell: F,
+    report: F,
     /// The last leadership that was reported.
-    told: Option<Option<Reign>>,
-    tenure: Option<Tenure>,
+    reported: Option<Option<Reign>>,
+    running: Option<RunningCommand>,
     /// The last leadership in which the command ran. The command runs only once per epoch, because
     /// the epoch could not distinguish a second run from the first one's in-flight work.
     last: Option<Reign>,
@@ -124,25 +124,27 @@ struct Node<'a, F> {
 
 impl<F: FnMut(Event)> Node<'_, F> {
     /// Reports a change of leader, and starts, renews or stops the command accordingly.
-    fn act(&mut self) -> Result<(), Error> {
-        let Standing { reign, until } = *self.campaign.standing.borrow_and_update();
-        if self.told != Some(reign) {
-            self.told = Some(reign);
-            let epoch = |reign| self.config.epoch(reign);
-            (self.tell)(reign.map_or(Event::Leaderless, |reign| Event::Led {
-                leader: reign.leader.0,
-                epoch: epoch(reign),
+    fn reconcile(&mut self) -> Result<(), Error> {
+        let LeaderStatus { reign: leadership, until } = *self.campaign.standing.borrow_and_update();
+        if self.reported != Some(leadership) {
+            self.reported = Some(leadership);
+            let epoch = |leadership| self.config.epoch(leadership);
+            (self.report)(leadership.map_or(Event::Leaderless, |leadership| Event::Led {
+                leader: leadership.leader.0,
+                epoch: epoch(leadership),
             }));
         }
-        match (&mut self.tenure, until.zip(reign)) {
-            (Some(tenure), Some((until, reign))) if tenure.reign == reign => tenure.renew(until),
-            (Some(tenure), _) => tenure.stop(),
-            (None, _) if self.last.is_some() && self.last == reign => {
-                reign.into_iter().for_each(|reign| self.campaign.anew(reign));
+        match (&mut self.running, until.zip(leadership)) {
+            (Some(running), Some((until, leadership))) if running.leadership == leadership => {
+                running.renew(until);
+            }
+            (Some(running), _) => running.stop(),
+            (None, _) if self.last.is_some() && self.last == leadership => {
+                leadership.into_iter().for_each(|leadership| self.campaign.reelect(leadership));
             }
             // With less time left, the command would be stopped immediately.
-            (None, Some((until, reign))) if until > Instant::now() + self.config.stop() => {
-                self.begin(reign, until)?;
+            (None, Some((until, leadership))) if until > Instant::now() + self.config.stop() => {
+                self.begin(leadership, until)?;
             }
             (None, _) => {}
         }
@@ -150,20 +152,20 @@ impl<F: FnMut(Event)> Node<'_, F> {
     }
 
     /// Starts the command, if there is one.
-    fn begin(&mut self, reign: Reign, until: Instant) -> Result<(), Error> {
+    fn begin(&mut self, leadership: Reign, until: Instant) -> Result<(), Error> {
         let Some(command) = &self.config.command else { return Ok(()) };
-        let tenure = Tenure::begin(self.config, command, reign, until)?;
-        let epoch = self.config.epoch(reign);
-        (self.tell)(Event::Started { epoch, watchdog: tenure.pid() });
-        (self.tenure, self.last) = (Some(tenure), Some(reign));
+        let running = RunningCommand::begin(self.config, command, leadership, until)?;
+        let epoch = self.config.epoch(leadership);
+        (self.report)(Event::Started { epoch, watchdog: running.pid() });
+        (self.running, self.last) = (Some(running), Some(leadership));
         Ok(())
     }
 
     /// Handles the end of the command. If it ended by itself, leaves the election, since leading is
     /// then useless. Returns whether the node should exit.
     async fn end(&mut self, ended: Ended) -> Result<bool, Error> {
-        self.tenure = None;
-        (self.tell)(Event::Stopped(ended));
+        self.running = None;
+        (self.report)(Event::Stopped(ended));
         let Ended::ByItself(status) = ended else { return Ok(false) };
         self.campaign.stop().await;
         if status.success() { Ok(true) } else { Err(Error::Ended(ended)) }
@@ -172,7 +174,7 @@ impl<F: FnMut(Event)> Node<'_, F> {
     /// Handles an election that stopped by itself.
     async fn fail<T>(&mut self) -> Result<Option<T>, Error> {
         let reason = self.campaign.ended().await;
-        self.rest().await;
+        self.stop_command().await;
         match reason {
             StopReason::Shutdown => Ok(None),
             StopReason::Damaged(what) | StopReason::Fatal(what) => Err(Error::Stopped(what)),
@@ -181,16 +183,16 @@ impl<F: FnMut(Event)> Node<'_, F> {
 
     /// Stops the command before the election, so that no other node leads while the command runs.
     async fn stop(&mut self) {
-        self.rest().await;
+        self.stop_command().await;
         self.campaign.stop().await;
     }
 
     /// Stops the command and waits for it.
-    async fn rest(&mut self) {
-        if let Some(mut tenure) = self.tenure.take() {
-            tenure.stop();
-            let ended = tenure.ended().await;
-            (self.tell)(Event::Stopped(ended));
+    async fn stop_command(&mut self) {
+        if let Some(mut running) = self.running.take() {
+            running.stop();
+            let ended = running.ended().await;
+            (self.report)(Event::Stopped(ended));
         }
     }
 }

@@ -20,16 +20,16 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, sleep_until};
 
-use crate::leash::{Moment, Saying, Word, ends};
+use crate::protocol::{MonotonicTime, Notice, Sender, split};
 
 /// Time reserved before the deadline for signal delivery.
 const MARGIN: Duration = Duration::from_millis(10);
 
 /// Interval between checks for remaining processes of a command.
-const GLANCE: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The `synod` arguments that run a command under a watchdog.
-pub(crate) fn arguments(until: Moment, stop_ms: u64) -> [String; 6] {
+pub(crate) fn arguments(until: MonotonicTime, stop_ms: u64) -> [String; 6] {
     let words =
         ["watchdog", "--until", &until.0.to_string(), "--stop-ms", &stop_ms.to_string(), "--"];
     words.map(str::to_owned)
@@ -49,11 +49,11 @@ pub async fn watch(until_ns: u64, stop_ms: u64, words: &[OsString]) -> std::io::
     // Ignore SIGHUP from here on. The node decides how to react to it.
     drop(signal(SignalKind::hangup())?);
     let node = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
-    let (mut node, mut tell) = ends(node)?;
-    let until = Moment(until_ns).instant() - MARGIN;
+    let (mut node, mut to_node) = split(node)?;
+    let until = MonotonicTime(until_ns).instant() - MARGIN;
     if Instant::now() >= until {
         // The deadline passed during startup.
-        tell.say(Word::Stops).await;
+        to_node.send(Notice::Stopping).await;
         return Ok(());
     }
     // Orphaned descendants of the command become children of this process.
@@ -64,8 +64,8 @@ pub async fn watch(until_ns: u64, stop_ms: u64, words: &[OsString]) -> std::io::
     let mut child = command.args(words).stdin(Stdio::piped()).process_group(0).spawn()?;
     let group = Pid::from_child(&child);
     let stop = Duration::from_millis(stop_ms);
-    let mut leash = Leash { group, until, stop, last: None, tell };
-    leash.tell.say(Word::Runs(group.as_raw_nonzero().get())).await;
+    let mut supervision = Supervision { group, until, stop, last: None, to_node };
+    supervision.to_node.send(Notice::Running(child.id())).await;
     // Let the command start only now: if this process fails, the node must know which group to
     // kill.
     drop(child.stdin.take());
@@ -73,27 +73,29 @@ pub async fn watch(until_ns: u64, stop_ms: u64, words: &[OsString]) -> std::io::
     let (mut status, mut is_alone) = (None, false);
     loop {
         tokio::select! {
-            until = node.next::<Moment>(), if leash.last.is_none() => match until {
-                Some(until) => leash.until = until.instant() - MARGIN,
-                None => leash.stop().await,
+            until = node.next::<MonotonicTime>(), if supervision.last.is_none() => match until {
+                Some(until) => supervision.until = until.instant() - MARGIN,
+                None => supervision.stop().await,
             },
-            _ = terminate.recv() => leash.stop().await,
-            _ = interrupt.recv() => leash.stop().await,
-            () = sleep_until(leash.next().into()), if leash.last != Some(Signal::KILL) => leash.pull().await,
+            _ = terminate.recv() => supervision.stop().await,
+            _ = interrupt.recv() => supervision.stop().await,
+            () = sleep_until(supervision.next().into()), if supervision.last != Some(Signal::KILL) => {
+                supervision.escalate().await;
+            }
             end = ends.recv(), if !is_alone => match end {
                 Some(end) => status = Some(end),
                 None => is_alone = true,
             },
-            () = sleep(GLANCE), if leash.last == Some(Signal::KILL) => kill_strays(),
-            () = sleep(GLANCE), if is_alone => {}
+            () = sleep(POLL_INTERVAL), if supervision.last == Some(Signal::KILL) => kill_strays(),
+            () = sleep(POLL_INTERVAL), if is_alone => {}
         }
         if let Some(status) = status {
             if is_alone && test_kill_process_group(group) == Err(Errno::SRCH) {
-                leash.tell.say(Word::Ended(status)).await;
+                supervision.to_node.send(Notice::Ended(status)).await;
                 return Ok(());
             }
-            // What it has started must stop, too.
-            leash.ask().await;
+            // The command's descendants must stop too.
+            supervision.terminate().await;
         }
     }
 }
@@ -101,13 +103,13 @@ pub async fn watch(until_ns: u64, stop_ms: u64, words: &[OsString]) -> std::io::
 /// Reaps child processes. Sends the command's raw wait status, and closes the channel when no child
 /// is left.
 fn reap(command: Pid) -> mpsc::Receiver<i32> {
-    let (tell, ends) = mpsc::channel(1);
+    let (sender, ends) = mpsc::channel(1);
     std::thread::spawn(move || {
         loop {
             match wait(WaitOptions::empty()) {
                 Ok(Some((child, status))) if child == command => {
                     // The send fails only if the watchdog is already exiting.
-                    tell.blocking_send(status.as_raw()).ok();
+                    sender.blocking_send(status.as_raw()).ok();
                 }
                 Ok(_) | Err(Errno::INTR) => {}
                 Err(_) => return,
@@ -132,7 +134,7 @@ fn kill_strays() {
 }
 
 /// The command's deadline and the signals sent to it.
-struct Leash {
+struct Supervision {
     /// The process group of the command and its descendants.
     group: Pid,
     until: Instant,
@@ -140,30 +142,30 @@ struct Leash {
     stop: Duration,
     /// The last signal sent.
     last: Option<Signal>,
-    tell: Saying,
+    to_node: Sender,
 }
 
-impl Leash {
+impl Supervision {
     /// The time at which the next signal is due.
     fn next(&self) -> Instant {
         if self.last.is_none() { self.until - self.stop } else { self.until }
     }
 
     /// Sends the signal that is due: first SIGTERM, then SIGKILL.
-    async fn pull(&mut self) {
+    async fn escalate(&mut self) {
         if self.last.is_none() { self.stop().await } else { self.signal(Signal::KILL).await }
     }
 
     /// Notifies the node and begins to stop the command.
     async fn stop(&mut self) {
         if self.last.is_none() {
-            self.tell.say(Word::Stops).await;
-            self.ask().await;
+            self.to_node.send(Notice::Stopping).await;
+            self.terminate().await;
         }
     }
 
     /// Sends SIGTERM to the command's process group, once.
-    async fn ask(&mut self) {
+    async fn terminate(&mut self) {
         if self.last.is_none() {
             self.until = self.until.min(Instant::now() + self.stop);
             self.signal(Signal::TERM).await;
@@ -173,7 +175,7 @@ impl Leash {
     async fn signal(&mut self, signal: Signal) {
         self.last = Some(signal);
         if kill_process_group(self.group, signal) == Err(Errno::PERM) {
-            self.tell.say(Word::Defies).await;
+            self.to_node.send(Notice::Unstoppable).await;
         }
     }
 }

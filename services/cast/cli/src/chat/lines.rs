@@ -16,9 +16,9 @@ pub(super) struct Lines(mpsc::Receiver<String>);
 impl Lines {
     /// Reads standard input from now on.
     pub(super) fn read() -> Result<Self> {
-        let (tell, lines) = mpsc::channel(16);
+        let (sender, lines) = mpsc::channel(16);
         let reader = std::thread::Builder::new().name("lines".into());
-        reader.spawn(move || read(&tell)).map_err(|error| cannot_start(&error))?;
+        reader.spawn(move || read(&sender)).map_err(|error| cannot_start(&error))?;
         Ok(Self(lines))
     }
 
@@ -28,7 +28,7 @@ impl Lines {
     }
 }
 
-fn read(tell: &mpsc::Sender<String>) {
+fn read(sender: &mpsc::Sender<String>) {
     let mut input = std::io::stdin().lock();
     loop {
         let mut line = Vec::new();
@@ -36,7 +36,7 @@ fn read(tell: &mpsc::Sender<String>) {
             Ok(0) => return,
             Ok(length) if length as u64 > MAX_LINE_BYTES => {
                 note!(
-                    "a line of more than {MAX_LINE_BYTES} bytes is no line: nothing more is read"
+                    "a line is longer than {MAX_LINE_BYTES} bytes; the rest of the input is ignored"
                 );
                 return;
             }
@@ -48,7 +48,7 @@ fn read(tell: &mpsc::Sender<String>) {
         }
         let line = String::from_utf8_lossy(&line);
         let line = line.trim_end_matches(['\r', '\n']).to_owned();
-        if tell.blocking_send(line).is_err() {
+        if sender.blocking_send(line).is_err() {
             return;
         }
     }

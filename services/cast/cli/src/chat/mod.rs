@@ -14,8 +14,8 @@ use synod_cast::{Config, Error, Faults};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::input::read_bytes;
 use synod_cli::interrupt::Stop;
-use synod_cli::output::{shown, start_logging, tell};
-use synod_cli::{LogFormat, block_on, note, say};
+use synod_cli::output::{escape_for_terminal, print_json, start_logging};
+use synod_cli::{LogFormat, block_on, note, outln};
 
 use self::lines::Lines;
 
@@ -24,43 +24,43 @@ synod chat PROCESS_ID DELAY DROP_RATE [--config FILE]
        synod chat --demo N [DELAY DROP_RATE]";
 
 const EXAMPLES: &str = "\
-Example, each line in a terminal of its own; then type:
+Example (run each line in its own terminal, then type):
   synod chat 0 0.2 0.3
   synod chat 1 0.2 0.3
   synod chat 2 0.2 0.3
 
-What can be typed:
-  /who    who takes part
+Commands while chatting:
+  /who    list the members
   /quit   leave, as at the end of input
-  Anything else is said to all, oneself too. `//who` says `/who`.
+  Any other line is sent to all members, including you. `//who` sends `/who`.
 
-The file names the processes and the order in which everybody sees the messages; config.py of older chats is
-read as well, and not run:
+The configuration file lists the processes and the delivery order. It is TOML, or the config.py of
+an older chat, which is parsed but never run:
   ordering = \"total\"        # causal, total, fifo, none
   hosts = [\"127.0.0.1:16400\", \"127.0.0.1:16401\"]
-  multicast = \"239.255.77.72:7472\"    # if it is to be used
-  silence_ms = 2000         # who is silent for so long is gone";
+  multicast = \"239.255.77.72:7472\"    # optional
+  silence_ms = 2000         # timeout after which a silent member is removed";
 
 /// The arguments of `synod chat`. They are parsed here instead of by clap, so that every error
 /// prints the usage.
 #[derive(Args, Debug)]
 #[command(override_usage = USAGE, after_help = EXAMPLES)]
 pub struct ChatArgs {
-    /// Which process this is: its place in the list of hosts, from 0
+    /// This process's index in the list of hosts, from 0
     #[arg(allow_hyphen_values = true)]
     process_id: Option<String>,
-    /// Each datagram is sent so many seconds later: anything from 0 to twice this
+    /// Mean delay of each datagram in seconds; delays are random, from 0 to twice this
     #[arg(allow_hyphen_values = true)]
     delay: Option<String>,
-    /// How many datagrams are lost on purpose: from 0 to less than 1, which would be all
+    /// Share of datagrams to drop on purpose: from 0 to less than 1
     #[arg(allow_hyphen_values = true)]
     drop_rate: Option<String>,
-    /// Who takes part, and in which order messages are shown
-    /// [default: six processes, 127.0.0.1:16400 to 16405, in causal order]
+    /// The file with the hosts and the delivery order [default: six processes, 127.0.0.1:16400 to
+    /// 16405, in causal order]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Show so many processes side by side, which talk by themselves; with a delay of 0.2 and a drop rate of 0.3 unless
-    /// others are given
+    /// Run this number of processes side by side, with automatic messages; DELAY defaults to 0.2
+    /// and DROP_RATE to 0.3
     #[arg(long, value_name = "N")]
     demo: Option<String>,
     /// Print one JSON object per line, for programs
@@ -83,31 +83,31 @@ pub fn run(args: &ChatArgs, log_format: LogFormat) -> Result<Exit> {
 async fn talk(args: &ChatArgs) -> Result<Exit> {
     let (Some(id), Some(delay), Some(drop_rate)) = (&args.process_id, &args.delay, &args.drop_rate)
     else {
-        return Err(wrong("PROCESS_ID, DELAY and DROP_RATE are needed"));
+        return Err(usage_error("PROCESS_ID, DELAY and DROP_RATE are needed"));
     };
     let member = id.parse::<usize>();
-    let member =
-        member.map_err(|_| wrong(format!("PROCESS_ID is a number from 0 on, not {id:?}")))?;
+    let member = member
+        .map_err(|_| usage_error(format!("PROCESS_ID must be a number from 0 on, not {id:?}")))?;
     let faults = faults(delay, drop_rate)?;
     let plan = plan(args.config.as_deref())?;
     let count = plan.hosts.len();
     if member >= count {
         let what = format!("there is no process {member}: there are {count}, numbered from 0");
-        return Err(wrong(what));
+        return Err(usage_error(what));
     }
     let mut config = Config::new(member, plan.hosts);
     (config.multicast, config.faults) = (plan.multicast, faults);
     config.silence = plan.silence.unwrap_or(config.silence);
     let mut chat = Chat::join(plan.ordering, config).map_err(failure)?;
     note!("process {member} of {count}, {} order; /who, /quit", plan.ordering);
-    let earlier = converse(&mut chat, args.json).await?;
+    let earlier = exchange_lines(&mut chat, args.json).await?;
     let report = chat.report();
     if args.json {
-        tell(&as_json(&report, earlier, chat.missed_lines()));
+        print_json(&as_json(&report, earlier, chat.missed_lines()));
     } else if earlier > 0 {
-        say!("{report}; {earlier} earlier lines were shown outside any order");
+        outln!("{report}; {earlier} earlier lines were shown outside any order");
     } else {
-        say!("{report}");
+        outln!("{report}");
     }
     if chat.is_cut_off() && report.sent > 0 {
         let what = "other processes answered but could not be joined: the lines reached nobody";
@@ -118,7 +118,7 @@ async fn talk(args: &ChatArgs) -> Result<Exit> {
 
 /// Sends typed lines and prints delivered ones until this process leaves. Returns the number of
 /// earlier lines.
-async fn converse(chat: &mut Chat, json: bool) -> Result<u64> {
+async fn exchange_lines(chat: &mut Chat, json: bool) -> Result<u64> {
     let (mut lines, mut stop) = (Lines::read()?, Stop::listen()?);
     let (mut has_more, mut earlier, mut has_met) = (true, 0, false);
     loop {
@@ -129,19 +129,20 @@ async fn converse(chat: &mut Chat, json: bool) -> Result<u64> {
                     has_more = false;
                     chat.leave();
                 }
-                Some(line) => chat.say(line.strip_prefix('/').filter(|it| it.starts_with('/')).unwrap_or(line)),
+                Some(line) if line.starts_with("//") => chat.send_line(&line[1..]),
+                Some(line) => chat.send_line(line),
             },
             update = chat.next_update() => match update.map_err(failure)? {
-                Some(Update::Shown(told)) => {
-                    earlier += u64::from(matches!(told, Shown::Earlier { .. }));
-                    has_met |= matches!(told, Shown::Changed { .. });
-                    show(&told, json);
+                Some(Update::Shown(event)) => {
+                    earlier += u64::from(matches!(event, Shown::Earlier { .. }));
+                    has_met |= matches!(event, Shown::Changed { .. });
+                    show(&event, json);
                 }
                 Some(Update::Missed { by, lines }) => show_missed(by, lines, json),
                 Some(_) => {}
                 None => break,
             },
-            () = stop.asked() => {
+            () = stop.requested() => {
                 if !has_more {
                     // A second interrupt, or one after the end of input: stop waiting for the
                     // others.
@@ -160,7 +161,7 @@ async fn converse(chat: &mut Chat, json: bool) -> Result<u64> {
 
 fn show_missed(by: usize, lines: u64, json: bool) {
     if json {
-        tell(&json!({ "event": "missed", "by": by, "lines": lines }));
+        print_json(&json!({ "event": "missed", "by": by, "lines": lines }));
     } else {
         note!("missed {lines} lines of {by} while cut off");
     }
@@ -169,16 +170,16 @@ fn show_missed(by: usize, lines: u64, json: bool) {
 fn show_who(chat: &Chat, json: bool) {
     let here: Vec<_> = chat.here().collect();
     if json {
-        tell(&json!({ "event": "who", "here": here }));
+        print_json(&json!({ "event": "who", "here": here }));
     } else {
         note!("here: {}", list(&here));
     }
 }
 
 /// Prints an event: lines to standard output, membership changes to standard error.
-fn show(told: &Shown, json: bool) {
+fn show(event: &Shown, json: bool) {
     if json {
-        return tell(&match told {
+        return print_json(&match event {
             Shown::Said { by, text } => json!({ "event": "said", "by": by, "text": text }),
             Shown::Earlier { by, text } => json!({ "event": "earlier", "by": by, "text": text }),
             Shown::Changed { came, went } => {
@@ -188,12 +189,15 @@ fn show(told: &Shown, json: bool) {
             Shown::Refused(why) => json!({ "event": "refused", "why": why.to_string() }),
         });
     }
-    match told {
+    match event {
         Shown::Said { by, text } => {
-            say!("{by} says: {}", String::from_utf8_lossy(&shown(text.as_bytes())));
+            outln!("{by} says: {}", String::from_utf8_lossy(&escape_for_terminal(text.as_bytes())));
         }
         Shown::Earlier { by, text } => {
-            say!("{by} said earlier: {}", String::from_utf8_lossy(&shown(text.as_bytes())));
+            outln!(
+                "{by} said earlier: {}",
+                String::from_utf8_lossy(&escape_for_terminal(text.as_bytes()))
+            );
         }
         Shown::Changed { came, went } => {
             let is_one = |all: &[usize]| if all.len() == 1 { "is" } else { "are" };
@@ -240,17 +244,21 @@ fn faults(delay: &str, drop_rate: &str) -> Result<Faults> {
     let number = |text: &str| text.parse::<f64>().ok().filter(|number| *number >= 0.0);
     let seconds = number(delay).filter(|seconds| *seconds <= 3_600.0);
     let Some(seconds) = seconds else {
-        return Err(wrong(format!("DELAY is in seconds, from 0 to 3600, not {delay:?}")));
+        return Err(usage_error(format!(
+            "DELAY must be in seconds, from 0 to 3600, not {delay:?}"
+        )));
     };
     let Some(rate) = number(drop_rate).filter(|rate| *rate < 1.0) else {
-        return Err(wrong(format!("DROP_RATE is from 0 to less than 1, not {drop_rate:?}")));
+        return Err(usage_error(format!(
+            "DROP_RATE must be from 0 to less than 1, not {drop_rate:?}"
+        )));
     };
     let drop_per_million = (rate * 1e6).min(999_999.0) as u32;
     Ok(Faults { delay: Duration::from_secs_f64(seconds), drop_per_million })
 }
 
 /// A usage error, with the usage text.
-fn wrong(what: impl std::fmt::Display) -> Failure {
+fn usage_error(what: impl std::fmt::Display) -> Failure {
     Failure::usage(format!("{what}\n\nUsage: {USAGE}\n\nFor more, try 'synod chat --help'."))
 }
 

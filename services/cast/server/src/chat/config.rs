@@ -77,15 +77,17 @@ impl Plan {
                     plan.silence = Some(Duration::from_millis(ms.unsigned_abs()));
                 }
                 ("silence_ms", value) => {
-                    return Err(format!("silence_ms is a number from 1 to 3600000, not {value}"));
+                    return Err(format!(
+                        "silence_ms must be a number from 1 to 3600000, not {value}"
+                    ));
                 }
                 ("ordering" | "multicast", value) => {
-                    return Err(format!("{name} must be a text in quotes, not {value}"));
+                    return Err(format!("{name} must be a string in quotes, not {value}"));
                 }
                 ("hosts", value) => return Err(format!("hosts must be a list, not {value}")),
                 _ => {
                     return Err(format!(
-                        "{name:?} means nothing here: hosts, ordering, multicast and silence_ms do"
+                        "{name:?} is not a setting: use hosts, ordering, multicast or silence_ms"
                     ));
                 }
             }
@@ -108,15 +110,15 @@ fn order_of(written: &str) -> Result<Order, String> {
 fn group_of(written: &str) -> Result<SocketAddr, String> {
     let group = written.trim().parse::<SocketAddr>().ok().filter(|group| group.ip().is_multicast());
     group.ok_or_else(|| {
-        format!("{written:?} is no multicast address with a port, such as 239.255.77.72:7472")
+        format!("{written:?} is not a multicast address with a port, such as 239.255.77.72:7472")
     })
 }
 
 /// `"host:port"`, or `["host", port]`.
 fn host(written: &Value) -> Result<String, String> {
     let (host, port) = match written {
-        Value::String(place) => {
-            let (host, port) = place.trim().rsplit_once(':').unwrap_or((place, ""));
+        Value::String(address) => {
+            let (host, port) = address.trim().rsplit_once(':').unwrap_or((address, ""));
             (host.to_owned(), port.parse::<i64>().ok())
         }
         Value::Array(parts) => match &parts[..] {
@@ -134,7 +136,7 @@ fn host(written: &Value) -> Result<String, String> {
             let is_bare = host.contains(':') && !host.starts_with('[');
             Ok(if is_bare { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
         }
-        _ => Err(format!("{written} is no \"host:port\" with a port from 1 to 65535")),
+        _ => Err(format!("{written} is not \"host:port\" with a port from 1 to 65535")),
     }
 }
 
@@ -142,7 +144,7 @@ fn host(written: &Value) -> Result<String, String> {
 fn text(bytes: &[u8]) -> Result<String, String> {
     let wide = |of: fn([u8; 2]) -> u16, bytes: &[u8]| {
         let units = bytes.chunks_exact(2).map(|pair| of([pair[0], pair[1]]));
-        char::decode_utf16(units).map(|it| it.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
+        char::decode_utf16(units).map(|unit| unit.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
     };
     let text: String = match bytes {
         [0xff, 0xfe, rest @ ..] => wide(u16::from_le_bytes, rest),
@@ -150,11 +152,11 @@ fn text(bytes: &[u8]) -> Result<String, String> {
         [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
     };
     if text.contains('\0') {
-        return Err("it is no text".into());
+        return Err("the file is not text".into());
     }
     // Normalize line endings, and the quotes and spaces that word processors insert.
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    let plain = |letter| match letter {
+    let plain = |character| match character {
         '\u{201c}' | '\u{201d}' | '\u{201e}' => '"',
         '\u{2018}' | '\u{2019}' | '\u{201a}' => '\'',
         '\u{a0}' => ' ',
@@ -171,7 +173,7 @@ mod tests {
     const PYTHON: &str = "config = {\n    'hosts': [('127.0.0.1', 16400), ('127.0.0.1', 16401)],\n    'ordering': 'total',\n}\n";
 
     #[test]
-    fn both_kinds_of_files_say_the_same_however_they_were_saved() {
+    fn toml_and_python_parse_alike_in_every_encoding() {
         let plan = Plan::read(TOML.as_bytes()).unwrap();
         assert_eq!((plan.ordering, plan.hosts.len()), (Order::Total, 2));
         for text in [TOML, PYTHON] {
@@ -196,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_is_as_without_a_file() {
+    fn omitted_settings_have_defaults() {
         assert_eq!(Plan::read(b""), Ok(Plan::default()));
         let casual = Plan::read(b"config = {'ordering': 'casual'}").unwrap();
         assert_eq!(casual, Plan { ordering: Order::Causal, ..Plan::default() });
@@ -209,16 +211,16 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_named() {
+    fn errors_name_the_invalid_setting() {
         for (text, named) in [
             ("ordering = \"random\"", "no ordering \"random\""),
-            ("ordering = 1", "must be a text"),
+            ("ordering = 1", "must be a string"),
             ("hosts = []", "hosts is empty"),
-            ("hosts = [\"localhost\"]", "no \"host:port\""),
+            ("hosts = [\"localhost\"]", "not \"host:port\""),
             ("hosts = [\"localhost:70000\"]", "65535"),
             ("hosts = \"localhost:1\"", "must be a list"),
-            ("orderign = \"total\"", "\"orderign\" means nothing"),
-            ("multicast = \"10.0.0.1:5\"", "no multicast address"),
+            ("orderign = \"total\"", "\"orderign\" is not a setting"),
+            ("multicast = \"10.0.0.1:5\"", "not a multicast address"),
             ("silence_ms = 0", "from 1 to"),
             ("hosts = [", "line 1"),
             ("config = open('/etc/passwd')", "not run"),

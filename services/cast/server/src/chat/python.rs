@@ -32,19 +32,19 @@ pub(crate) fn assigned(text: &str) -> Result<Table, String> {
             names.insert(name, value);
             reader.skip(false);
             if !matches!(reader.peek(), None | Some('\n' | ';')) {
-                return Err(reader.wrong());
+                return Err(reader.error());
             }
             reader.rest.next_if(|(_, next)| *next == ';');
         } else if matches!(&*name, "import" | "from" | "pass") {
             reader.line();
         } else {
-            return Err(reader.wrong());
+            return Err(reader.error());
         }
     }
 }
 
-fn is_quote(letter: char) -> bool {
-    matches!(letter, '\'' | '"')
+fn is_quote(character: char) -> bool {
+    matches!(character, '\'' | '"')
 }
 
 struct Reader<'a> {
@@ -56,21 +56,21 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn peek(&mut self) -> Option<char> {
-        self.rest.peek().map(|(_, letter)| *letter)
+        self.rest.peek().map(|(_, character)| *character)
     }
 
-    fn place(&mut self) -> usize {
-        self.rest.peek().map_or(self.text.len(), |(place, _)| *place)
+    fn offset(&mut self) -> usize {
+        self.rest.peek().map_or(self.text.len(), |(offset, _)| *offset)
     }
 
     /// An error message for the current position.
-    fn wrong(&mut self) -> String {
-        let place = self.place();
-        let line = self.text[..place].lines().count().max(1);
-        let what = self.text[place..].lines().next().unwrap_or_default();
+    fn error(&mut self) -> String {
+        let offset = self.offset();
+        let line = self.text[..offset].lines().count().max(1);
+        let what = self.text[offset..].lines().next().unwrap_or_default();
         let what: String = what.chars().take(40).collect();
         format!(
-            "line {line}: {what:?}: the file is read, not run: write out plain lists, texts and numbers"
+            "line {line}: {what:?}: the file is read, not run: use only literal lists, strings and numbers"
         )
     }
 
@@ -92,20 +92,20 @@ impl Reader<'_> {
         while self.rest.next_if(|(_, next)| *next != '\n').is_some() {}
     }
 
-    fn pass(&mut self, letters: usize) {
-        self.rest.by_ref().take(letters).for_each(|_| {});
+    fn pass(&mut self, count: usize) {
+        self.rest.by_ref().take(count).for_each(|_| {});
     }
 
     fn word(&mut self) -> String {
         let is_part =
             |next: &(usize, char)| next.1.is_alphanumeric() || matches!(next.1, '_' | '.');
-        std::iter::from_fn(|| self.rest.next_if(is_part)).map(|(_, letter)| letter).collect()
+        std::iter::from_fn(|| self.rest.next_if(is_part)).map(|(_, character)| character).collect()
     }
 
     fn value(&mut self) -> Result<Value, String> {
         self.skip(false);
         if self.depth == MAX_DEPTH {
-            return Err(self.wrong());
+            return Err(self.error());
         }
         self.depth += 1;
         let value = self.any_value();
@@ -127,7 +127,7 @@ impl Reader<'_> {
             }),
             Some('{') => self.table(),
             Some(next) if next.is_alphanumeric() || matches!(next, '-' | '+') => self.plain(),
-            Some(_) | None => Err(self.wrong()),
+            Some(_) | None => Err(self.error()),
         }
     }
 
@@ -142,28 +142,28 @@ impl Reader<'_> {
     }
 
     fn text(&mut self) -> Result<String, String> {
-        let start = self.place();
+        let start = self.offset();
         let quote = self.rest.next().map(|(_, quote)| quote.to_string()).unwrap_or_default();
         let long = quote.repeat(3);
         let end = if self.text[start..].starts_with(&long) { long } else { quote };
         self.pass(end.len() - 1);
         let mut all = String::new();
         loop {
-            let place = self.place();
-            if self.text[place..].starts_with(&end) {
+            let offset = self.offset();
+            if self.text[offset..].starts_with(&end) {
                 self.pass(end.len());
                 return Ok(all);
             }
-            match self.rest.next().map(|(_, letter)| letter) {
-                Some('\\') => match self.rest.next().map(|(_, letter)| letter) {
+            match self.rest.next().map(|(_, character)| character) {
+                Some('\\') => match self.rest.next().map(|(_, character)| character) {
                     Some('n') => all.push('\n'),
                     Some('t') => all.push('\t'),
-                    Some(letter @ ('\\' | '\'' | '"')) => all.push(letter),
-                    Some(_) | None => return Err(self.wrong()),
+                    Some(character @ ('\\' | '\'' | '"')) => all.push(character),
+                    Some(_) | None => return Err(self.error()),
                 },
-                Some('\n') if end.len() == 1 => return Err(self.wrong()),
-                Some(letter) => all.push(letter),
-                None => return Err(self.wrong()),
+                Some('\n') if end.len() == 1 => return Err(self.error()),
+                Some(character) => all.push(character),
+                None => return Err(self.error()),
             }
         }
     }
@@ -178,14 +178,14 @@ impl Reader<'_> {
                 return Ok((all, is_list));
             }
             if !all.is_empty() && !is_list {
-                return Err(self.wrong());
+                return Err(self.error());
             }
             all.push(self.value()?);
             self.skip(true);
             if self.rest.next_if(|(_, next)| *next == ',').is_some() {
                 is_list = true;
             } else if self.peek() != Some(end) {
-                return Err(self.wrong());
+                return Err(self.error());
             }
         }
     }
@@ -198,17 +198,17 @@ impl Reader<'_> {
             if self.rest.next_if(|(_, next)| *next == '}').is_some() {
                 return Ok(Value::Table(table));
             }
-            let Value::String(name) = self.value()? else { return Err(self.wrong()) };
+            let Value::String(name) = self.value()? else { return Err(self.error()) };
             self.skip(true);
             if self.rest.next_if(|(_, next)| *next == ':').is_none() {
-                return Err(self.wrong());
+                return Err(self.error());
             }
             self.skip(true);
             let value = self.value()?;
             table.insert(name, value);
             self.skip(true);
             if self.rest.next_if(|(_, next)| *next == ',').is_none() && self.peek() != Some('}') {
-                return Err(self.wrong());
+                return Err(self.error());
             }
         }
     }
@@ -234,7 +234,7 @@ impl Reader<'_> {
         };
         value.ok_or_else(|| {
             self.rest = before;
-            self.wrong()
+            self.error()
         })
     }
 }
@@ -267,7 +267,7 @@ config = {
     }
 
     #[test]
-    fn what_would_have_to_be_run_is_refused_with_its_line() {
+    fn code_is_refused_with_its_line_number() {
         for (text, line) in [
             ("config = {\n'hosts': [('h', port) for port in range(3)]}", "line 2"),
             ("config = {}\nconfig['ordering'] = 'total'", "line 2"),

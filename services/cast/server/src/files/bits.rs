@@ -60,14 +60,14 @@ impl Bits {
     /// Removes and returns the lowest number from `start` on.
     pub(crate) fn take_from(&mut self, start: usize) -> Option<usize> {
         let first = start / 64;
-        for (place, word) in self.words.iter_mut().enumerate().skip(first) {
-            let hidden = if place == first { (1 << (start % 64)) - 1 } else { 0 };
+        for (index, word) in self.words.iter_mut().enumerate().skip(first) {
+            let hidden = if index == first { (1 << (start % 64)) - 1 } else { 0 };
             let seen = *word & !hidden;
             if seen != 0 {
                 let bit = seen.trailing_zeros() as usize;
                 *word &= !(1 << bit);
                 self.count -= 1;
-                return Some(place * 64 + bit);
+                return Some(index * 64 + bit);
             }
         }
         None

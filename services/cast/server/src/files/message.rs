@@ -1,8 +1,8 @@
 //! The messages between a file sender and its receivers, one frame per datagram.
 //!
 //! ```text
-//!   sender ──▶ Offer, Ask, Pulse, End, blocks ──▶ receivers (multicast, or a copy to each)
-//!   sender ◀── Join, Lack, Progress, Done ◀────── each receiver
+//!   sender ──▶ Offer, Query, Keepalive, End, blocks ──▶ receivers (multicast, or a copy to each)
+//!   sender ◀── Join, Lack, Progress, Done ◀──────────── each receiver
 //! ```
 //!
 //! Peers are identified by ids in the message, not by source address, because there may be relays
@@ -37,9 +37,9 @@ pub(crate) enum FromSender {
     /// Announces a transfer.
     Offer(Offer),
     /// Asks which blocks of a section are missing, after `round` rounds of sending it.
-    Ask { section: u32, round: u32 },
+    Query { section: u32, round: u32 },
     /// A keepalive, which the receiver answers.
-    Pulse,
+    Keepalive,
     /// The transfer is over.
     End,
 }
@@ -59,7 +59,7 @@ pub(crate) struct Offer {
 
 /// A receiver's block counters, for flow control and loss estimates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Tally {
+pub(crate) struct BlockCounts {
     /// The number of blocks sent, according to the latest stamp received.
     pub(crate) sent: u64,
     /// The number of blocks received.
@@ -76,11 +76,11 @@ pub(crate) enum FromReceiver {
         /// The capacity of the receiver's socket buffer, in datagrams.
         room: u32,
         /// Whether IP multicast reaches the receiver.
-        hears_group: bool,
+        gets_multicast: bool,
     },
     /// The missing blocks of a section, one bit per block. Empty if none is missing.
     Lack { section: u32, round: u32, missing: Vec<u8> },
-    /// A keepalive that carries only the tally.
+    /// A keepalive that carries only the block counts.
     Progress,
     /// The receiver has finished, with the numbers of complete and failed files and the first
     /// failure.
@@ -99,14 +99,14 @@ pub(crate) fn is_same_folder(one: u64, other: u64) -> bool {
 
 /// A decoded datagram.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Heard<'a> {
+pub(crate) enum Datagram<'a> {
     Block { transfer: u64, stamp: u64, block: u32, bytes: &'a [u8] },
-    FromSender { transfer: u64, stamp: u64, said: FromSender },
-    FromReceiver { transfer: u64, receiver: u64, tally: Tally, said: FromReceiver },
+    FromSender { transfer: u64, stamp: u64, content: FromSender },
+    FromReceiver { transfer: u64, receiver: u64, counts: BlockCounts, content: FromReceiver },
 }
 
 /// Decodes a datagram. `None` if it is not a valid file transfer message.
-pub(crate) fn read(datagram: &[u8]) -> Option<Heard<'_>> {
+pub(crate) fn read(datagram: &[u8]) -> Option<Datagram<'_>> {
     let (kind, _, payload) = frame::exactly(datagram)?;
     match kind {
         BLOCK => {
@@ -116,15 +116,15 @@ pub(crate) fn read(datagram: &[u8]) -> Option<Heard<'_>> {
             let (transfer, stamp) = (u64::from_le_bytes(*transfer), u64::from_le_bytes(*stamp));
             let block = u32::from_le_bytes(*block);
             let is_block = bytes.len() <= usize::from(MAX_BLOCK_BYTES);
-            is_block.then_some(Heard::Block { transfer, stamp, block, bytes })
+            is_block.then_some(Datagram::Block { transfer, stamp, block, bytes })
         }
         FROM_SENDER => {
-            let (transfer, stamp, said) = synod_codec::decode(payload).ok()?;
-            Some(Heard::FromSender { transfer, stamp, said })
+            let (transfer, stamp, content) = synod_codec::decode(payload).ok()?;
+            Some(Datagram::FromSender { transfer, stamp, content })
         }
         FROM_RECEIVER => {
-            let (transfer, receiver, tally, said) = synod_codec::decode(payload).ok()?;
-            Some(Heard::FromReceiver { transfer, receiver, tally, said })
+            let (transfer, receiver, counts, content) = synod_codec::decode(payload).ok()?;
+            Some(Datagram::FromReceiver { transfer, receiver, counts, content })
         }
         _ => None,
     }
@@ -148,10 +148,10 @@ pub(crate) fn write_block<E>(
 }
 
 /// Encodes a sender's message as a datagram. `stamp` is the number of blocks sent so far.
-pub(crate) fn from_sender(transfer: u64, stamp: u64, said: &FromSender) -> Vec<u8> {
+pub(crate) fn from_sender(transfer: u64, stamp: u64, content: &FromSender) -> Vec<u8> {
     let mut out = Vec::new();
     frame::write(FROM_SENDER, 0, &mut out, |out| {
-        synod_codec::encode(&(transfer, stamp, said), out);
+        synod_codec::encode(&(transfer, stamp, content), out);
     });
     out
 }
@@ -160,12 +160,12 @@ pub(crate) fn from_sender(transfer: u64, stamp: u64, said: &FromSender) -> Vec<u
 pub(crate) fn from_receiver(
     transfer: u64,
     receiver: u64,
-    tally: Tally,
-    said: &FromReceiver,
+    counts: BlockCounts,
+    content: &FromReceiver,
 ) -> Vec<u8> {
     let mut out = Vec::new();
     frame::write(FROM_RECEIVER, 0, &mut out, |out| {
-        synod_codec::encode(&(transfer, receiver, tally, said), out);
+        synod_codec::encode(&(transfer, receiver, counts, content), out);
     });
     out
 }
@@ -195,14 +195,17 @@ mod tests {
         assert!(out.len() <= 1_500 - 48);
         assert!(usize::from(SAFE_BLOCK_BYTES) + BLOCK_OVERHEAD_BYTES <= MAX_DATAGRAM_BYTES);
         let (transfer, stamp, block) = (u64::MAX, 5, u32::MAX);
-        assert_eq!(read(&out), Some(Heard::Block { transfer, stamp, block, bytes: &bytes }));
+        assert_eq!(read(&out), Some(Datagram::Block { transfer, stamp, block, bytes: &bytes }));
         assert_eq!(read(&out[..out.len() - 1]), None);
 
-        let said = FromReceiver::lack(u32::MAX, u32::MAX, &Bits::all(SECTION));
-        let tally = Tally { sent: u64::MAX, arrived: u64::MAX };
-        let datagram = from_receiver(u64::MAX, u64::MAX, tally, &said);
+        let content = FromReceiver::lack(u32::MAX, u32::MAX, &Bits::all(SECTION));
+        let counts = BlockCounts { sent: u64::MAX, arrived: u64::MAX };
+        let datagram = from_receiver(u64::MAX, u64::MAX, counts, &content);
         assert!(datagram.len() <= MAX_DATAGRAM_BYTES, "{}", datagram.len());
         let receiver = u64::MAX;
-        assert_eq!(read(&datagram), Some(Heard::FromReceiver { transfer, receiver, tally, said }));
+        assert_eq!(
+            read(&datagram),
+            Some(Datagram::FromReceiver { transfer, receiver, counts, content })
+        );
     }
 }

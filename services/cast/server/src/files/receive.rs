@@ -12,21 +12,20 @@ use synod_engine::Random;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::message::{self, FromReceiver, FromSender, Heard, Offer};
+use super::message::{self, Datagram, FromReceiver, FromSender, Offer};
 use super::store::{Finished, Store};
 use super::transfer::Transfer;
-use super::{Error, Place, parts};
-use crate::random_u64;
+use super::{Error, Network, parts};
 use crate::socket::Socket;
 
 /// Maximum number of concurrent transfers. Further senders must wait.
 const MAX_TRANSFERS: usize = 16;
 
 /// Number of blocks between progress reports to the sender.
-const TELL_EVERY: u64 = 64;
+const PROGRESS_BLOCKS: u64 = 64;
 
 /// Interval between saves of the set of received blocks.
-const NOTE_EVERY: Duration = Duration::from_secs(1);
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The settings of a receiver.
 #[derive(Clone, Debug)]
@@ -34,7 +33,7 @@ pub struct Receiving {
     /// The destination folder, created if missing.
     pub dir: PathBuf,
     /// The multicast group and interface to listen on.
-    pub place: Place,
+    pub place: Network,
     /// The unicast address, for senders that do not reach the group. `None` takes any free port.
     pub listen: Option<SocketAddr>,
     /// The receiver's display name.
@@ -86,61 +85,62 @@ pub enum Arrival {
     Broken,
 }
 
-/// Receives files until `asked` completes or, with `is_once`, until one transfer has ended.
+/// Receives files until `stop` completes or, with `is_once`, until one transfer has ended.
 ///
 /// # Errors
 /// [`Error`], if the receiver cannot listen or cannot write to its folder.
 pub async fn receive<T>(
     config: &Receiving,
-    asked: impl Future<Output = T>,
-    mut tell: impl FnMut(Arrival),
+    stop: impl Future<Output = T>,
+    mut on_event: impl FnMut(Arrival),
 ) -> Result<Option<T>, Error> {
     let io = |error| Error::Folder { path: config.dir.clone(), error };
     std::fs::create_dir_all(&config.dir).map_err(io)?;
     parts::sweep(&config.dir, &BTreeSet::new(), &BTreeSet::new());
-    let Place { group, via } = config.place;
-    let mut crowd = Socket::join(group, via).map_err(|error| Error::Join { group, via, error })?;
+    let Network { group, via } = config.place;
+    let mut multicast =
+        Socket::join(group, via).map_err(|error| Error::Join { group, via, error })?;
     let listen = config.listen.unwrap_or_else(|| SocketAddr::new(via, 0));
     let mut own = Socket::bind(listen).map_err(|error| Error::Listen { listen, error })?;
     let (finished, mut results) = mpsc::unbounded_channel();
-    let mut desk = Desk {
+    let mut receiver = Receiver {
         config,
-        me: message::receiver_id(folder_hash(&config.dir).map_err(io)?, random_u64()?),
-        random: Random::new(random_u64()?),
-        room: crowd.room().min(own.room()) as u32,
+        me: message::receiver_id(folder_hash(&config.dir).map_err(io)?, synod_io::random::u64()),
+        random: Random::new(synod_io::random::u64()),
+        room: multicast.room().min(own.room()) as u32,
         transfers: BTreeMap::new(),
         finished,
-        told: Vec::new(),
+        events: Vec::new(),
         out: Vec::new(),
         has_ended: false,
     };
     let mut ticks = interval(Duration::from_millis(100));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    tokio::pin!(asked);
+    tokio::pin!(stop);
     loop {
         tokio::select! {
-            how = &mut asked => {
-                desk.close_all().map_err(io)?;
+            how = &mut stop => {
+                receiver.close_all().map_err(io)?;
                 return Ok(Some(how));
             }
-            readable = crowd.readable() => {
+            readable = multicast.readable() => {
                 readable?;
-                crowd.receive(|from, all| desk.hear(from, all, true))?;
+                multicast.receive(|from, all| receiver.on_datagrams(from, all, true))?;
             }
             readable = own.readable() => {
                 readable?;
-                own.receive(|from, all| desk.hear(from, all, false))?;
+                own.receive(|from, all| receiver.on_datagrams(from, all, false))?;
             }
-            Some(done) = results.recv() => desk.work_ended(done),
-            _ = ticks.tick() => desk.tick().map_err(io)?,
+            Some(done) = results.recv() => receiver.work_ended(done),
+            _ = ticks.tick() => receiver.tick().map_err(io)?,
         }
-        for (to, datagram) in desk.out.drain(..) {
+        for (to, datagram) in receiver.out.drain(..) {
             // A failed send is treated like a lost datagram.
             own.send(to, &datagram, datagram.len()).ok();
         }
-        desk.told.drain(..).for_each(&mut tell);
-        if config.is_once && desk.has_ended {
-            desk.close_all().map_err(io)?;
+        receiver.events.drain(..).for_each(&mut on_event);
+        if config.is_once && receiver.has_ended {
+            receiver.close_all().map_err(io)?;
             return Ok(None);
         }
     }
@@ -161,22 +161,22 @@ enum Work {
     Finished(u64, Finished),
 }
 
-struct Desk<'a> {
+struct Receiver<'a> {
     config: &'a Receiving,
     me: u64,
     random: Random,
     room: u32,
     transfers: BTreeMap<u64, Transfer>,
     finished: mpsc::UnboundedSender<Work>,
-    told: Vec<Arrival>,
+    events: Vec<Arrival>,
     out: Vec<(SocketAddr, Vec<u8>)>,
     /// Whether a transfer has ended and its result was sent to the sender.
     has_ended: bool,
 }
 
-impl Desk<'_> {
+impl Receiver<'_> {
     /// Handles a batch of datagrams from one source.
-    fn hear(&mut self, from: SocketAddr, all: Chunks<'_, u8>, by_group: bool) {
+    fn on_datagrams(&mut self, from: SocketAddr, all: Chunks<'_, u8>, by_group: bool) {
         let mut run: Vec<&[u8]> = Vec::new();
         let mut first = (0, 0);
         for datagram in all {
@@ -184,48 +184,48 @@ impl Desk<'_> {
                 continue;
             }
             match message::read(datagram) {
-                Some(Heard::Block { transfer, stamp, block, bytes }) => {
+                Some(Datagram::Block { transfer, stamp, block, bytes }) => {
                     if let Some(known) = self.transfers.get_mut(&transfer) {
                         known.saw(from, stamp + 1);
-                        known.tally.arrived += 1;
+                        known.counts.arrived += 1;
                     }
                     if first != (transfer, block.wrapping_sub(run.len() as u32)) {
-                        self.take(first, &run);
+                        self.take(first.0, first.1, &run);
                         run.clear();
                         first = (transfer, block);
                     }
                     run.push(bytes);
                 }
-                Some(Heard::FromSender { transfer, stamp, said }) => {
-                    self.take(first, &run);
+                Some(Datagram::FromSender { transfer, stamp, content }) => {
+                    self.take(first.0, first.1, &run);
                     run.clear();
-                    self.told_by_sender(from, by_group, (transfer, stamp), said);
+                    self.on_control(from, by_group, transfer, stamp, content);
                 }
-                Some(Heard::FromReceiver { .. }) | None => {}
+                Some(Datagram::FromReceiver { .. }) | None => {}
             }
         }
-        self.take(first, &run);
+        self.take(first.0, first.1, &run);
         if let Some(transfer) = self.transfers.get_mut(&first.0)
-            && transfer.owes_progress(TELL_EVERY)
+            && transfer.owes_progress(PROGRESS_BLOCKS)
         {
-            self.say(first.0, &FromReceiver::Progress);
+            self.reply(first.0, &FromReceiver::Progress);
         }
     }
 
-    fn say(&mut self, transfer: u64, said: &FromReceiver) {
+    fn reply(&mut self, transfer: u64, content: &FromReceiver) {
         if let Some(known) = self.transfers.get_mut(&transfer) {
-            known.told_progress();
-            let datagram = message::from_receiver(transfer, self.me, known.tally, said);
+            known.mark_reported();
+            let datagram = message::from_receiver(transfer, self.me, known.counts, content);
             self.out.push((known.sender, datagram));
         }
     }
 
     /// Stores consecutive blocks.
-    fn take(&mut self, (id, first): (u64, u32), blocks: &[&[u8]]) {
+    fn take(&mut self, id: u64, first: u32, blocks: &[&[u8]]) {
         let Some(transfer) = self.transfers.get_mut(&id).filter(|_| !blocks.is_empty()) else {
             return;
         };
-        if let Some(list) = transfer.take(first, blocks, &mut self.told) {
+        if let Some(list) = transfer.take(first, blocks, &mut self.events) {
             let (dir, finished) = (self.config.dir.clone(), self.finished.clone());
             tokio::task::spawn_blocking(move || {
                 let store = Store::open(&dir, list).map(Box::new);
@@ -249,8 +249,8 @@ impl Desk<'_> {
                 }
             });
         }
-        if let Some(done) = transfer.done(&mut self.told) {
-            self.say(id, &done);
+        if let Some(done) = transfer.done(&mut self.events) {
+            self.reply(id, &done);
         }
     }
 
@@ -264,7 +264,7 @@ impl Desk<'_> {
             }
             Work::Finished(id, finished) => {
                 if let Some(transfer) = self.transfers.get_mut(&id) {
-                    transfer.finished(finished, &mut self.told);
+                    transfer.finished(finished, &mut self.events);
                 }
                 id
             }
@@ -272,65 +272,69 @@ impl Desk<'_> {
         self.finish(id);
     }
 
-    fn told_by_sender(
+    fn on_control(
         &mut self,
         from: SocketAddr,
         by_group: bool,
-        (id, stamp): (u64, u64),
-        said: FromSender,
+        id: u64,
+        stamp: u64,
+        content: FromSender,
     ) {
-        if let FromSender::Offer(offer) = said {
+        if let FromSender::Offer(offer) = content {
             return self.offered(from, by_group, id, offer);
         }
         let Some(transfer) = self.transfers.get_mut(&id) else { return };
         transfer.saw(from, stamp);
-        let answer = match said {
+        let answer = match content {
             FromSender::Offer(_) => return,
-            FromSender::Ask { section, round } => transfer.lacks(section, round),
-            FromSender::Pulse => transfer.done(&mut self.told).unwrap_or(FromReceiver::Progress),
+            FromSender::Query { section, round } => transfer.lacks(section, round),
+            FromSender::Keepalive => {
+                transfer.done(&mut self.events).unwrap_or(FromReceiver::Progress)
+            }
             FromSender::End => {
                 transfer.is_over = true;
-                self.has_ended |= transfer.is_told();
+                self.has_ended |= transfer.has_reported_done();
                 return;
             }
         };
-        self.say(id, &answer);
+        self.reply(id, &answer);
     }
 
     fn offered(&mut self, from: SocketAddr, by_group: bool, id: u64, offer: Offer) {
         if !self.transfers.contains_key(&id) {
             if self.transfers.len() >= MAX_TRANSFERS {
-                return tracing::warn!(%from, "{MAX_TRANSFERS} others are sending: it must wait");
+                return tracing::warn!(%from, "{MAX_TRANSFERS} transfers are running, so this sender must wait");
             }
             let Some(transfer) = Transfer::new(from, offer) else {
-                return tracing::warn!(%from, "it offers more than anybody could send");
+                return tracing::warn!(%from, "ignoring an offer that exceeds the size limits");
             };
             self.transfers.insert(id, transfer);
         }
-        let transfer = self.transfers.get_mut(&id).expect("it is there by now");
+        let transfer = self.transfers.get_mut(&id).expect("the transfer was just inserted");
         transfer.saw(from, 0);
-        transfer.hears_group |= by_group;
-        let (name, room, hears_group) = (self.config.name.clone(), self.room, transfer.hears_group);
-        self.say(id, &FromReceiver::Join { name, room, hears_group });
+        transfer.gets_multicast |= by_group;
+        let (name, room, gets_multicast) =
+            (self.config.name.clone(), self.room, transfer.gets_multicast);
+        self.reply(id, &FromReceiver::Join { name, room, gets_multicast });
     }
 
     /// Saves and reports progress, and closes the transfers whose senders are gone.
     fn tick(&mut self) -> io::Result<()> {
         let now = Instant::now();
         for transfer in self.transfers.values_mut() {
-            if now > transfer.noted_at + NOTE_EVERY {
+            if now > transfer.noted_at + SAVE_INTERVAL {
                 transfer.note()?;
                 transfer.noted_at = now;
             }
-            self.told.extend(transfer.progress().map(Arrival::Progress));
+            self.events.extend(transfer.progress().map(Arrival::Progress));
         }
         let gone = self.transfers.iter().filter(|(_, transfer)| transfer.has_gone(now));
         for id in gone.map(|(id, _)| *id).collect::<Vec<_>>() {
-            let mut transfer = self.transfers.remove(&id).expect("it is there");
-            if transfer.is_told() {
+            let mut transfer = self.transfers.remove(&id).expect("the id was just listed");
+            if transfer.has_reported_done() {
                 self.has_ended = true;
             } else {
-                self.told.push(Arrival::Broken);
+                self.events.push(Arrival::Broken);
             }
             self.close(&mut transfer)?;
         }

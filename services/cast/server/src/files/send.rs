@@ -10,24 +10,23 @@ use tokio::time::sleep;
 
 use super::list::Layout;
 use super::message::{
-    self, BLOCK_OVERHEAD_BYTES, FromSender, Heard, MAX_BLOCK_BYTES, Offer, SAFE_BLOCK_BYTES,
+    self, BLOCK_OVERHEAD_BYTES, Datagram, FromSender, MAX_BLOCK_BYTES, Offer, SAFE_BLOCK_BYTES,
 };
 use super::sender::{End, Sender};
 use super::source::Source;
-use super::{Error, Place};
-use crate::random_u64;
+use super::{Error, Network};
 use crate::socket::Socket;
 
-/// Interval between offers while searching for receivers. `REMIND_EVERY` applies after that.
-const CALL_EVERY: Duration = Duration::from_millis(50);
-const REMIND_EVERY: Duration = Duration::from_millis(500);
+/// Interval between offers while searching for receivers. `LATE_OFFER_INTERVAL` applies after that.
+const OFFER_INTERVAL: Duration = Duration::from_millis(50);
+const LATE_OFFER_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A sender that does not know the number of its receivers offers the files for at least this long after the first one
 /// joined. A receiver is missed only if about 20 offers or answers in a row are lost.
 const SEARCH: Duration = Duration::from_secs(1);
 
 /// Interval between progress events.
-const TELL_EVERY: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The settings of a sender.
 #[derive(Clone, Debug)]
@@ -35,7 +34,7 @@ pub struct Sending {
     /// The files. Their names without folders must differ.
     pub files: Vec<PathBuf>,
     /// The group that receivers have joined.
-    pub place: Place,
+    pub place: Network,
     /// Receivers that the group does not reach: each gets a copy of its own. One that does not answer within `wait` is
     /// reported as failed.
     pub to: Vec<SocketAddr>,
@@ -44,7 +43,7 @@ pub struct Sending {
     pub receivers: usize,
     /// Maximum time to wait for receivers to join.
     pub wait: Duration,
-    /// The silence after which a receiver is given up.
+    /// The receiver timeout: a receiver that is silent for this long is given up.
     pub patience: Duration,
 }
 
@@ -104,14 +103,14 @@ pub struct Served {
     pub repeated_bytes: u64,
 }
 
-/// Sends files until all receivers have them, or until `asked` completes.
+/// Sends files until all receivers have them, or until `stop` completes.
 ///
 /// # Errors
 /// [`Error`]: a file cannot be read, too few receivers joined, or the transfer was stopped.
 pub async fn send(
     config: &Sending,
-    asked: impl Future<Output = ()>,
-    mut tell: impl FnMut(Progress),
+    stop: impl Future<Output = ()>,
+    mut on_event: impl FnMut(Progress),
 ) -> Result<Summary, Error> {
     let via = config.place.via;
     let listen = SocketAddr::new(via, 0);
@@ -124,10 +123,10 @@ pub async fn send(
     let list_checksum = synod_codec::hash(&source.list);
     let offer = Offer { list_bytes, list_checksum, blocks, block_bytes };
     let layout = Layout::of(&offer).ok_or(Error::TooMuch)?;
-    tell(Progress::Calls { files: source.files.len(), bytes: source.bytes });
+    on_event(Progress::Calls { files: source.files.len(), bytes: source.bytes });
     let mut sending = Run {
         config,
-        transfer: random_u64()?,
+        transfer: synod_io::random::u64(),
         sender: Sender::new(layout, config.patience, via.is_loopback()),
         layout,
         source,
@@ -137,20 +136,20 @@ pub async fn send(
         refused: None,
         buffer: Vec::new(),
     };
-    tokio::pin!(asked);
+    tokio::pin!(stop);
     let ended = tokio::select! {
-        ended = sending.run(offer, &mut tell) => ended,
-        () = &mut asked => Err(Error::Stopped),
+        ended = sending.run(offer, &mut on_event) => ended,
+        () = &mut stop => Err(Error::Stopped),
     };
     // Send several copies, since one may be lost.
     for _ in 0..3 {
-        sending.say(None, &FromSender::End).await;
+        sending.send_control(None, &FromSender::End).await;
     }
     ended.map(|()| sending.summary())
 }
 
 /// Chooses the block size: the large one if there are no unicast receivers and the interface
-/// accepts it.
+/// accepts receiver.
 fn block_bytes(config: &Sending, socket: &Socket) -> io::Result<u16> {
     let mut longest = Vec::new();
     message::write_block(0, 0, 0, &mut longest, |out| {
@@ -180,22 +179,27 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    async fn run(&mut self, offer: Offer, tell: &mut impl FnMut(Progress)) -> Result<(), Error> {
-        let (mut call_at, mut tell_at, mut has_begun) = (Duration::ZERO, Duration::ZERO, false);
+    async fn run(
+        &mut self,
+        offer: Offer,
+        on_event: &mut impl FnMut(Progress),
+    ) -> Result<(), Error> {
+        let (mut offer_at, mut report_at, mut has_begun) = (Duration::ZERO, Duration::ZERO, false);
         let offer = FromSender::Offer(offer);
         let mut search_until = Duration::ZERO;
         loop {
             let now = self.begin.elapsed();
-            self.hear(now, tell)?;
+            self.receive(now, on_event)?;
             let count = self.sender.receivers.len();
             if !has_begun && self.config.receivers == 0 {
                 search_until = now + SEARCH;
             }
             let is_searching =
                 now < search_until || now < self.config.wait && !self.unanswered().is_empty();
-            if now >= call_at {
-                self.call(&offer).await;
-                call_at = now + if has_begun && !is_searching { REMIND_EVERY } else { CALL_EVERY };
+            if now >= offer_at {
+                self.send_offer(&offer).await;
+                offer_at = now
+                    + if has_begun && !is_searching { LATE_OFFER_INTERVAL } else { OFFER_INTERVAL };
             }
             has_begun |= count >= self.config.receivers.max(1);
             if !has_begun {
@@ -203,19 +207,20 @@ impl Run<'_> {
                     let refused = self.refused.take();
                     return Err(Error::Nobody { found: count, refused });
                 }
-                self.rest(CALL_EVERY).await;
+                self.rest(OFFER_INTERVAL).await;
                 continue;
             }
-            if now >= tell_at {
-                let each = self.sender.receivers.values().map(|it| self.sender.progress(it));
-                tell(Progress::Sent { least: each.min().unwrap_or(0), receivers: count });
-                tell_at = now + TELL_EVERY;
+            if now >= report_at {
+                let each =
+                    self.sender.receivers.values().map(|receiver| self.sender.progress(receiver));
+                on_event(Progress::Sent { least: each.min().unwrap_or(0), receivers: count });
+                report_at = now + PROGRESS_INTERVAL;
             }
             if self.sender.is_done() && !is_searching {
                 return Ok(());
             }
-            for (to, said) in self.sender.say(now) {
-                self.say(to, &said).await;
+            for (to, content) in self.sender.due_messages(now) {
+                self.send_control(to, &content).await;
             }
             let batch = self.socket.batch(self.block_bytes() + BLOCK_OVERHEAD_BYTES);
             let blocks = self.sender.take(now, batch);
@@ -259,58 +264,63 @@ impl Run<'_> {
         }
     }
 
-    fn hear(&mut self, now: Duration, tell: &mut impl FnMut(Progress)) -> io::Result<()> {
+    fn receive(&mut self, now: Duration, on_event: &mut impl FnMut(Progress)) -> io::Result<()> {
         let (sender, mine) = (&mut self.sender, self.transfer);
         let mut take = |from: SocketAddr, datagram: &[u8]| {
-            if let Some(Heard::FromReceiver { transfer, receiver, tally, said }) =
+            if let Some(Datagram::FromReceiver { transfer, receiver, counts, content }) =
                 message::read(datagram)
                 && transfer == mine
             {
-                sender.hear(now, from, (receiver, tally), said);
+                sender.on_message(now, from, receiver, counts, content);
             }
         };
-        while self.socket.receive(|from, all| all.for_each(|it| take(from, it)))? {}
+        while self.socket.receive(|from, all| all.for_each(|datagram| take(from, datagram)))? {}
         for (id, receiver) in &self.sender.receivers {
             if self.known.insert(*id, receiver.address).is_none() {
                 let (name, address) = (receiver.name.clone(), receiver.address);
-                tell(Progress::Joined { name, address });
+                on_event(Progress::Joined { name, address });
             }
         }
         Ok(())
     }
 
     /// Sends the offer to the group and to the named receivers.
-    async fn call(&mut self, offer: &FromSender) {
+    async fn send_offer(&mut self, offer: &FromSender) {
         let datagram = message::from_sender(self.transfer, self.sender.stamp, offer);
         let to = std::iter::once(self.config.place.group).chain(self.config.to.iter().copied());
         for to in to.collect::<Vec<_>>() {
-            self.give(to, &datagram, datagram.len()).await;
+            self.transmit(to, &datagram, datagram.len()).await;
         }
     }
 
     /// Sends a control message to one receiver, or to all if `to` is `None`.
-    async fn say(&mut self, to: Option<u64>, said: &FromSender) {
-        let datagram = message::from_sender(self.transfer, self.sender.stamp, said);
+    async fn send_control(&mut self, to: Option<u64>, content: &FromSender) {
+        let datagram = message::from_sender(self.transfer, self.sender.stamp, content);
         let to = match to {
-            None => self.everybody(),
-            Some(id) => self.sender.receivers.get(&id).map(|it| it.address).into_iter().collect(),
+            None => self.destinations(),
+            Some(id) => {
+                let receiver = self.sender.receivers.get(&id);
+                receiver.map(|receiver| receiver.address).into_iter().collect()
+            }
         };
         for to in to {
-            self.give(to, &datagram, datagram.len()).await;
+            self.transmit(to, &datagram, datagram.len()).await;
         }
     }
 
     /// The destinations that cover all receivers: the group, if it reaches any, and each receiver
     /// that it does not reach.
-    fn everybody(&self) -> BTreeSet<SocketAddr> {
+    fn destinations(&self) -> BTreeSet<SocketAddr> {
         let receivers = self.sender.receivers.values();
         let group = self.config.place.group;
-        receivers.map(|it| if it.hears_group { group } else { it.address }).collect()
+        receivers
+            .map(|receiver| if receiver.gets_multicast { group } else { receiver.address })
+            .collect()
     }
 
     /// Sends blocks to all.
     async fn send(&mut self, blocks: &[u32]) -> Result<(), Error> {
-        let (everybody, block_bytes) = (self.everybody(), self.block_bytes());
+        let (destinations, block_bytes) = (self.destinations(), self.block_bytes());
         let each = block_bytes + BLOCK_OVERHEAD_BYTES;
         let mut stamp = self.sender.stamp - blocks.len() as u64;
         let mut buffer = std::mem::take(&mut self.buffer);
@@ -331,8 +341,8 @@ impl Run<'_> {
             rest = &rest[count..];
             // Only the last of a batch may be shorter than the others.
             if rest.is_empty() || is_short {
-                for to in &everybody {
-                    self.give(*to, &buffer, each).await;
+                for to in &destinations {
+                    self.transmit(*to, &buffer, each).await;
                 }
                 buffer.clear();
             }
@@ -342,7 +352,7 @@ impl Run<'_> {
     }
 
     /// Sends datagrams, waiting for buffer space. A send error is recorded and treated as loss.
-    async fn give(&mut self, to: SocketAddr, datagrams: &[u8], each: usize) {
+    async fn transmit(&mut self, to: SocketAddr, datagrams: &[u8], each: usize) {
         loop {
             match self.socket.send(to, datagrams, each) {
                 Ok(true) => return,
@@ -356,8 +366,8 @@ impl Run<'_> {
     }
 
     fn summary(&self) -> Summary {
-        let served = |it: &super::sender::Receiver| {
-            let (at, outcome) = match &it.end {
+        let served = |receiver: &super::sender::Receiver| {
+            let (at, outcome) = match &receiver.end {
                 Some((at, End::Done { failed: 0, .. })) => (*at, Ok(())),
                 Some((at, End::Done { whole, failed, why })) => {
                     (*at, Err(format!("{failed} of {} files failed: {why}", whole + failed)))
@@ -366,15 +376,15 @@ impl Run<'_> {
                 None => (self.begin.elapsed(), Err("was not served to the end".to_owned())),
             };
             Served {
-                name: it.name.clone(),
-                address: it.address,
+                name: receiver.name.clone(),
+                address: receiver.address,
                 outcome,
-                elapsed: at.saturating_sub(it.joined_at),
-                repeated_bytes: it.missed * self.block_bytes() as u64,
+                elapsed: at.saturating_sub(receiver.joined_at),
+                repeated_bytes: receiver.missed * self.block_bytes() as u64,
             }
         };
         let receivers = self.sender.receivers.values();
-        let first = receivers.clone().map(|it| it.joined_at).min().unwrap_or_default();
+        let first = receivers.clone().map(|receiver| receiver.joined_at).min().unwrap_or_default();
         let ends = receivers.clone().filter_map(|receiver| Some(receiver.end.as_ref()?.0));
         let absent = self.unanswered().into_iter().map(|address| Served {
             name: address.to_string(),

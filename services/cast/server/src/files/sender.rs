@@ -13,29 +13,29 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::bits::Bits;
+use super::congestion::Congestion;
 use super::list::Layout;
-use super::message::{FromReceiver, FromSender, SECTION, Tally, is_same_folder};
-use super::pace::Pace;
+use super::message::{BlockCounts, FromReceiver, FromSender, SECTION, is_same_folder};
 
 /// Maximum number of sections in flight.
-const AHEAD: usize = 16;
+const MAX_OPEN_SECTIONS: usize = 16;
 
 /// The silence after which the sender stops waiting for a receiver.
-const STALLED: Duration = Duration::from_millis(300);
+const STALL_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Maximum silence of an unfinished receiver before it is sent a keepalive.
-const QUIET: Duration = Duration::from_millis(50);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Under high loss, a round of at most this many blocks is sent in several copies.
 const FEW: usize = 64;
 
 /// Number of blocks per loss sample.
-const LOOK_EVERY: u64 = 256;
+const SAMPLE_BLOCKS: u64 = 256;
 
 /// The state of a sender.
 pub(crate) struct Sender {
     layout: Layout,
-    patience: Duration,
+    timeout: Duration,
     pub(crate) receivers: BTreeMap<u64, Receiver>,
     /// Receivers whose place was taken by a later process with the same folder.
     replaced: BTreeSet<u64>,
@@ -43,10 +43,10 @@ pub(crate) struct Sender {
     /// Every active receiver has all sections before this one.
     settled: u32,
     /// Number of active receivers.
-    following: usize,
+    active_count: usize,
     /// Number of blocks sent.
     pub(crate) stamp: u64,
-    pace: Pace,
+    congestion: Congestion,
 }
 
 /// The sender's record of one receiver.
@@ -55,14 +55,14 @@ pub(crate) struct Receiver {
     pub(crate) name: String,
     pub(crate) address: SocketAddr,
     /// Whether IP multicast reaches the receiver. If not, it gets unicast copies.
-    pub(crate) hears_group: bool,
+    pub(crate) gets_multicast: bool,
     pub(crate) joined_at: Duration,
-    heard_at: Duration,
-    pulsed_at: Duration,
+    last_seen: Duration,
+    keepalive_at: Duration,
     room: u64,
-    tally: Tally,
-    /// The tally at the last loss sample.
-    looked: Option<Tally>,
+    counts: BlockCounts,
+    /// The block counts at the last loss sample.
+    sampled: Option<BlockCounts>,
     /// The sections that the receiver has completely.
     has: Bits,
     /// Number of blocks that the receiver reported missing after they had been sent.
@@ -72,8 +72,8 @@ pub(crate) struct Receiver {
 
 impl Receiver {
     /// Whether the receiver is active: unfinished, and not stalled.
-    fn follows(&self, now: Duration) -> bool {
-        self.end.is_none() && now <= self.heard_at + STALLED
+    fn is_active(&self, now: Duration) -> bool {
+        self.end.is_none() && now <= self.last_seen + STALL_TIMEOUT
     }
 }
 
@@ -99,7 +99,7 @@ struct Section {
     lacking: Bits,
     answered: BTreeSet<u64>,
     /// The time of the last query, and the number of queries in this round.
-    asked: Option<(Duration, u32)>,
+    queried: Option<(Duration, u32)>,
 }
 
 impl Section {
@@ -109,34 +109,34 @@ impl Section {
 }
 
 /// An outgoing message and its receiver's id. `None` means all receivers.
-pub(crate) type Said = (Option<u64>, FromSender);
+pub(crate) type Outgoing = (Option<u64>, FromSender);
 
 impl Sender {
-    pub(crate) fn new(layout: Layout, patience: Duration, is_local: bool) -> Self {
+    pub(crate) fn new(layout: Layout, timeout: Duration, is_local: bool) -> Self {
         let (receivers, open) = (BTreeMap::new(), BTreeMap::new());
-        let pace = Pace::new(is_local);
+        let congestion = Congestion::new(is_local);
         let replaced = BTreeSet::new();
         Self {
             layout,
-            patience,
+            timeout,
             receivers,
             replaced,
             open,
             settled: 0,
-            following: 0,
+            active_count: 0,
             stamp: 0,
-            pace,
+            congestion,
         }
     }
 
     /// The active receivers: unfinished, and not stalled.
-    fn followers(&self, now: Duration) -> impl Iterator<Item = (&u64, &Receiver)> {
-        self.receivers.iter().filter(move |(_, receiver)| receiver.follows(now))
+    fn active(&self, now: Duration) -> impl Iterator<Item = (&u64, &Receiver)> {
+        self.receivers.iter().filter(move |(_, receiver)| receiver.is_active(now))
     }
 
     /// Whether at least one receiver joined and all have ended.
     pub(crate) fn is_done(&self) -> bool {
-        !self.receivers.is_empty() && self.receivers.values().all(|it| it.end.is_some())
+        !self.receivers.is_empty() && self.receivers.values().all(|receiver| receiver.end.is_some())
     }
 
     /// The share of the transfer that a receiver has confirmed, in thousandths.
@@ -148,41 +148,42 @@ impl Sender {
     }
 
     /// Handles a message from a receiver.
-    pub(crate) fn hear(
+    pub(crate) fn on_message(
         &mut self,
         now: Duration,
         from: SocketAddr,
-        (id, tally): (u64, Tally),
-        said: FromReceiver,
+        id: u64,
+        counts: BlockCounts,
+        content: FromReceiver,
     ) {
-        if let FromReceiver::Join { name, room, hears_group } = &said {
-            self.join(now, from, id, (name.clone(), u64::from(*room), *hears_group));
+        if let FromReceiver::Join { name, room, gets_multicast } = &content {
+            self.join(now, from, id, name.clone(), u64::from(*room), *gets_multicast);
         }
         let stamp = self.stamp;
         let Some(receiver) = self.receivers.get_mut(&id) else { return };
-        if !receiver.follows(now) && !matches!(receiver.end, Some((_, End::Done { .. }))) {
+        if !receiver.is_active(now) && !matches!(receiver.end, Some((_, End::Done { .. }))) {
             // A stalled or lost receiver is back and needs the remaining sections.
             (receiver.end, self.settled) = (None, 0);
         }
-        receiver.heard_at = now;
-        if tally.sent > receiver.tally.sent && tally.sent <= stamp {
-            receiver.tally = tally;
-            let looked = *receiver.looked.get_or_insert(tally);
-            let sent = tally.sent - looked.sent;
-            if sent >= LOOK_EVERY {
-                receiver.looked = Some(tally);
-                let arrived = tally.arrived.saturating_sub(looked.arrived);
-                self.pace.lost(now, sent.saturating_sub(arrived), sent);
+        receiver.last_seen = now;
+        if counts.sent > receiver.counts.sent && counts.sent <= stamp {
+            receiver.counts = counts;
+            let sampled = *receiver.sampled.get_or_insert(counts);
+            let sent = counts.sent - sampled.sent;
+            if sent >= SAMPLE_BLOCKS {
+                receiver.sampled = Some(counts);
+                let arrived = counts.arrived.saturating_sub(sampled.arrived);
+                self.congestion.lost(now, sent.saturating_sub(arrived), sent);
             }
         }
-        match said {
+        match content {
             FromReceiver::Join { .. } | FromReceiver::Progress => {}
             FromReceiver::Done { whole, failed, why } => {
                 receiver.end.get_or_insert((now, End::Done { whole, failed, why }));
                 self.settle_all(now);
             }
             FromReceiver::Lack { section, round, missing } => {
-                self.answer(now, id, (section, round), &missing);
+                self.answer(now, id, section, round, &missing);
             }
         }
     }
@@ -192,7 +193,9 @@ impl Sender {
         now: Duration,
         address: SocketAddr,
         id: u64,
-        (name, room, hears_group): (String, u64, bool),
+        name: String,
+        room: u64,
+        gets_multicast: bool,
     ) {
         // A replaced receiver that sends again shares the folder with its successor. Both are
         // served then.
@@ -206,19 +209,19 @@ impl Sender {
             Receiver {
                 name,
                 address,
-                hears_group,
+                gets_multicast,
                 joined_at: now,
-                heard_at: now,
-                pulsed_at: now,
+                last_seen: now,
+                keepalive_at: now,
                 room: room.max(1),
-                tally: Tally { sent: stamp, arrived: 0 },
-                looked: None,
+                counts: BlockCounts { sent: stamp, arrived: 0 },
+                sampled: None,
                 has: Bits::none(sections),
                 missed: 0,
                 end: None,
             }
         });
-        (receiver.address, receiver.hears_group) = (address, hears_group);
+        (receiver.address, receiver.gets_multicast) = (address, gets_multicast);
     }
 
     /// Forgets the earlier processes of a restarted receiver: the result for its folder is that of the new process.
@@ -232,7 +235,7 @@ impl Sender {
         });
     }
 
-    fn answer(&mut self, now: Duration, id: u64, (number, round): (u32, u32), missing: &[u8]) {
+    fn answer(&mut self, now: Duration, id: u64, number: u32, round: u32, missing: &[u8]) {
         let Some(section) = self.open.get_mut(&number).filter(|open| open.round == round) else {
             return;
         };
@@ -240,8 +243,8 @@ impl Sender {
         if !section.answered.insert(id) {
             return;
         }
-        if let Some((at, 1)) = section.asked {
-            self.pace.answered_after(now.saturating_sub(at));
+        if let Some((at, 1)) = section.queried {
+            self.congestion.answered_after(now.saturating_sub(at));
         }
         let missing = Bits::from_bytes(missing, self.layout.blocks_of(number).len());
         if missing.count() == 0 {
@@ -260,7 +263,7 @@ impl Sender {
         let waits = |(id, receiver): (&u64, &Receiver)| {
             !receiver.has.has(number as usize) && !section.answered.contains(id)
         };
-        if section.is_being_sent() || section.asked.is_none() || self.followers(now).any(waits) {
+        if section.is_being_sent() || section.queried.is_none() || self.active(now).any(waits) {
             return;
         }
         let section = self.open.get_mut(&number).expect("it is open");
@@ -270,10 +273,10 @@ impl Sender {
         }
         let none = Bits::none(section.lacking.bound());
         section.todo = std::mem::replace(&mut section.lacking, none);
-        let copies = if section.todo.count() <= FEW { self.pace.copies() - 1 } else { 0 };
+        let copies = if section.todo.count() <= FEW { self.congestion.copies() - 1 } else { 0 };
         section.again = vec![section.todo.clone(); copies];
         section.answered.clear();
-        (section.round, section.next, section.asked) = (section.round + 1, 0, None);
+        (section.round, section.next, section.queried) = (section.round + 1, 0, None);
     }
 
     fn settle_all(&mut self, now: Duration) {
@@ -282,20 +285,20 @@ impl Sender {
     }
 
     /// Returns the queries and keepalives that are due.
-    pub(crate) fn say(&mut self, now: Duration) -> Vec<Said> {
-        let mut said = Vec::new();
+    pub(crate) fn due_messages(&mut self, now: Duration) -> Vec<Outgoing> {
+        let mut messages = Vec::new();
         self.give_up(now);
         self.open_more(now);
-        let wait = self.pace.wait();
+        let wait = self.congestion.wait();
         for (number, section) in &mut self.open {
             if section.is_being_sent() {
                 continue;
             }
-            let ask = || FromSender::Ask { section: *number, round: section.round };
-            match &mut section.asked {
+            let ask = || FromSender::Query { section: *number, round: section.round };
+            match &mut section.queried {
                 None => {
-                    section.asked = Some((now, 1));
-                    said.extend((0..self.pace.copies()).map(|_| (None, ask())));
+                    section.queried = Some((now, 1));
+                    messages.extend((0..self.congestion.copies()).map(|_| (None, ask())));
                 }
                 Some((at, times)) if now >= *at + wait * (1 << (*times - 1).min(2)) => {
                     (*at, *times) = (now, *times + 1);
@@ -304,30 +307,30 @@ impl Sender {
                             && !receiver.has.has(*number as usize)
                             && !section.answered.contains(id)
                     });
-                    said.extend(silent.map(|(id, _)| (Some(*id), ask())));
+                    messages.extend(silent.map(|(id, _)| (Some(*id), ask())));
                 }
                 Some(_) => {}
             }
         }
         for (id, receiver) in &mut self.receivers {
-            let last = receiver.heard_at.max(receiver.pulsed_at);
-            if receiver.end.is_none() && now >= last + QUIET.min(wait) {
-                receiver.pulsed_at = now;
-                said.push((Some(*id), FromSender::Pulse));
+            let last = receiver.last_seen.max(receiver.keepalive_at);
+            if receiver.end.is_none() && now >= last + KEEPALIVE_INTERVAL.min(wait) {
+                receiver.keepalive_at = now;
+                messages.push((Some(*id), FromSender::Keepalive));
             }
         }
-        said
+        messages
     }
 
     /// Stops waiting for stalled receivers, and marks those that timed out as lost.
     fn give_up(&mut self, now: Duration) {
         for receiver in self.receivers.values_mut() {
-            if receiver.end.is_none() && now > receiver.heard_at + self.patience {
+            if receiver.end.is_none() && now > receiver.last_seen + self.timeout {
                 receiver.end = Some((now, End::Lost));
             }
         }
-        let following = self.followers(now).count();
-        if std::mem::replace(&mut self.following, following) > following {
+        let active_count = self.active(now).count();
+        if std::mem::replace(&mut self.active_count, active_count) > active_count {
             self.settle_all(now);
         }
     }
@@ -335,11 +338,11 @@ impl Sender {
     /// Opens sections that some receiver lacks. The file list goes first, because receivers need it
     /// to store file blocks.
     fn open_more(&mut self, now: Duration) {
-        if self.following == 0 {
+        if self.active_count == 0 {
             return;
         }
         let have = |sender: &Self, number: u32| {
-            sender.followers(now).all(|(_, receiver)| receiver.has.has(number as usize))
+            sender.active(now).all(|(_, receiver)| receiver.has.has(number as usize))
         };
         while self.settled < self.layout.sections() && have(self, self.settled) {
             self.settled += 1;
@@ -349,7 +352,7 @@ impl Sender {
             false => self.layout.sections(),
         };
         for number in self.settled..end {
-            if self.open.len() >= AHEAD {
+            if self.open.len() >= MAX_OPEN_SECTIONS {
                 return;
             }
             if !self.open.contains_key(&number) && !have(self, number) {
@@ -363,7 +366,7 @@ impl Sender {
                         again: Vec::new(),
                         lacking: Bits::none(bound),
                         answered: BTreeSet::new(),
-                        asked: None,
+                        queried: None,
                     },
                 );
             }
@@ -373,10 +376,10 @@ impl Sender {
     /// The number of blocks that flow control allows now.
     fn room(&self, now: Duration) -> u64 {
         let room = |receiver: &Receiver| {
-            let under_way = self.stamp - receiver.tally.sent;
-            receiver.room.min(self.pace.window()).saturating_sub(under_way)
+            let under_way = self.stamp - receiver.counts.sent;
+            receiver.room.min(self.congestion.window()).saturating_sub(under_way)
         };
-        self.followers(now).map(|(_, receiver)| room(receiver)).min().unwrap_or(0)
+        self.active(now).map(|(_, receiver)| room(receiver)).min().unwrap_or(0)
     }
 
     /// Returns up to `most` blocks to send now, and counts them as sent.
@@ -401,6 +404,6 @@ impl Sender {
 
     /// The time to sleep when idle, unless a datagram arrives.
     pub(crate) fn rest(&self) -> Duration {
-        self.pace.wait().min(QUIET) / 2
+        self.congestion.wait().min(KEEPALIVE_INTERVAL) / 2
     }
 }

@@ -33,7 +33,7 @@ impl Source {
     pub(crate) fn open(paths: &[PathBuf], block_bytes: u16) -> Result<Self, Error> {
         let (mut files, mut names) = (Vec::new(), BTreeSet::new());
         for path in paths {
-            let listed = look(path, block_bytes)
+            let listed = list_entry(path, block_bytes)
                 .map_err(|error| Error::File { path: path.clone(), error })?;
             if !names.insert(listed.name.clone()) {
                 return Err(Error::Twice(listed.name));
@@ -76,14 +76,16 @@ impl Source {
         }
         let read = self.open[&file].read_exact_at(&mut self.read[..length], start);
         read.map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => lost(io::Error::other("it became shorter meanwhile")),
+            io::ErrorKind::UnexpectedEof => {
+                lost(io::Error::other("it was truncated during the transfer"))
+            }
             _ => lost(error),
         })?;
         Ok(&self.read[..length])
     }
 }
 
-fn look(path: &Path, block_bytes: u16) -> io::Result<Listed> {
+fn list_entry(path: &Path, block_bytes: u16) -> io::Result<Listed> {
     let other = |what: &str| Err(io::Error::other(what));
     // Check the type before opening: opening a pipe would block.
     let metadata = std::fs::metadata(path)?;
@@ -91,10 +93,10 @@ fn look(path: &Path, block_bytes: u16) -> io::Result<Listed> {
         return other("it is a folder; pack it into one file first (tar)");
     }
     if !metadata.is_file() {
-        return other("it is no ordinary file");
+        return other("it is not a regular file");
     }
     let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
-        return other("its name is no text");
+        return other("its name is not valid UTF-8");
     };
     let checksum = checksum(&File::open(path)?)?;
     Ok(Listed { name: name.into(), size_bytes: metadata.len(), checksum, block_bytes })

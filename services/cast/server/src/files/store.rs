@@ -12,6 +12,7 @@ use std::path::{Component, Path, PathBuf};
 
 use rustix::fs::OFlags;
 use synod_codec::{Hash, frame};
+use synod_io::file::{rename_durably, write_atomically};
 
 use super::bits::Bits;
 use super::list::{self, Listed};
@@ -202,7 +203,7 @@ impl Store {
             bytes.len() as u64 == range.end - range.start
         };
         if !(block..).zip(blocks).all(fits) {
-            return Err(io::Error::other("its sender sends blocks of a wrong length"));
+            return Err(io::Error::other("the sender sent blocks of a wrong length"));
         }
         if !self.open.contains_key(&file) {
             while self.open.len() >= MAX_OPEN {
@@ -251,10 +252,7 @@ impl Store {
             });
             let mut framed = Vec::new();
             frame::write(NOTE, 0, &mut framed, |out| out.extend(known.to_bytes()));
-            let name = note(&arriving.listed);
-            let new = self.dir.join(format!("{name}.new"));
-            fs::write(&new, framed)?;
-            fs::rename(new, self.dir.join(name))?;
+            write_atomically(&self.dir.join(note(&arriving.listed)), &framed)?;
             arriving.is_noted = true;
         }
         Ok(())
@@ -279,12 +277,10 @@ impl Finish {
             }
             if is_synced {
                 part_file.sync_all()?;
+                rename_durably(&part, &to)
+            } else {
+                fs::rename(&part, &to)
             }
-            fs::rename(&part, &to)?;
-            if is_synced {
-                File::open(to.parent().unwrap_or(Path::new(".")))?.sync_all()?;
-            }
-            Ok(())
         };
         let result = named(&listed).map_err(|error| error.to_string());
         // A small file has no note.
@@ -383,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_earlier_receiver_had_is_not_wanted_again_and_a_file_appears_when_it_is_whole() {
+    fn a_transfer_resumes_and_the_file_appears_only_when_complete() {
         let dir = tempfile::tempdir().unwrap();
         let bytes: Vec<u8> = (0..2_000_000_u32).map(|at| (at % 251) as u8).collect();
         let blocks: Vec<_> = bytes.chunks(BLOCK_BYTES).collect();

@@ -5,15 +5,15 @@ use std::time::{Duration, Instant};
 
 use super::bits::Bits;
 use super::list::{Layout, Listed};
-use super::message::{FromReceiver, Offer, Tally};
+use super::message::{BlockCounts, FromReceiver, Offer};
 use super::receive::Arrival;
 use super::store::{Finish, Finished, Store};
 
 /// The silence after which a sender counts as gone.
-const PATIENCE: Duration = Duration::from_secs(10);
+const SENDER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The shorter timeout that applies after `Done` was sent.
-const FAREWELL: Duration = Duration::from_secs(2);
+const LINGER: Duration = Duration::from_secs(2);
 
 /// An incoming transfer.
 pub(crate) struct Transfer {
@@ -21,20 +21,20 @@ pub(crate) struct Transfer {
     pub(crate) sender: SocketAddr,
     offer: Offer,
     layout: Layout,
-    /// The current block counters. `told` holds the ones last reported to the sender.
-    pub(crate) tally: Tally,
-    told: Tally,
+    /// The current block counters. `reported` holds the ones last reported to the sender.
+    pub(crate) counts: BlockCounts,
+    reported: BlockCounts,
     pub(crate) began_at: Instant,
-    heard_at: Instant,
+    last_seen: Instant,
     pub(crate) noted_at: Instant,
-    pub(crate) hears_group: bool,
+    pub(crate) gets_multicast: bool,
     /// Whether the sender has sent `End`.
     pub(crate) is_over: bool,
     stage: Stage,
     /// Number of files whose checksums are being verified.
     finishing: usize,
     failures: Vec<String>,
-    has_told: bool,
+    has_reported_done: bool,
     progress: u64,
 }
 
@@ -59,35 +59,35 @@ impl Transfer {
             sender,
             offer,
             layout,
-            tally: Tally::default(),
-            told: Tally::default(),
+            counts: BlockCounts::default(),
+            reported: BlockCounts::default(),
             began_at: now,
-            heard_at: now,
+            last_seen: now,
             noted_at: now,
-            hears_group: false,
+            gets_multicast: false,
             is_over: false,
             stage: Stage::List { have, bytes },
             finishing: 0,
             failures: Vec::new(),
-            has_told: false,
+            has_reported_done: false,
             progress: 0,
         })
     }
 
     /// Records a datagram from the sender, sent after `stamp` blocks.
     pub(crate) fn saw(&mut self, from: SocketAddr, stamp: u64) {
-        (self.sender, self.heard_at) = (from, Instant::now());
-        self.tally.sent = self.tally.sent.max(stamp);
+        (self.sender, self.last_seen) = (from, Instant::now());
+        self.counts.sent = self.counts.sent.max(stamp);
     }
 
     /// Whether at least `after` blocks were sent since the last progress report.
     pub(crate) fn owes_progress(&self, after: u64) -> bool {
-        self.tally.sent >= self.told.sent + after
+        self.counts.sent >= self.reported.sent + after
     }
 
-    /// Records that the current tally was reported.
-    pub(crate) fn told_progress(&mut self) {
-        self.told = self.tally;
+    /// Records that the current block counts were reported.
+    pub(crate) fn mark_reported(&mut self) {
+        self.reported = self.counts;
     }
 
     /// Stores consecutive blocks. Returns the file list when its last block arrives.
@@ -95,14 +95,14 @@ impl Transfer {
         &mut self,
         first: u32,
         blocks: &[&[u8]],
-        told: &mut Vec<Arrival>,
+        events: &mut Vec<Arrival>,
     ) -> Option<Vec<Listed>> {
         match &mut self.stage {
             Stage::List { have, bytes } => {
                 for (block, new) in (first as usize..).zip(blocks) {
-                    let place = bytes.chunks_mut(self.offer.block_bytes.into()).nth(block);
-                    if let Some(place) = place.filter(|place| place.len() == new.len()) {
-                        place.copy_from_slice(new);
+                    let slot = bytes.chunks_mut(self.offer.block_bytes.into()).nth(block);
+                    if let Some(slot) = slot.filter(|slot| slot.len() == new.len()) {
+                        slot.copy_from_slice(new);
                         have.put(block);
                     }
                 }
@@ -117,14 +117,14 @@ impl Transfer {
                 self.stage = if list.is_some() { Stage::Opening } else { Stage::Refused };
                 if let Some(list) = &list {
                     let bytes = list.iter().map(|file| file.size_bytes).sum();
-                    told.push(Arrival::Begun { files: list.len(), bytes, from: self.sender });
+                    events.push(Arrival::Begun { files: list.len(), bytes, from: self.sender });
                 }
                 list
             }
             Stage::Files(store) => {
                 let first = first.checked_sub(self.layout.first)?;
                 if let Err((file, why)) = store.write(first, blocks) {
-                    self.fail(&file, why, told);
+                    self.fail(&file, why, events);
                 }
                 None
             }
@@ -132,9 +132,9 @@ impl Transfer {
         }
     }
 
-    fn fail(&mut self, file: &Listed, why: String, told: &mut Vec<Arrival>) {
+    fn fail(&mut self, file: &Listed, why: String, events: &mut Vec<Arrival>) {
         self.failures.push(format!("{}: {why}", file.name));
-        told.push(Arrival::Failed { name: file.name.clone(), why });
+        events.push(Arrival::Failed { name: file.name.clone(), why });
     }
 
     /// Takes the result of the folder scan.
@@ -151,7 +151,8 @@ impl Transfer {
     }
 
     /// Records the result of a file's verification.
-    pub(crate) fn finished(&mut self, (file, listed, result): Finished, told: &mut Vec<Arrival>) {
+    pub(crate) fn finished(&mut self, finished: Finished, events: &mut Vec<Arrival>) {
+        let (file, listed, result) = finished;
         self.finishing -= 1;
         if let Stage::Files(store) = &mut self.stage {
             store.finished(file, result.is_ok());
@@ -159,27 +160,27 @@ impl Transfer {
         match result {
             Ok(()) => {
                 let (name, bytes) = (listed.name, listed.size_bytes);
-                told.push(Arrival::Whole { name, bytes });
+                events.push(Arrival::Whole { name, bytes });
             }
-            Err(why) => self.fail(&listed, why, told),
+            Err(why) => self.fail(&listed, why, events),
         }
     }
 
     /// The `Done` message for the sender, once no more blocks are needed.
-    pub(crate) fn done(&mut self, told: &mut Vec<Arrival>) -> Option<FromReceiver> {
+    pub(crate) fn done(&mut self, events: &mut Vec<Arrival>) -> Option<FromReceiver> {
         let (whole, failed, why) = match &self.stage {
             Stage::Files(store) if store.is_settled() => {
                 let why = self.failures.first().cloned().unwrap_or_default();
                 (store.whole(), self.failures.len(), why)
             }
             Stage::Refused => {
-                let why = "its list of files makes no sense, or names files in other folders";
+                let why = "its list of files is invalid, or names files in other folders";
                 (0, 1, why.to_owned())
             }
             Stage::Files(_) | Stage::List { .. } | Stage::Opening => return None,
         };
-        if !std::mem::replace(&mut self.has_told, true) {
-            told.push(Arrival::Ended { whole, failed });
+        if !std::mem::replace(&mut self.has_reported_done, true) {
+            events.push(Arrival::Ended { whole, failed });
         }
         // Truncate the reason to fit a datagram.
         let why = why.chars().take(200).collect();
@@ -187,8 +188,8 @@ impl Transfer {
     }
 
     /// Whether `Done` was sent.
-    pub(crate) fn is_told(&self) -> bool {
-        self.has_told
+    pub(crate) fn has_reported_done(&self) -> bool {
+        self.has_reported_done
     }
 
     /// The reply to a query for a section's missing blocks.
@@ -222,7 +223,7 @@ impl Transfer {
 
     /// Whether this transfer's sender was active after `other` began.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
-        self.heard_at >= other.began_at
+        self.last_seen >= other.began_at
     }
 
     /// Saves the set of received blocks.
@@ -244,8 +245,8 @@ impl Transfer {
     /// Whether the transfer can be closed: the sender has ended or timed out, and no background job
     /// is running.
     pub(crate) fn has_gone(&self, now: Instant) -> bool {
-        let patience = if self.has_told { FAREWELL } else { PATIENCE };
+        let timeout = if self.has_reported_done { LINGER } else { SENDER_TIMEOUT };
         let is_at_work = self.finishing > 0 || matches!(self.stage, Stage::Opening);
-        (self.is_over || now > self.heard_at + patience) && !is_at_work
+        (self.is_over || now > self.last_seen + timeout) && !is_at_work
     }
 }

@@ -62,8 +62,8 @@ impl Faults {
     pub(crate) fn silence(&self, heartbeat: Duration) -> Duration {
         let arrive_per_million = 1_000_000 - self.drop_per_million.min(999_999);
         let periods = 16_000_000 / u64::from(arrive_per_million);
-        let is_fair = *self == Self::default();
-        if is_fair {
+        let is_fault_free = *self == Self::default();
+        if is_fault_free {
             Duration::ZERO
         } else {
             heartbeat * periods.min(10_000) as u32 + self.delay * 2
@@ -89,7 +89,7 @@ pub enum Error {
     #[error("members {0} and {1} have the same address, {2}")]
     Twice(usize, usize, SocketAddr),
     /// This member's own address does not resolve.
-    #[error("the address of member {member}, {host}, means nothing here: {error}")]
+    #[error("cannot resolve {host}, the address of member {member}: {error}")]
     Unknown {
         /// This member's index.
         member: usize,
@@ -107,7 +107,7 @@ pub enum Error {
         error: io::Error,
     },
     /// The multicast address cannot be joined.
-    #[error("the group {group} cannot be joined by way of {via}: {error}")]
+    #[error("the group {group} cannot be joined via {via}: {error}")]
     Join {
         /// The multicast address.
         group: SocketAddr,
@@ -132,7 +132,7 @@ pub enum Error {
 fn hint(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::AddrInUse => ". Does this member run already?",
-        io::ErrorKind::AddrNotAvailable => ". Is it another machine's?",
+        io::ErrorKind::AddrNotAvailable => ". Does the address belong to another machine?",
         _ => "",
     }
 }

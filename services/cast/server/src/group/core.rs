@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::slice::Chunks;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_engine::{Engine, Input, Instant, NodeId, Position, Random, TaskId, Token};
@@ -16,22 +16,21 @@ use tokio::time::sleep_until;
 
 use super::Counts;
 use super::config::{Config, Error};
-use super::datagram::{self, From, Heard, Notice};
-use super::events::Teller;
-use super::faults::Weather;
+use super::datagram::{self, Datagram, From, Notice};
+use super::events::EventSender;
+use super::faults::FaultInjector;
 use super::outbox::Outbox;
-use super::peers::{Judged, Peers};
-use crate::random_u64;
+use super::peers::{Origin, Peers};
 use crate::socket::Socket;
 
 /// Maximum number of requests per turn, so that other work is not delayed.
 const MAX_REQUESTS: usize = 256;
 
 /// Maximum number of unknown senders that are logged.
-const MAX_STRANGERS: usize = 16;
+const MAX_LOGGED_SENDERS: usize = 16;
 
 /// Interval between reads of the kernel's drop counters.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const DROP_COUNT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The heartbeat of the engine.
 pub(crate) const HEARTBEAT_MS: u64 = 40;
@@ -54,8 +53,8 @@ pub(crate) struct Core {
     pub(crate) host: Host<Multicast>,
     pub(crate) out: Out,
     /// The multicast socket, if configured.
-    pub(crate) crowd: Option<Socket>,
-    pub(crate) asked: mpsc::Receiver<(Token, Request)>,
+    pub(crate) multicast_socket: Option<Socket>,
+    pub(crate) incoming: mpsc::Receiver<(Token, Request)>,
     pub(crate) clock: Clock,
     pub(crate) published: Arc<Mutex<Published>>,
 }
@@ -84,34 +83,34 @@ pub(crate) struct Out {
     socket: Socket,
     outbox: Outbox,
     peers: Peers,
-    weather: Weather,
+    injector: FaultInjector,
     /// The timeout that the injected faults of this member need.
     silence: Duration,
     /// The other members of the current view.
     others: Vec<NodeId>,
-    teller: Teller,
+    event_sender: EventSender,
     /// Events that did not fit in the user's queue yet.
-    untold: VecDeque<Event>,
+    pending_events: VecDeque<Event>,
     /// The result with which this member stops, once known.
     end: Option<Result<(), Error>>,
     now: Instant,
     counts: Counts,
     /// Unknown senders that were already logged.
-    strangers: BTreeSet<SocketAddr>,
+    logged_senders: BTreeSet<SocketAddr>,
     /// Reused buffers for an outgoing datagram and its destinations.
     bytes: Vec<u8>,
-    ways: Vec<SocketAddr>,
+    destinations: Vec<SocketAddr>,
 }
 
 impl Core {
     /// Runs until the member has left or its `Group` is dropped.
     pub(crate) async fn run(mut self) {
         self.host.step(self.clock.now(), Input::Start);
-        let mut look_at = Instant::START;
+        let mut count_drops_at = Instant::START;
         loop {
             let now = self.clock.now();
             self.out.now = now;
-            let more = match self.hear(now) {
+            let more = match self.receive(now) {
                 Ok(more) => more,
                 Err(error) => {
                     self.out.end = Some(Err(error.into()));
@@ -125,15 +124,15 @@ impl Core {
             self.host.fire(now, &mut self.out);
             let has_user = self.take_requests(now);
             self.host.flush(now, &mut self.out);
-            self.out.leave_due(now);
-            if now >= look_at || self.out.end.is_some() {
-                look_at = now + LOOK_EVERY;
-                let crowd = self.crowd.as_ref().map_or(0, Socket::dropped);
-                self.out.counts.overrun = self.out.socket.dropped() + crowd;
+            self.out.send_due(now);
+            if now >= count_drops_at || self.out.end.is_some() {
+                count_drops_at = now + DROP_COUNT_INTERVAL;
+                let multicast_socket = self.multicast_socket.as_ref().map_or(0, Socket::dropped);
+                self.out.counts.overrun = self.out.socket.dropped() + multicast_socket;
             }
             // The user reads the figures when it gets an event, so they are published first.
             self.publish();
-            self.out.teller.tell(&mut self.out.untold);
+            self.out.event_sender.push(&mut self.out.pending_events);
             if !has_user {
                 return;
             }
@@ -143,14 +142,14 @@ impl Core {
             if more {
                 tokio::task::yield_now().await;
             } else {
-                self.wait(look_at).await;
+                self.wait(count_drops_at).await;
             }
         }
     }
 
     fn publish(&self) {
         let engine = self.host.engine();
-        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut published = synod_io::sync::lock(&self.published);
         published.counts = Counts { messages: engine.counts(), ..self.out.counts };
         if published.missed != *engine.missed() {
             published.missed.clone_from(engine.missed());
@@ -161,42 +160,47 @@ impl Core {
     /// first.
     async fn finish(mut self) {
         let mut rest: VecDeque<_> =
-            std::mem::take(&mut self.out.untold).into_iter().map(Ok).collect();
+            std::mem::take(&mut self.out.pending_events).into_iter().map(Ok).collect();
         rest.extend(self.out.end.take().and_then(Result::err).map(Err));
-        self.out.teller.tell_last(rest);
+        self.out.event_sender.push_last(rest);
         let out = &mut self.out;
-        let farewell = async {
-            while let Some(next) = out.weather.deadline() {
+        let drain = async {
+            while let Some(next) = out.injector.deadline() {
                 sleep_until(self.clock.at(next)).await;
-                out.leave_due(next);
+                out.send_due(next);
             }
         };
-        let gone = async { while self.asked.recv().await.is_some() {} };
+        let gone = async { while self.incoming.recv().await.is_some() {} };
         tokio::select! {
-            () = farewell => {}
+            () = drain => {}
             () = gone => {}
         }
     }
 
     /// Waits for a datagram, a request, room for events, or the next deadline.
-    async fn wait(&mut self, look_at: Instant) {
+    async fn wait(&mut self, count_drops_at: Instant) {
         let deadlines =
-            [self.host.deadline(), self.out.weather.deadline(), self.out.peers.deadline()];
-        let next = deadlines.into_iter().flatten().min().map_or(look_at, |next| next.min(look_at));
-        let (has_room, hears) = (self.host.engine().has_room(), self.out.untold.is_empty());
-        let crowd = async {
-            match &self.crowd {
-                Some(crowd) => crowd.readable().await,
+            [self.host.deadline(), self.out.injector.deadline(), self.out.peers.deadline()];
+        let next = deadlines
+            .into_iter()
+            .flatten()
+            .min()
+            .map_or(count_drops_at, |next| next.min(count_drops_at));
+        let (has_room, can_receive) =
+            (self.host.engine().has_room(), self.out.pending_events.is_empty());
+        let multicast_socket = async {
+            match &self.multicast_socket {
+                Some(multicast_socket) => multicast_socket.readable().await,
                 None => std::future::pending().await,
             }
         };
         let taken = tokio::select! {
             biased;
             // Socket errors are reported by the next read.
-            _ = self.out.socket.readable(), if hears => None,
-            _ = crowd, if hears => None,
-            asked = self.asked.recv(), if has_room && hears => Some(asked),
-            () = self.out.teller.room(), if !hears => None,
+            _ = self.out.socket.readable(), if can_receive => None,
+            _ = multicast_socket, if can_receive => None,
+            incoming = self.incoming.recv(), if has_room && can_receive => Some(incoming),
+            () = self.out.event_sender.room(), if !can_receive => None,
             () = sleep_until(self.clock.at(next)) => None,
         };
         // The next turn detects a closed request queue.
@@ -209,10 +213,10 @@ impl Core {
     /// open.
     fn take_requests(&mut self, now: Instant) -> bool {
         for _ in 0..MAX_REQUESTS {
-            if !self.host.engine().has_room() || !self.out.untold.is_empty() {
-                return !self.asked.is_closed();
+            if !self.host.engine().has_room() || !self.out.pending_events.is_empty() {
+                return !self.incoming.is_closed();
             }
-            match self.asked.try_recv() {
+            match self.incoming.try_recv() {
                 Ok((token, request)) => self.host.step(now, Input::Request { token, request }),
                 Err(TryRecvError::Empty) => return true,
                 Err(TryRecvError::Disconnected) => return false,
@@ -222,22 +226,22 @@ impl Core {
     }
 
     /// Receives datagrams, unless the event queue is full. Returns whether more may be waiting.
-    fn hear(&mut self, now: Instant) -> std::io::Result<bool> {
-        if !self.out.untold.is_empty() {
+    fn receive(&mut self, now: Instant) -> std::io::Result<bool> {
+        if !self.out.pending_events.is_empty() {
             return Ok(false);
         }
-        let mut heard = Vec::new();
+        let mut received = Vec::new();
         let mut take = |from: SocketAddr, all: Chunks<'_, u8>| {
-            heard.extend(all.map(|datagram| (from, datagram::read::<Message>(datagram))));
+            received.extend(all.map(|datagram| (from, datagram::read::<Message>(datagram))));
         };
         let mut more = self.out.socket.receive(&mut take)?;
-        if let Some(crowd) = &mut self.crowd {
-            more |= crowd.receive(&mut take)?;
+        if let Some(multicast_socket) = &mut self.multicast_socket {
+            more |= multicast_socket.receive(&mut take)?;
         }
-        for (source, datagram) in heard {
+        for (source, datagram) in received {
             match datagram {
-                Some((from, said)) => {
-                    if let Some((from, message)) = self.out.judge(now, from, source, said) {
+                Some((from, content)) => {
+                    if let Some((from, message)) = self.out.classify(now, from, source, content) {
                         self.host.step(now, Input::Message { from, message });
                     }
                 }
@@ -254,69 +258,74 @@ impl Out {
         socket: Socket,
         config: &Config,
         others: impl IntoIterator<Item = (NodeId, Option<SocketAddr>)>,
-        teller: Teller,
-    ) -> Result<Self, Error> {
-        Ok(Self {
+        event_sender: EventSender,
+    ) -> Self {
+        Self {
             me,
             socket,
             outbox: Outbox::default(),
             peers: Peers::new(me, config.multicast, others),
-            weather: Weather::new(config.faults, Random::new(random_u64()?)),
+            injector: FaultInjector::new(config.faults, Random::new(synod_io::random::u64())),
             silence: config.faults.silence(HEARTBEAT),
             others: Vec::new(),
-            teller,
-            untold: VecDeque::new(),
+            event_sender,
+            pending_events: VecDeque::new(),
             end: None,
             now: Instant::START,
             counts: Counts::default(),
-            strangers: BTreeSet::new(),
+            logged_senders: BTreeSet::new(),
             bytes: Vec::new(),
-            ways: Vec::new(),
-        })
+            destinations: Vec::new(),
+        }
     }
 
     /// Checks a datagram's sender and handles notices. Returns the message for the engine, if any.
-    fn judge(
+    fn classify(
         &mut self,
         now: Instant,
         from: From,
         source: SocketAddr,
-        said: Heard<Message>,
+        content: Datagram<Message>,
     ) -> Option<(NodeId, Message)> {
-        if let Heard::Notice(Notice::Taken { life, by }) = said {
-            if life == self.me.life && from.group == self.me.group {
+        if let Datagram::Notice(Notice::Taken { incarnation, by }) = content {
+            if incarnation == self.me.incarnation && from.group == self.me.group {
                 let member = self.me.member as usize;
                 self.end.get_or_insert(Err(Error::Taken { member, address: by }));
             }
             return None;
         }
-        match (self.peers.judge(now, from, source), said) {
-            (Judged::Heard(node), Heard::Message(message)) => {
+        match (self.peers.classify(now, from, source), content) {
+            (Origin::Peer(node), Datagram::Message(message)) => {
                 self.counts.received += 1;
                 self.warn_of_faults(now, node);
                 return Some((node, message));
             }
-            (Judged::Heard(node), Heard::Notice(Notice::Lossy { silence_ms })) => {
+            (Origin::Peer(node), Datagram::Notice(Notice::Lossy { silence_ms })) => {
                 self.counts.received += 1;
                 self.peers.set_silence(node, Duration::from_millis(silence_ms.into()));
             }
-            (Judged::Heard(node), Heard::Notice(Notice::Reached)) => self.peers.reached(now, node),
-            (Judged::Heard(node), Heard::Notice(_)) => {
+            (Origin::Peer(node), Datagram::Notice(Notice::Reached)) => {
+                self.peers.reached(now, node);
+            }
+            (Origin::Peer(node), Datagram::Notice(_)) => {
                 if let Some(to) = self.peers.address(node) {
-                    self.give(to, &datagram::notice(&self.me, &Notice::Reached));
+                    self.enqueue(to, &datagram::notice(&self.me, &Notice::Reached));
                 }
             }
-            (Judged::Taken(notice), _) => {
-                self.give(source, &datagram::notice(&self.me, &notice));
+            (Origin::Taken(notice), _) => {
+                self.enqueue(source, &datagram::notice(&self.me, &notice));
             }
             // This member's own datagram, looped back by multicast.
-            (Judged::Old, _) if from.member == self.me.member => {}
-            (Judged::Old, _) => self.counts.refused += 1,
-            (Judged::Stranger, _) => {
+            (Origin::Old, _) if from.member == self.me.member => {}
+            (Origin::Old, _) => self.counts.refused += 1,
+            (Origin::Unknown, _) => {
                 self.counts.refused += 1;
-                if self.strangers.len() < MAX_STRANGERS && self.strangers.insert(source) {
-                    let what = "of another group, or of none of its members, is not heard: is its configuration the same?";
-                    tracing::warn!("{source} {what}");
+                if self.logged_senders.len() < MAX_LOGGED_SENDERS
+                    && self.logged_senders.insert(source)
+                {
+                    tracing::warn!(
+                        "ignoring {source}, which is not a member of this group: is its configuration the same?"
+                    );
                 }
             }
         }
@@ -326,44 +335,45 @@ impl Out {
     /// Notifies a member of the timeout that this member's injected faults need. The notice itself
     /// is exempt from them.
     fn warn_of_faults(&mut self, now: Instant, node: NodeId) {
-        if !self.weather.is_fair()
+        if !self.injector.is_fault_free()
             && let Some(to) = self.peers.warns(now, node)
         {
             let silence_ms = self.silence.as_millis().try_into().unwrap_or(u32::MAX);
-            self.give(to, &datagram::notice(&self.me, &Notice::Lossy { silence_ms }));
+            self.enqueue(to, &datagram::notice(&self.me, &Notice::Lossy { silence_ms }));
         }
     }
 
     /// Queues a datagram for the end of this turn, bypassing injected faults.
-    fn give(&mut self, to: SocketAddr, datagram: &[u8]) {
+    fn enqueue(&mut self, to: SocketAddr, datagram: &[u8]) {
         self.outbox.add(&self.socket, to, datagram);
     }
 
-    /// Sends a message to all addresses in `ways`.
+    /// Sends a message to all addresses in `destinations`.
     fn send_all(&mut self, message: &Message) {
-        let (mut bytes, ways) = (std::mem::take(&mut self.bytes), std::mem::take(&mut self.ways));
+        let (mut bytes, destinations) =
+            (std::mem::take(&mut self.bytes), std::mem::take(&mut self.destinations));
         if datagram::message(&self.me, message, &mut bytes) {
-            for to in &ways {
-                if self.weather.is_fair() {
-                    self.give(*to, &bytes);
+            for to in &destinations {
+                if self.injector.is_fault_free() {
+                    self.enqueue(*to, &bytes);
                 } else {
-                    self.weather.take(self.now, *to, &bytes);
+                    self.injector.take(self.now, *to, &bytes);
                 }
             }
         } else {
             tracing::error!("a message is too long for a datagram, which is a bug: {message}");
         }
-        (self.bytes, self.ways) = (bytes, ways);
+        (self.bytes, self.destinations) = (bytes, destinations);
     }
 
     /// Sends this turn's datagrams, the delayed ones that are due, and a multicast probe if due.
-    fn leave_due(&mut self, now: Instant) {
-        while let Some((to, datagram)) = self.weather.due(now) {
-            self.give(to, &datagram);
+    fn send_due(&mut self, now: Instant) {
+        while let Some((to, datagram)) = self.injector.due(now) {
+            self.enqueue(to, &datagram);
         }
-        self.counts.lost = self.weather.lost;
+        self.counts.lost = self.injector.lost;
         if let Some(group) = self.peers.probes(now) {
-            self.give(group, &datagram::notice(&self.me, &Notice::Probe));
+            self.enqueue(group, &datagram::notice(&self.me, &Notice::Probe));
         }
         self.outbox.flush(&self.socket);
         self.counts.sent = self.outbox.sent;
@@ -376,13 +386,13 @@ impl Outlets<Multicast> for Out {
     }
 
     fn send(&mut self, to: NodeId, message: Message) {
-        self.ways.clear();
-        self.ways.extend(self.peers.address(to));
+        self.destinations.clear();
+        self.destinations.extend(self.peers.address(to));
         self.send_all(&message);
     }
 
     fn send_others(&mut self, _: &[NodeId], message: Message) {
-        self.peers.ways(self.now, &self.others, &mut self.ways);
+        self.peers.destinations(self.now, &self.others, &mut self.destinations);
         self.send_all(&message);
     }
 
@@ -401,6 +411,6 @@ impl Outlets<Multicast> for Out {
             Event::Left => self.end = Some(Ok(())),
             _ => {}
         }
-        self.untold.push_back(event);
+        self.pending_events.push_back(event);
     }
 }

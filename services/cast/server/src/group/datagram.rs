@@ -1,7 +1,7 @@
 //! The wire format of a group: one frame per datagram, with the sender's identity and then the
 //! message.
 //!
-//! A datagram names no receiver, since it may be for all. A member has a new incarnation (`life`)
+//! A datagram names no receiver, since it may be for all. A member has a new incarnation
 //! at each start, which reveals two processes that run as the same member.
 
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ pub(crate) struct From {
     /// A hash of the group's name.
     pub(crate) group: u64,
     pub(crate) member: u32,
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
 }
 
 /// Kinds of frames.
@@ -38,16 +38,16 @@ pub(crate) enum Notice {
     Probe,
     /// The reply to a probe.
     Reached,
-    /// The receiver's incarnation `life` is rejected: another process, at address `by`, is that
-    /// member.
-    Taken { life: u64, by: SocketAddr },
+    /// The receiver's incarnation `incarnation` is rejected: another process, at address `by`, is
+    /// that member.
+    Taken { incarnation: u64, by: SocketAddr },
     /// The sender delays or drops its datagrams on purpose, and may seem silent for this long.
     Lossy { silence_ms: u32 },
 }
 
 /// A decoded datagram.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Heard<M> {
+pub(crate) enum Datagram<M> {
     Message(M),
     Notice(Notice),
 }
@@ -67,18 +67,18 @@ pub(crate) fn notice(from: &From, notice: &Notice) -> Vec<u8> {
 }
 
 /// Decodes a datagram. `None` if it is not a valid group datagram.
-pub(crate) fn read<M: DeserializeOwned>(datagram: &[u8]) -> Option<(From, Heard<M>)> {
+pub(crate) fn read<M: DeserializeOwned>(datagram: &[u8]) -> Option<(From, Datagram<M>)> {
     if datagram.len() > MAX_DATAGRAM_BYTES {
         return None;
     }
     match frame::exactly(datagram)? {
         (MESSAGE, _, payload) => {
             let (from, message) = synod_codec::decode(payload).ok()?;
-            Some((from, Heard::Message(message)))
+            Some((from, Datagram::Message(message)))
         }
         (NOTICE, _, payload) => {
             let (from, notice) = synod_codec::decode(payload).ok()?;
-            Some((from, Heard::Notice(notice)))
+            Some((from, Datagram::Notice(notice)))
         }
         _ => None,
     }
@@ -88,7 +88,7 @@ pub(crate) fn read<M: DeserializeOwned>(datagram: &[u8]) -> Option<(From, Heard<
 mod tests {
     use super::*;
 
-    const FROM: From = From { group: u64::MAX, member: u32::MAX, life: u64::MAX };
+    const FROM: From = From { group: u64::MAX, member: u32::MAX, incarnation: u64::MAX };
 
     #[test]
     fn the_longest_message_fits_a_packet_and_nothing_longer_is_read() {
@@ -96,12 +96,12 @@ mod tests {
         // The string's length prefix takes two bytes.
         let mut longest = "x".repeat(MAX_MESSAGE_BYTES - 2);
         assert!(message(&FROM, &longest, &mut out), "{}", out.len());
-        assert_eq!(read(&out), Some((FROM, Heard::Message(longest.clone()))));
+        assert_eq!(read(&out), Some((FROM, Datagram::Message(longest.clone()))));
         longest.push('x');
         assert!(!message(&FROM, &longest, &mut out));
         assert_eq!(read::<String>(&out), None);
-        let taken = Notice::Taken { life: 7, by: ([127, 0, 0, 1], 1).into() };
-        assert_eq!(read::<String>(&notice(&FROM, &taken)), Some((FROM, Heard::Notice(taken))));
+        let taken = Notice::Taken { incarnation: 7, by: ([127, 0, 0, 1], 1).into() };
+        assert_eq!(read::<String>(&notice(&FROM, &taken)), Some((FROM, Datagram::Notice(taken))));
         assert_eq!(read::<String>(b"hello"), None);
     }
 }

@@ -26,17 +26,17 @@ struct Batch {
 }
 
 /// The sending end of the event queue.
-pub(crate) struct Teller {
+pub(crate) struct EventSender {
     batches: mpsc::Sender<Batch>,
     room: Arc<Semaphore>,
 }
 
 /// Creates a queue for up to `max_queued` events.
-pub(crate) fn channel(max_queued: usize) -> (Teller, Events) {
+pub(crate) fn channel(max_queued: usize) -> (EventSender, Events) {
     // Every batch except the final one holds at least one permit.
     let (sender, batches) = mpsc::channel(max_queued + 1);
     let room = Arc::new(Semaphore::new(max_queued));
-    (Teller { batches: sender, room }, Events { batches, batch: Batch::default() })
+    (EventSender { batches: sender, room }, Events { batches, batch: Batch::default() })
 }
 
 impl Events {
@@ -64,17 +64,19 @@ impl Events {
     }
 }
 
-impl Teller {
+impl EventSender {
     /// Moves events into the queue while it has room.
-    pub(crate) fn tell(&self, untold: &mut VecDeque<Event>) {
-        while let count @ 1.. = untold.len().min(self.room.available_permits()).min(MAX_BATCH) {
+    pub(crate) fn push(&self, pending_events: &mut VecDeque<Event>) {
+        while let count @ 1.. =
+            pending_events.len().min(self.room.available_permits()).min(MAX_BATCH)
+        {
             let room = self.room.clone().try_acquire_many_owned(count as u32).ok();
-            self.send(Batch { events: untold.drain(..count).map(Ok).collect(), room });
+            self.send(Batch { events: pending_events.drain(..count).map(Ok).collect(), room });
         }
     }
 
     /// Queues the final events, regardless of the capacity.
-    pub(crate) fn tell_last(&self, events: VecDeque<Result<Event, Error>>) {
+    pub(crate) fn push_last(&self, events: VecDeque<Result<Event, Error>>) {
         if !events.is_empty() {
             self.send(Batch { events, room: None });
         }

@@ -16,7 +16,7 @@ const MAX_DELAYED: usize = 1 << 16;
 type Delayed = (Instant, u64, SocketAddr, Vec<u8>);
 
 /// The fault injector.
-pub(crate) struct Weather {
+pub(crate) struct FaultInjector {
     faults: Faults,
     random: Random,
     /// Delayed datagrams, ordered by send time and then by sequence number.
@@ -26,13 +26,13 @@ pub(crate) struct Weather {
     pub(crate) lost: u64,
 }
 
-impl Weather {
+impl FaultInjector {
     pub(crate) fn new(faults: Faults, random: Random) -> Self {
         Self { faults, random, delayed: BinaryHeap::new(), count: 0, lost: 0 }
     }
 
     /// Whether no faults are configured.
-    pub(crate) fn is_fair(&self) -> bool {
+    pub(crate) fn is_fault_free(&self) -> bool {
         self.faults == Faults::default()
     }
 
@@ -67,18 +67,19 @@ mod tests {
     #[test]
     fn datagrams_are_lost_and_delayed_as_often_and_as_long_as_was_asked() {
         let faults = Faults { delay: Duration::from_millis(200), drop_per_million: 300_000 };
-        let (mut weather, to) = (Weather::new(faults, Random::new(1)), ([127, 0, 0, 1], 1).into());
-        (0..10_000).for_each(|_| weather.take(Instant::START, to, b"x"));
-        assert!((2_800..3_200).contains(&weather.lost), "{}", weather.lost);
+        let (mut injector, to) =
+            (FaultInjector::new(faults, Random::new(1)), ([127, 0, 0, 1], 1).into());
+        (0..10_000).for_each(|_| injector.take(Instant::START, to, b"x"));
+        assert!((2_800..3_200).contains(&injector.lost), "{}", injector.lost);
         let halfway = Instant::START + Duration::from_millis(200);
-        let early = std::iter::from_fn(|| weather.due(halfway)).count();
+        let early = std::iter::from_fn(|| injector.due(halfway)).count();
         assert!((3_200..3_800).contains(&early), "{early}");
         let end = Instant::START + Duration::from_millis(400);
-        assert!(weather.deadline().is_some_and(|next| next > halfway && next <= end));
+        assert!(injector.deadline().is_some_and(|next| next > halfway && next <= end));
         assert_eq!(
-            std::iter::from_fn(|| weather.due(end)).count() + early,
-            10_000 - weather.lost as usize
+            std::iter::from_fn(|| injector.due(end)).count() + early,
+            10_000 - injector.lost as usize
         );
-        assert!(!weather.is_fair());
+        assert!(!injector.is_fault_free());
     }
 }

@@ -65,11 +65,11 @@ mod tests {
         all.iter().for_each(|datagram| outbox.add(&from, to.address().unwrap(), datagram));
         outbox.flush(&from);
         assert_eq!(outbox.sent, all.len() as u64);
-        let mut heard = Vec::new();
-        while heard.len() < all.len() {
+        let mut received = Vec::new();
+        while received.len() < all.len() {
             to.readable().await.unwrap();
-            to.receive(|_, datagrams| heard.extend(datagrams.map(<[u8]>::to_vec))).unwrap();
+            to.receive(|_, datagrams| received.extend(datagrams.map(<[u8]>::to_vec))).unwrap();
         }
-        assert_eq!(heard, all);
+        assert_eq!(received, all);
     }
 }

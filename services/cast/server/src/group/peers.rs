@@ -51,13 +51,13 @@ struct Peer {
 
 /// The classification of a datagram by its sender.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Judged {
+pub(crate) enum Origin {
     /// From the current incarnation of this peer.
-    Heard(NodeId),
+    Peer(NodeId),
     /// From the local member, or from an incarnation that is not the current one.
     Old,
     /// From another group or an unknown member.
-    Stranger,
+    Unknown,
     /// From the later of two processes that run as one member. It gets this notice.
     Taken(Notice),
 }
@@ -74,39 +74,39 @@ impl Peers {
     }
 
     /// Classifies a datagram by its sender, and updates that peer's record.
-    pub(crate) fn judge(&mut self, now: Instant, from: From, source: SocketAddr) -> Judged {
+    pub(crate) fn classify(&mut self, now: Instant, from: From, source: SocketAddr) -> Origin {
         if from.group != self.me.group {
-            return Judged::Stranger;
+            return Origin::Unknown;
         }
         if from.member == self.me.member {
             // If this is a duplicate process, the other members decide which came first.
-            return Judged::Old;
+            return Origin::Old;
         }
         let node = NodeId(from.member.into());
-        let Some(peer) = self.peers.get_mut(&node) else { return Judged::Stranger };
-        if peer.past == Some(from.life) {
-            return Judged::Old;
+        let Some(peer) = self.peers.get_mut(&node) else { return Origin::Unknown };
+        if peer.past == Some(from.incarnation) {
+            return Origin::Old;
         }
         match peer.now {
-            Some((life, heard_at, by)) if life != from.life => {
-                if now.since(heard_at) < PRESENT {
+            Some((incarnation, last_seen, by)) if incarnation != from.incarnation => {
+                if now.since(last_seen) < PRESENT {
                     // The first incarnation may have just ended. A datagram from it after the
                     // rival's shows that it has not, unless both have the same address, which makes
                     // that a late datagram.
-                    let (rival, since) = *peer.rival.get_or_insert((from.life, now));
-                    return match heard_at > since && rival == from.life && by != source {
-                        true => Judged::Taken(Notice::Taken { life: from.life, by }),
-                        false => Judged::Old,
+                    let (rival, since) = *peer.rival.get_or_insert((from.incarnation, now));
+                    return match last_seen > since && rival == from.incarnation && by != source {
+                        true => Origin::Taken(Notice::Taken { incarnation: from.incarnation, by }),
+                        false => Origin::Old,
                     };
                 }
-                (peer.past, peer.rival, peer.reached_at) = (Some(life), None, None);
+                (peer.past, peer.rival, peer.reached_at) = (Some(incarnation), None, None);
                 (peer.silence, peer.warned_at) = (Duration::ZERO, None);
             }
             Some(_) | None => {}
         }
-        peer.now = Some((from.life, now, source));
+        peer.now = Some((from.incarnation, now, source));
         peer.address.get_or_insert(source);
-        Judged::Heard(node)
+        Origin::Peer(node)
     }
 
     /// A member's address, if known.
@@ -145,15 +145,22 @@ impl Peers {
         peer.address
     }
 
-    /// Fills `ways` with the destinations that cover `nodes`: the multicast address if it reaches
-    /// at least two, and unicast addresses for the others.
-    pub(crate) fn ways(&self, now: Instant, nodes: &[NodeId], ways: &mut Vec<SocketAddr>) {
-        ways.clear();
+    /// Fills `destinations` with the destinations that cover `nodes`: the multicast address if it
+    /// reaches at least two, and unicast addresses for the others.
+    pub(crate) fn destinations(
+        &self,
+        now: Instant,
+        nodes: &[NodeId],
+        destinations: &mut Vec<SocketAddr>,
+    ) {
+        destinations.clear();
         let peers = || nodes.iter().filter_map(|node| self.peers.get(node));
-        let hears = |peer: &&Peer| peer.reached_at.is_some_and(|at| now.since(at) < REACHED);
-        let group = self.group.filter(|_| peers().filter(hears).count() > 1);
-        ways.extend(group);
-        ways.extend(peers().filter(|it| group.is_none() || !hears(it)).filter_map(|it| it.address));
+        let is_reached = |peer: &&Peer| peer.reached_at.is_some_and(|at| now.since(at) < REACHED);
+        let group = self.group.filter(|_| peers().filter(is_reached).count() > 1);
+        destinations.extend(group);
+        destinations.extend(
+            peers().filter(|it| group.is_none() || !is_reached(it)).filter_map(|it| it.address),
+        );
     }
 
     /// Returns the multicast address if a probe is due, and schedules the next one.
@@ -174,7 +181,7 @@ impl Peers {
 mod tests {
     use super::*;
 
-    const ME: From = From { group: 7, member: 0, life: 1 };
+    const ME: From = From { group: 7, member: 0, incarnation: 1 };
     const N1: NodeId = NodeId(1);
 
     fn at(port: u16) -> SocketAddr {
@@ -190,57 +197,65 @@ mod tests {
     }
 
     #[test]
-    fn of_two_processes_that_are_one_member_the_later_one_is_told() {
+    fn the_later_of_two_processes_with_one_id_is_rejected() {
         let mut peers = peers(None);
-        let [first, second] = [10, 20].map(|life| From { member: 1, life, ..ME });
-        assert_eq!(peers.judge(ms(0), first, at(1)), Judged::Heard(N1));
-        assert_eq!(peers.judge(ms(100), second, at(9)), Judged::Old, "the first may have ended");
-        assert_eq!(peers.judge(ms(200), first, at(1)), Judged::Heard(N1));
-        let taken = Notice::Taken { life: 20, by: at(1) };
-        assert_eq!(peers.judge(ms(300), second, at(9)), Judged::Taken(taken));
+        let [first, second] = [10, 20].map(|incarnation| From { member: 1, incarnation, ..ME });
+        assert_eq!(peers.classify(ms(0), first, at(1)), Origin::Peer(N1));
+        assert_eq!(peers.classify(ms(100), second, at(9)), Origin::Old, "the first may have ended");
+        assert_eq!(peers.classify(ms(200), first, at(1)), Origin::Peer(N1));
+        let taken = Notice::Taken { incarnation: 20, by: at(1) };
+        assert_eq!(peers.classify(ms(300), second, at(9)), Origin::Taken(taken));
     }
 
     #[test]
-    fn a_late_datagram_of_its_last_life_does_not_drive_away_a_member_that_has_restarted() {
+    fn a_late_datagram_of_the_old_incarnation_does_not_reject_the_new_one() {
         let mut peers = peers(None);
-        let [first, second] = [10, 20].map(|life| From { member: 1, life, ..ME });
+        let [first, second] = [10, 20].map(|incarnation| From { member: 1, incarnation, ..ME });
         for (time, from) in [(0, first), (100, second), (200, first)] {
-            peers.judge(ms(time), from, at(1));
+            peers.classify(ms(time), from, at(1));
         }
-        assert_eq!(peers.judge(ms(300), second, at(1)), Judged::Old);
-        assert_eq!(peers.judge(ms(1_200), second, at(1)), Judged::Heard(N1));
+        assert_eq!(peers.classify(ms(300), second, at(1)), Origin::Old);
+        assert_eq!(peers.classify(ms(1_200), second, at(1)), Origin::Peer(N1));
     }
 
     #[test]
-    fn a_member_that_comes_back_is_heard_soon_and_its_last_life_never_again() {
+    fn a_restarted_member_replaces_its_old_incarnation_permanently() {
         let mut peers = peers(None);
-        let [first, second] = [10, 20].map(|life| From { member: 1, life, ..ME });
-        assert_eq!(peers.judge(ms(0), first, at(1)), Judged::Heard(N1));
-        assert_eq!(peers.judge(ms(500), second, at(1)), Judged::Old);
-        assert_eq!(peers.judge(ms(1_000), second, at(1)), Judged::Heard(N1));
-        assert_eq!(peers.judge(ms(9_000), first, at(1)), Judged::Old, "replayed");
-        assert_eq!(peers.judge(ms(0), From { group: 8, ..first }, at(1)), Judged::Stranger);
-        assert_eq!(peers.judge(ms(0), From { member: 9, ..first }, at(1)), Judged::Stranger);
-        assert_eq!(peers.judge(ms(0), ME, at(0)), Judged::Old);
+        let [first, second] = [10, 20].map(|incarnation| From { member: 1, incarnation, ..ME });
+        assert_eq!(peers.classify(ms(0), first, at(1)), Origin::Peer(N1));
+        assert_eq!(peers.classify(ms(500), second, at(1)), Origin::Old);
+        assert_eq!(peers.classify(ms(1_000), second, at(1)), Origin::Peer(N1));
+        assert_eq!(peers.classify(ms(9_000), first, at(1)), Origin::Old, "replayed");
+        assert_eq!(peers.classify(ms(0), From { group: 8, ..first }, at(1)), Origin::Unknown);
+        assert_eq!(peers.classify(ms(0), From { member: 9, ..first }, at(1)), Origin::Unknown);
+        assert_eq!(peers.classify(ms(0), ME, at(0)), Origin::Old);
     }
 
     #[test]
-    fn who_hears_the_group_needs_no_copy() {
+    fn members_that_multicast_reaches_get_no_unicast_copy() {
         let group = ([239, 255, 0, 1], 9).into();
         let mut peers = peers(Some(group));
         let all = [N1, NodeId(2), NodeId(3)];
-        let ways = |peers: &Peers, now| {
-            let mut ways = Vec::new();
-            peers.ways(now, &all, &mut ways);
-            ways
+        let destinations = |peers: &Peers, now| {
+            let mut destinations = Vec::new();
+            peers.destinations(now, &all, &mut destinations);
+            destinations
         };
-        assert_eq!(ways(&peers, ms(0)), [at(1), at(2)], "nobody knows where the third is");
-        peers.judge(ms(0), From { member: 3, life: 5, ..ME }, at(3));
+        assert_eq!(destinations(&peers, ms(0)), [at(1), at(2)], "nobody knows where the third is");
+        peers.classify(ms(0), From { member: 3, incarnation: 5, ..ME }, at(3));
         peers.reached(ms(0), N1);
-        assert_eq!(ways(&peers, ms(1)), [at(1), at(2), at(3)], "one copy is no more than a cast");
+        assert_eq!(
+            destinations(&peers, ms(1)),
+            [at(1), at(2), at(3)],
+            "one copy is no more than a cast"
+        );
         peers.reached(ms(0), NodeId(2));
-        assert_eq!(ways(&peers, ms(1)), [group, at(3)]);
-        assert_eq!(ways(&peers, ms(5_000)), [at(1), at(2), at(3)], "they hear it no more");
+        assert_eq!(destinations(&peers, ms(1)), [group, at(3)]);
+        assert_eq!(
+            destinations(&peers, ms(5_000)),
+            [at(1), at(2), at(3)],
+            "the probe replies have expired"
+        );
         assert_eq!((peers.probes(ms(0)), peers.probes(ms(1))), (Some(group), None));
     }
 }

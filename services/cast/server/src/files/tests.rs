@@ -9,7 +9,7 @@ use synod_engine::Random;
 
 use super::bits::Bits;
 use super::list::Layout;
-use super::message::{FromReceiver, FromSender, Offer, Tally, receiver_id};
+use super::message::{BlockCounts, FromReceiver, FromSender, Offer, receiver_id};
 use super::sender::{End, Sender};
 
 const MS: Duration = Duration::from_millis(1);
@@ -25,12 +25,12 @@ fn folder(number: u64) -> u64 {
 /// A simulated receiver.
 struct Fake {
     have: Bits,
-    tally: Tally,
+    counts: BlockCounts,
     comes_at: Duration,
     goes_at: Duration,
 }
 
-struct Trial {
+struct Simulation {
     layout: Layout,
     sender: Sender,
     receivers: BTreeMap<u64, Fake>,
@@ -39,12 +39,12 @@ struct Trial {
     now: Duration,
 }
 
-impl Trial {
+impl Simulation {
     fn new(seed: u64, receivers: u64, loss_per_million: u32) -> Self {
         let layout = Layout::of(&OFFER).unwrap();
         let fake = || Fake {
             have: Bits::none(layout.end as usize),
-            tally: Tally::default(),
+            counts: BlockCounts::default(),
             comes_at: Duration::ZERO,
             goes_at: Duration::MAX,
         };
@@ -62,35 +62,35 @@ impl Trial {
         self.random.chance(self.loss_per_million)
     }
 
-    fn hear(&mut self, id: u64, said: FromReceiver) {
+    fn deliver(&mut self, id: u64, content: FromReceiver) {
         if !self.is_lost() {
-            self.sender.hear(self.now, ADDRESS, (id, self.receivers[&id].tally), said);
+            self.sender.on_message(self.now, ADDRESS, id, self.receivers[&id].counts, content);
         }
     }
 
     /// The ids of the receivers that are currently running.
     fn there(&self) -> Vec<u64> {
-        let is_there = |it: &Fake| (it.comes_at..it.goes_at).contains(&self.now);
-        self.receivers.iter().filter(|(_, it)| is_there(it)).map(|(id, _)| *id).collect()
+        let is_there = |fake: &Fake| (fake.comes_at..fake.goes_at).contains(&self.now);
+        self.receivers.iter().filter(|(_, fake)| is_there(fake)).map(|(id, _)| *id).collect()
     }
 
     /// Runs until the sender is done. Returns the virtual time.
     fn run(&mut self) -> Duration {
         while !self.sender.is_done() {
-            assert!(self.now < Duration::from_secs(60), "it takes for ever");
+            assert!(self.now < Duration::from_secs(60), "the transfer does not finish");
             self.now += MS;
             for id in self.there() {
                 if !self.sender.receivers.contains_key(&id) {
-                    let (name, room, hears_group) = (id.to_string(), 1_000, true);
-                    self.hear(id, FromReceiver::Join { name, room, hears_group });
+                    let (name, room, gets_multicast) = (id.to_string(), 1_000, true);
+                    self.deliver(id, FromReceiver::Join { name, room, gets_multicast });
                 }
             }
-            for (to, said) in self.sender.say(self.now) {
+            for (to, content) in self.sender.due_messages(self.now) {
                 for id in self.there() {
                     if to.is_none_or(|to| to == id) && !self.is_lost() {
-                        self.receivers.get_mut(&id).unwrap().tally.sent = self.sender.stamp;
-                        let answer = self.answer(id, &said);
-                        self.hear(id, answer);
+                        self.receivers.get_mut(&id).unwrap().counts.sent = self.sender.stamp;
+                        let answer = self.answer(id, &content);
+                        self.deliver(id, answer);
                     }
                 }
             }
@@ -100,12 +100,12 @@ impl Trial {
                     if !self.is_lost() {
                         let receiver = self.receivers.get_mut(&id).unwrap();
                         receiver.have.put(*block as usize);
-                        receiver.tally.sent = self.sender.stamp;
-                        receiver.tally.arrived += 1;
+                        receiver.counts.sent = self.sender.stamp;
+                        receiver.counts.arrived += 1;
                     }
                 }
                 if !blocks.is_empty() {
-                    self.hear(id, FromReceiver::Progress);
+                    self.deliver(id, FromReceiver::Progress);
                 }
             }
         }
@@ -117,9 +117,9 @@ impl Trial {
         self.receivers[&id].have.count() == blocks
     }
 
-    fn answer(&self, id: u64, said: &FromSender) -> FromReceiver {
-        match said {
-            FromSender::Ask { section, round } => {
+    fn answer(&self, id: u64, content: &FromSender) -> FromReceiver {
+        match content {
+            FromSender::Query { section, round } => {
                 let blocks = self.layout.blocks_of(*section);
                 let range = blocks.start as usize..blocks.end as usize;
                 FromReceiver::lack(*section, *round, &self.receivers[&id].have.lacking(range))
@@ -138,67 +138,73 @@ impl Trial {
 }
 
 /// The average number of transmissions per block, in hundredths.
-fn sent(trial: &Trial) -> u64 {
-    trial.sender.stamp * 100 / u64::from(OFFER.blocks)
+fn sent(simulation: &Simulation) -> u64 {
+    simulation.sender.stamp * 100 / u64::from(OFFER.blocks)
 }
 
 #[test]
-fn everybody_gets_everything_and_what_several_lack_is_sent_once_for_all() {
+fn all_receivers_finish_and_share_retransmissions() {
     for seed in 0..5 {
         for (loss, most) in [(0, 101), (50_000, 210), (200_000, 400)] {
-            let mut trial = Trial::new(seed, 16, loss);
-            trial.run();
-            assert!((0..16).all(|id| trial.is_whole(folder(id))) && trial.ends() == [true; 16]);
-            assert!(sent(&trial) <= most, "{} at {loss}, seed {seed}", sent(&trial));
+            let mut simulation = Simulation::new(seed, 16, loss);
+            simulation.run();
+            assert!(
+                (0..16).all(|id| simulation.is_whole(folder(id)))
+                    && simulation.ends() == [true; 16]
+            );
+            assert!(sent(&simulation) <= most, "{} at {loss}, seed {seed}", sent(&simulation));
         }
     }
 }
 
 #[test]
-fn who_comes_late_or_has_a_part_gets_just_the_rest() {
-    let mut trial = Trial::new(1, 2, 0);
-    let list = trial.layout.first as usize;
-    let first = trial.receivers.get_mut(&0).unwrap();
+fn late_and_resuming_receivers_get_only_missing_blocks() {
+    let mut simulation = Simulation::new(1, 2, 0);
+    let list = simulation.layout.first as usize;
+    let first = simulation.receivers.get_mut(&0).unwrap();
     (0..15_000).for_each(|block| {
         first.have.put(list + block);
     });
-    trial.receivers.get_mut(&folder(1)).unwrap().comes_at = 5 * MS;
-    trial.run();
-    assert!(trial.is_whole(0) && trial.is_whole(folder(1)));
-    assert!(sent(&trial) <= 126, "{}", sent(&trial));
+    simulation.receivers.get_mut(&folder(1)).unwrap().comes_at = 5 * MS;
+    simulation.run();
+    assert!(simulation.is_whole(0) && simulation.is_whole(folder(1)));
+    assert!(sent(&simulation) <= 126, "{}", sent(&simulation));
 }
 
 #[test]
-fn who_goes_is_given_up_and_holds_nobody_up_for_long() {
-    let mut trial = Trial::new(1, 3, 50_000);
-    trial.receivers.get_mut(&folder(2)).unwrap().goes_at = 10 * MS;
-    let took = trial.run();
-    assert_eq!((trial.ends(), took.as_secs()), (vec![true, true, false], 5));
-    let done = trial.sender.receivers[&0].end.as_ref().unwrap().0;
+fn a_vanished_receiver_times_out_without_delaying_the_others() {
+    let mut simulation = Simulation::new(1, 3, 50_000);
+    simulation.receivers.get_mut(&folder(2)).unwrap().goes_at = 10 * MS;
+    let took = simulation.run();
+    assert_eq!((simulation.ends(), took.as_secs()), (vec![true, true, false], 5));
+    let done = simulation.sender.receivers[&0].end.as_ref().unwrap().0;
     assert!(done < Duration::from_secs(1), "{done:?}");
 }
 
 #[test]
 fn a_restarted_receiver_takes_the_place_of_its_predecessor() {
-    let mut trial = Trial::new(1, 2, 0);
-    let mut restarted = trial.receivers.remove(&folder(1)).unwrap();
+    let mut simulation = Simulation::new(1, 2, 0);
+    let mut restarted = simulation.receivers.remove(&folder(1)).unwrap();
     restarted.comes_at = 500 * MS;
-    trial.receivers.get_mut(&folder(0)).unwrap().goes_at = 10 * MS;
+    simulation.receivers.get_mut(&folder(0)).unwrap().goes_at = 10 * MS;
     let id = receiver_id(0, u64::MAX);
-    trial.receivers.insert(id, restarted);
-    trial.run();
-    assert!(trial.is_whole(id));
-    assert_eq!(trial.ends(), [true]);
+    simulation.receivers.insert(id, restarted);
+    simulation.run();
+    assert!(simulation.is_whole(id));
+    assert_eq!(simulation.ends(), [true]);
 }
 
 #[test]
 fn a_stalled_receiver_whose_next_message_is_a_join_gets_the_rest() {
-    let mut trial = Trial::new(1, 2, 0);
-    trial.receivers.get_mut(&folder(1)).unwrap().goes_at = 10 * MS;
-    trial.run();
-    assert_eq!(trial.ends(), [true, false]);
-    trial.receivers.get_mut(&folder(1)).unwrap().goes_at = Duration::MAX;
-    trial.hear(folder(1), FromReceiver::Join { name: "1".into(), room: 1_000, hears_group: true });
-    trial.run();
-    assert_eq!(trial.ends(), [true, true]);
+    let mut simulation = Simulation::new(1, 2, 0);
+    simulation.receivers.get_mut(&folder(1)).unwrap().goes_at = 10 * MS;
+    simulation.run();
+    assert_eq!(simulation.ends(), [true, false]);
+    simulation.receivers.get_mut(&folder(1)).unwrap().goes_at = Duration::MAX;
+    simulation.deliver(
+        folder(1),
+        FromReceiver::Join { name: "1".into(), room: 1_000, gets_multicast: true },
+    );
+    simulation.run();
+    assert_eq!(simulation.ends(), [true, true]);
 }

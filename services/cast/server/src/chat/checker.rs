@@ -24,9 +24,9 @@ pub(crate) struct Evidence {
 }
 
 /// The order checker of one process.
-pub(crate) struct Witness {
+pub(crate) struct OrderChecker {
     order: Order,
-    lives: BTreeMap<NodeId, Incarnation>,
+    incarnations: BTreeMap<NodeId, Incarnation>,
     last: BTreeMap<Member, u64>,
     /// The last message of each member that others had delivered. The first one delivered here must
     /// be newer.
@@ -37,31 +37,31 @@ pub(crate) struct Witness {
     /// A hash of the whole delivery sequence after each recent message.
     marks: VecDeque<u64>,
     /// Number of messages checked.
-    pub(crate) judged: u64,
+    pub(crate) checked: u64,
     /// A description of the first order violation.
     pub(crate) broken: Option<String>,
 }
 
-impl Witness {
+impl OrderChecker {
     pub(crate) fn new(order: Order) -> Self {
         Self {
             order,
-            lives: BTreeMap::new(),
+            incarnations: BTreeMap::new(),
             last: BTreeMap::new(),
             known: BTreeMap::new(),
             view: None,
             count: 0,
             marks: VecDeque::from([0]),
-            judged: 0,
+            checked: 0,
             broken: None,
         }
     }
 
     /// Begins a view.
     pub(crate) fn view(&mut self, id: ViewId, members: &[Member]) {
-        self.lives = members.iter().map(|member| (member.node, member.life)).collect();
+        self.incarnations = members.iter().map(|member| (member.node, member.life)).collect();
         // A restarted member is a new incarnation with no history.
-        let stays = |member: &Member| self.lives.get(&member.node) == Some(&member.life);
+        let stays = |member: &Member| self.incarnations.get(&member.node) == Some(&member.life);
         self.last.retain(|member, _| stays(member));
         self.known.retain(|member, _| stays(member));
         (self.view, self.count, self.marks) = (Some(id), 0, VecDeque::from([0]));
@@ -71,7 +71,7 @@ impl Witness {
     pub(crate) fn evidence(&self) -> Evidence {
         let seen = match self.order {
             Order::Causal | Order::Total => {
-                self.last.iter().map(|(it, last)| (*it, *last)).collect()
+                self.last.iter().map(|(member, last)| (*member, *last)).collect()
             }
             Order::Fifo | Order::Unordered => Vec::new(),
         };
@@ -81,14 +81,15 @@ impl Witness {
     }
 
     /// Checks and records the delivery of a message.
-    pub(crate) fn shown(&mut self, sender: NodeId, number: u64, evidence: &Evidence) {
-        let life = self.lives.get(&sender).copied().unwrap_or(Incarnation(0));
-        let member = Member { node: sender, life };
-        let wrong = self.wrong(member, number, evidence);
-        if let Some(wrong) = wrong {
-            self.broken.get_or_insert_with(|| format!("message {number} of {}: {wrong}", sender.0));
+    pub(crate) fn delivered(&mut self, sender: NodeId, number: u64, evidence: &Evidence) {
+        let incarnation = self.incarnations.get(&sender).copied().unwrap_or(Incarnation(0));
+        let member = Member { node: sender, life: incarnation };
+        let violation = self.violation(member, number, evidence);
+        if let Some(violation) = violation {
+            self.broken
+                .get_or_insert_with(|| format!("message {number} of {}: {violation}", sender.0));
         }
-        self.judged += 1;
+        self.checked += 1;
         for (cause, seen) in evidence.seen.iter().filter(|(cause, _)| *cause != member) {
             let known = self.known.entry(*cause).or_default();
             *known = (*known).max(*seen);
@@ -105,7 +106,7 @@ impl Witness {
         }
     }
 
-    fn wrong(&self, member: Member, number: u64, evidence: &Evidence) -> Option<String> {
+    fn violation(&self, member: Member, number: u64, evidence: &Evidence) -> Option<String> {
         if self.order == Order::Unordered {
             return None;
         }
@@ -139,12 +140,12 @@ mod tests {
 
     const VIEW: ViewId = ViewId { number: 1, nonce: 1 };
 
-    fn all(order: Order) -> [Witness; 3] {
+    fn all(order: Order) -> [OrderChecker; 3] {
         let members = [0, 1, 2].map(|id| Member { node: NodeId(id), life: Incarnation(id + 7) });
         [(); 3].map(|()| {
-            let mut witness = Witness::new(order);
-            witness.view(VIEW, &members);
-            witness
+            let mut checker = OrderChecker::new(order);
+            checker.view(VIEW, &members);
+            checker
         })
     }
 
@@ -153,16 +154,16 @@ mod tests {
     fn answer_first(order: Order) -> Option<String> {
         let [mut first, mut second, mut third] = all(order);
         let question = first.evidence();
-        first.shown(NodeId(0), 1, &question);
+        first.delivered(NodeId(0), 1, &question);
         let more = first.evidence();
-        second.shown(NodeId(0), 1, &question);
-        third.shown(NodeId(0), 1, &question);
-        second.shown(NodeId(0), 2, &more);
+        second.delivered(NodeId(0), 1, &question);
+        third.delivered(NodeId(0), 1, &question);
+        second.delivered(NodeId(0), 2, &more);
         let answer = second.evidence();
-        second.shown(NodeId(1), 1, &answer);
-        assert_eq!((second.broken, second.judged), (None, 3));
-        third.shown(NodeId(1), 1, &answer);
-        third.shown(NodeId(0), 2, &more);
+        second.delivered(NodeId(1), 1, &answer);
+        assert_eq!((second.broken, second.checked), (None, 3));
+        third.delivered(NodeId(1), 1, &answer);
+        third.delivered(NodeId(0), 2, &more);
         third.broken
     }
 
@@ -178,12 +179,12 @@ mod tests {
     fn an_answer_before_the_first_message_of_all_is_found_too() {
         let [mut first, mut second, mut third] = all(Order::Causal);
         let question = first.evidence();
-        first.shown(NodeId(0), 1, &question);
-        second.shown(NodeId(0), 1, &question);
+        first.delivered(NodeId(0), 1, &question);
+        second.delivered(NodeId(0), 1, &question);
         let answer = second.evidence();
-        third.shown(NodeId(1), 1, &answer);
+        third.delivered(NodeId(1), 1, &answer);
         assert_eq!(third.broken, None, "the third may have joined after the question");
-        third.shown(NodeId(0), 1, &question);
+        third.delivered(NodeId(0), 1, &question);
         assert!(third.broken.unwrap().contains("after an answer"));
     }
 
@@ -191,10 +192,10 @@ mod tests {
     fn two_orders_of_the_same_messages_are_found_by_the_next_one() {
         let [mut first, mut second, _] = all(Order::Total);
         let none = first.evidence();
-        [0, 1].into_iter().for_each(|sender| first.shown(NodeId(sender), 1, &none));
-        [1, 0].into_iter().for_each(|sender| second.shown(NodeId(sender), 1, &none));
+        [0, 1].into_iter().for_each(|sender| first.delivered(NodeId(sender), 1, &none));
+        [1, 0].into_iter().for_each(|sender| second.delivered(NodeId(sender), 1, &none));
         let next = first.evidence();
-        second.shown(NodeId(0), 2, &next);
+        second.delivered(NodeId(0), 2, &next);
         assert!(second.broken.unwrap().contains("another order"));
     }
 
@@ -203,7 +204,7 @@ mod tests {
         for numbers in [[1, 1], [1, 3], [2, 1]] {
             let [mut one, ..] = all(Order::Fifo);
             for number in numbers {
-                one.shown(NodeId(1), number, &Evidence::default());
+                one.delivered(NodeId(1), number, &Evidence::default());
             }
             assert!(one.broken.is_some(), "{numbers:?}");
         }

@@ -12,9 +12,9 @@ use super::{Chat, Report, Shown};
 use crate::group::{Config, Faults};
 
 /// A timeout far above the normal duration of any step.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-const BAD: Faults = Faults { delay: Duration::from_millis(50), drop_per_million: 300_000 };
+const LOSSY: Faults = Faults { delay: Duration::from_millis(50), drop_per_million: 300_000 };
 
 /// A chat member and the lines delivered to it.
 struct Process {
@@ -34,13 +34,13 @@ impl Process {
             loop {
                 tokio::select! {
                     line = typed.recv(), if has_more && chat.has_room() => match line {
-                        Some(line) => chat.say(line),
+                        Some(line) => chat.send_line(line),
                         None => {
                             has_more = false;
                             chat.leave();
                         }
                     },
-                    told = chat.next() => match told.unwrap() {
+                    event = chat.next() => match event.unwrap() {
                         Some(Shown::Said { by, text }) => shows.lock().unwrap().push(format!("{by} {text}")),
                         Some(_) => *is_here.lock().unwrap() = chat.here().count(),
                         None => return chat.report(),
@@ -51,7 +51,7 @@ impl Process {
         Self { lines: Some(lines), shown, here, end }
     }
 
-    async fn say(&self, line: &'static str) {
+    async fn send_line(&self, line: &'static str) {
         self.lines.as_ref().unwrap().send(line).await.unwrap();
     }
 
@@ -71,9 +71,9 @@ impl Process {
 }
 
 async fn until(is_so: impl Fn() -> bool) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !is_so() {
-        assert!(Instant::now() < end, "waited in vain");
+        assert!(Instant::now() < end, "timed out");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -88,24 +88,24 @@ async fn three(order: Order, faults: Faults) -> [Process; 3] {
         let config = Config { silence: Duration::from_secs(3), ..config };
         Process::start(Chat::join(order, config).unwrap())
     });
-    until(|| all.iter().all(|it| *it.here.lock().unwrap() == 3)).await;
+    until(|| all.iter().all(|process| *process.here.lock().unwrap() == 3)).await;
     all
 }
 
 #[tokio::test]
 async fn all_are_shown_one_order_over_a_bad_network_and_go_on_without_the_sequencer() {
-    let [first, second, third] = three(Order::Total, BAD).await;
+    let [first, second, third] = three(Order::Total, LOSSY).await;
     for line in ["a", "b", "c"] {
         for process in [&first, &second, &third] {
-            process.say(line).await;
+            process.send_line(line).await;
         }
     }
     let order = first.shows(9).await;
     assert_eq!((second.shows(9).await, third.shows(9).await), (order.clone(), order));
     // Crash the sequencer.
     first.end.abort();
-    second.say("who is left?").await;
-    third.say("we are").await;
+    second.send_line("who is left?").await;
+    third.send_line("we are").await;
     assert_eq!(second.shows(11).await, third.shows(11).await);
     for report in [second.leave().await, third.leave().await] {
         assert!(report.broken.is_none() && report.sent == 4 && report.delivered >= 11, "{report}");
@@ -114,10 +114,10 @@ async fn all_are_shown_one_order_over_a_bad_network_and_go_on_without_the_sequen
 }
 
 #[tokio::test]
-async fn nobody_is_shown_an_answer_before_its_question() {
-    let all = three(Order::Causal, BAD).await;
+async fn causal_order_delivers_a_question_before_its_answer() {
+    let all = three(Order::Causal, LOSSY).await;
     for (at, line) in ["question", "answer", "thanks"].into_iter().enumerate() {
-        all[at].say(line).await;
+        all[at].send_line(line).await;
         all[(at + 1) % 3].shows(at + 1).await;
     }
     for process in &all {
@@ -132,17 +132,17 @@ async fn a_line_does_not_wait_until_the_last_one_is_shown() {
     let host = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let mut chat = Chat::join(Order::Total, Config::new(0, [host])).unwrap();
     for line in ["a", "b", "c"] {
-        chat.say(line);
+        chat.send_line(line);
         assert!(chat.has_room(), "after {line}");
     }
     assert_eq!(chat.report().sent, 3);
 }
 
 #[tokio::test]
-async fn who_says_much_at_once_waits_and_loses_nothing() {
+async fn a_fast_sender_waits_and_loses_nothing() {
     let [first, second, third] = three(Order::Fifo, Faults::default()).await;
     for _ in 0..20_000 {
-        first.say("line").await;
+        first.send_line("line").await;
     }
     assert_eq!([second.shows(20_000).await.len(), third.shows(20_000).await.len()], [20_000; 2]);
     assert_eq!(first.leave().await.broken, None);

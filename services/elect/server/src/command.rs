@@ -7,35 +7,37 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process_group};
 use synod_election::Reign;
+use synod_io::process::{Signal, signal_group};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::sleep_until;
 
 use crate::config::{self, Config};
-use crate::leash::{Hearing, Moment, Saying, Word, ends};
+use crate::protocol::{MonotonicTime, Notice, Receiver, Sender, split};
 use crate::watchdog;
 
 /// Time past the command's deadline after which the watchdog is considered stalled.
 const LATE: Duration = Duration::from_millis(100);
 
 /// A running command and the watchdog process that supervises it.
-pub(crate) struct Tenure {
-    pub(crate) reign: Reign,
+pub(crate) struct RunningCommand {
+    pub(crate) leadership: Reign,
+    /// The watchdog is not killed on drop, unlike a `synod_io::process::Child`. It must outlive the
+    /// node to stop the command in an orderly way.
     watchdog: Child,
-    words: Hearing,
+    notices: Receiver,
     /// Publishes the command's deadline. Dropping the sender stops the command.
     until: Option<watch::Sender<Instant>>,
     /// The time by which the command must have stopped.
     end: Instant,
     stop: Duration,
     /// The command's process group, while any of its processes may be alive.
-    group: Option<Pid>,
+    group: Option<u32>,
     status: Option<ExitStatus>,
     was_stopped: bool,
     was_killed: bool,
-    defies: bool,
+    is_unstoppable: bool,
 }
 
 /// The way in which a command ended.
@@ -51,32 +53,32 @@ pub enum Ended {
     Never,
 }
 
-impl Tenure {
+impl RunningCommand {
     /// Starts the command, which may run until `until`.
     pub(crate) fn begin(
         config: &Config,
         what: &config::Command,
-        reign: Reign,
+        leadership: Reign,
         until: Instant,
     ) -> std::io::Result<Self> {
         let (ours, theirs) = UnixStream::pair()?;
         let mut command = Command::new(&what.synod);
         command
-            .args(watchdog::arguments(Moment::of(until), config.stop_ms))
+            .args(watchdog::arguments(MonotonicTime::of(until), config.stop_ms))
             .args(&what.words)
-            .env("SYNOD_EPOCH", config.epoch(reign).to_string())
+            .env("SYNOD_EPOCH", config.epoch(leadership).to_string())
             .env("SYNOD_NODE", config.id.to_string())
             .stdin(Stdio::from(OwnedFd::from(theirs)))
             // Ctrl-C must reach only the node, which then stops the command in an orderly way.
             .process_group(0);
         let watchdog = command.spawn()?;
-        let (words, tell) = ends(ours)?;
+        let (notices, to_watchdog) = split(ours)?;
         let (sender, changes) = watch::channel(until);
-        tokio::spawn(renew(tell, changes));
+        tokio::spawn(renew(to_watchdog, changes));
         Ok(Self {
-            reign,
+            leadership,
             watchdog,
-            words,
+            notices,
             until: Some(sender),
             end: until,
             stop: config.stop(),
@@ -84,7 +86,7 @@ impl Tenure {
             status: None,
             was_stopped: false,
             was_killed: false,
-            defies: false,
+            is_unstoppable: false,
         })
     }
 
@@ -112,11 +114,11 @@ impl Tenure {
     pub(crate) async fn ended(&mut self) -> Ended {
         while self.status.is_none() {
             tokio::select! {
-                word = self.words.next() => match word {
-                    Some(Word::Runs(group)) => self.group = Pid::from_raw(group),
-                    Some(Word::Stops) => self.was_stopped = true,
-                    Some(Word::Defies) => self.defies = true,
-                    Some(Word::Ended(status)) => {
+                notice = self.notices.next() => match notice {
+                    Some(Notice::Running(group)) => self.group = Some(group),
+                    Some(Notice::Stopping) => self.was_stopped = true,
+                    Some(Notice::Unstoppable) => self.is_unstoppable = true,
+                    Some(Notice::Ended(status)) => {
                         (self.status, self.group) = (Some(ExitStatus::from_raw(status)), None);
                     }
                     None => break,
@@ -129,7 +131,7 @@ impl Tenure {
         self.kill();
         self.watchdog.wait().await.ok();
         match self.status {
-            _ if self.defies => Ended::Never,
+            _ if self.is_unstoppable => Ended::Never,
             None => Ended::Killed,
             Some(status) if self.was_stopped => Ended::Stopped(status),
             Some(status) => Ended::ByItself(status),
@@ -142,7 +144,7 @@ impl Tenure {
         self.was_killed = true;
         self.watchdog.start_kill().ok();
         if let Some(group) = self.group.take() {
-            kill_process_group(group, Signal::KILL).ok();
+            signal_group(group, Signal::KILL).ok();
         }
     }
 }
@@ -160,19 +162,19 @@ impl fmt::Display for Ended {
         match self {
             Self::ByItself(status) => write!(f, "the command ended by itself: {status}"),
             Self::Stopped(status) => write!(f, "the command has stopped: {status}"),
-            Self::Killed => f.write_str("the command was killed: its watchdog was gone, or late"),
+            Self::Killed => f.write_str("the command was killed: its watchdog died or stalled"),
             Self::Never => f.write_str(
-                "the command became another user and could not be stopped: there may be two soon",
+                "the command switched to another user and could not be stopped: two copies may run at once",
             ),
         }
     }
 }
 
 /// Sends each new deadline to the watchdog, and closes the socket when the sender is dropped.
-async fn renew(mut watchdog: Saying, mut until: watch::Receiver<Instant>) {
+async fn renew(mut watchdog: Sender, mut until: watch::Receiver<Instant>) {
     while until.changed().await.is_ok() {
-        let moment = Moment::of(*until.borrow_and_update());
-        if !watchdog.say(moment).await {
+        let moment = MonotonicTime::of(*until.borrow_and_update());
+        if !watchdog.send(moment).await {
             return;
         }
     }
@@ -187,14 +189,15 @@ mod tests {
 
     use super::*;
 
-    /// A tenure until `end` whose watchdog has reported exit code 3 and closed its socket.
-    fn over(end: Instant) -> Tenure {
+    /// A command with the deadline `end` whose watchdog has reported exit code 3 and closed its
+    /// socket.
+    fn finished(end: Instant) -> RunningCommand {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
-        writeln!(theirs, "{}", serde_json::json!(Word::Ended(3 << 8))).unwrap();
-        Tenure {
-            reign: Reign { epoch: Epoch(1), leader: NodeId(1) },
+        writeln!(theirs, "{}", serde_json::json!(Notice::Ended(3 << 8))).unwrap();
+        RunningCommand {
+            leadership: Reign { epoch: Epoch(1), leader: NodeId(1) },
             watchdog: Command::new("sleep").arg("600").kill_on_drop(true).spawn().unwrap(),
-            words: ends(ours).unwrap().0,
+            notices: split(ours).unwrap().0,
             until: Some(watch::Sender::new(end)),
             end,
             stop: Duration::ZERO,
@@ -202,17 +205,17 @@ mod tests {
             status: None,
             was_stopped: false,
             was_killed: false,
-            defies: false,
+            is_unstoppable: false,
         }
     }
 
     #[tokio::test]
-    async fn how_a_command_ended_is_not_forgotten_when_the_node_attends_to_something_else() {
-        let mut tenure = over(Instant::now() + Duration::from_secs(600));
+    async fn the_exit_status_survives_a_cancelled_wait() {
+        let mut running = finished(Instant::now() + Duration::from_secs(600));
         let ended = loop {
             tokio::select! {
                 biased;
-                ended = tenure.ended() => break ended,
+                ended = running.ended() => break ended,
                 () = std::future::ready(()) => tokio::task::yield_now().await,
             }
         };
@@ -220,11 +223,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_stood_still_hears_what_its_watchdog_said_meanwhile() {
-        let mut tenure = over(Instant::now() - 10 * LATE);
+    async fn a_stalled_node_reads_the_pending_notices_of_its_watchdog() {
+        let mut running = finished(Instant::now() - 10 * LATE);
         // The node may first learn that it no longer leads.
-        tenure.stop();
-        let ended = tenure.ended().await;
+        running.stop();
+        let ended = running.ended().await;
         assert!(matches!(ended, Ended::ByItself(status) if status.code() == Some(3)), "{ended}");
     }
 }

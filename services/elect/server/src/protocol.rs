@@ -8,15 +8,19 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
-/// A message from the watchdog to the node.
+/// A message from the watchdog to the node. The serialized names are fixed: after an upgrade of the
+/// binary, a running node starts watchdogs of the new version.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) enum Word {
+pub(crate) enum Notice {
     /// The command runs, in this process group.
-    Runs(i32),
+    #[serde(rename = "Runs")]
+    Running(u32),
     /// The watchdog is stopping the command, which did not end by itself.
-    Stops,
+    #[serde(rename = "Stops")]
+    Stopping,
     /// The command switched to another user and cannot be signalled.
-    Defies,
+    #[serde(rename = "Defies")]
+    Unstoppable,
     /// All processes of the command have exited. Holds the raw wait status.
     Ended(i32),
 }
@@ -24,9 +28,9 @@ pub(crate) enum Word {
 /// A time that two processes on one machine share: nanoseconds of the monotonic clock. The node
 /// sends the command's deadline in this form.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Moment(pub(crate) u64);
+pub(crate) struct MonotonicTime(pub(crate) u64);
 
-impl Moment {
+impl MonotonicTime {
     /// Converts an instant. A delay during the conversion can only make the result earlier.
     pub(crate) fn of(instant: Instant) -> Self {
         let now = clock();
@@ -49,29 +53,29 @@ fn clock() -> u64 {
 }
 
 /// The receiving half. `next` returns `None` once the peer is gone, and is safe to cancel.
-pub(crate) struct Hearing(Lines<BufReader<OwnedReadHalf>>);
+pub(crate) struct Receiver(Lines<BufReader<OwnedReadHalf>>);
 
 /// The sending half.
-pub(crate) struct Saying(OwnedWriteHalf);
+pub(crate) struct Sender(OwnedWriteHalf);
 
 /// Splits one end of the socket pair into its two halves.
-pub(crate) fn ends(stream: std::os::unix::net::UnixStream) -> std::io::Result<(Hearing, Saying)> {
+pub(crate) fn split(stream: std::os::unix::net::UnixStream) -> std::io::Result<(Receiver, Sender)> {
     stream.set_nonblocking(true)?;
     let (read, write) = UnixStream::from_std(stream)?.into_split();
-    Ok((Hearing(BufReader::new(read).lines()), Saying(write)))
+    Ok((Receiver(BufReader::new(read).lines()), Sender(write)))
 }
 
-impl Hearing {
+impl Receiver {
     pub(crate) async fn next<T: for<'de> Deserialize<'de>>(&mut self) -> Option<T> {
         let line = self.0.next_line().await.ok()??;
         serde_json::from_str(&line).ok()
     }
 }
 
-impl Saying {
+impl Sender {
     /// Sends a message. Returns false if the peer is gone.
-    pub(crate) async fn say(&mut self, word: impl Serialize) -> bool {
-        let line = serde_json::to_string(&word).expect("it is plain data") + "\n";
+    pub(crate) async fn send(&mut self, message: impl Serialize) -> bool {
+        let line = serde_json::to_string(&message).expect("it is plain data") + "\n";
         self.0.write_all(line.as_bytes()).await.is_ok()
     }
 }
