@@ -6,7 +6,7 @@ use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use synod_cli::LogFormat;
 use synod_cli::exit::CODES;
-use synod_cli::place::ClusterArgs;
+use synod_cli::target::ClusterArgs;
 use synod_engine::ClusterId;
 
 use crate::VERSION;
@@ -16,7 +16,7 @@ use crate::commands::up::UpArgs;
 use crate::commands::up::down::DownArgs;
 use crate::engines::EngineName;
 
-/// Classic distributed systems, one toolkit.
+/// A toolkit of distributed systems: consensus, storage, scheduling and their simulators
 #[derive(Parser, Debug)]
 #[command(name = "synod", version = VERSION, after_help = CODES, max_term_width = 100)]
 pub(crate) struct Cli {
@@ -29,13 +29,13 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Start a whole local cluster
+    /// Start a cluster on this machine
     Up(UpArgs),
     /// Stop the cluster that `synod up` runs
     Down(DownArgs),
-    /// Run one node
+    /// Run one node from its configuration file
     Node(NodeArgs),
-    /// Read and write keys
+    /// Read and write keys in the key-value store
     Kv(KvArgs),
     /// Read and write the tunable store, which has no leader: each request chooses its consistency
     #[cfg(feature = "store")]
@@ -49,9 +49,9 @@ pub(crate) enum Command {
     Status(StatusArgs),
     /// Show the logs of a cluster's nodes, or the trace of a simulated run, side by side
     Log(Box<LogArgs>),
-    /// Bring back a node whose log or snapshots are damaged, as a new incarnation
+    /// Reset a node whose log or snapshots are damaged, so that it can rejoin its cluster
     Repair(RepairArgs),
-    /// Turn one survivor of a permanently lost majority into a cluster of its own; loses data
+    /// Start a new cluster from one node after a majority is permanently lost; may lose data
     Recover(RecoverArgs),
     #[cfg(feature = "ops")]
     #[command(flatten)]
@@ -59,7 +59,7 @@ pub(crate) enum Command {
     /// Store files of any size on the disks of all nodes; `synod up fs` starts it
     #[cfg(feature = "fs")]
     Fs(synod_fs_cli::FsArgs),
-    /// Talk in a terminal: everybody sees every line in the same order, whatever the network does
+    /// Chat in a terminal over ordered multicast: all members see the lines in the same order
     #[cfg(feature = "cast")]
     Chat(synod_cast_cli::chat::ChatArgs),
     /// Send files to many receivers at once, or receive them
@@ -68,10 +68,10 @@ pub(crate) enum Command {
         #[command(subcommand)]
         what: synod_cast_cli::cast::Cast,
     },
-    /// Let processes find each other, notice failures and share small facts, without a cluster
+    /// Discover processes, detect failures and share small values by gossip, without a cluster
     #[cfg(feature = "gossip")]
     Gossip(synod_gossip_cli::Gossip),
-    /// Run a program, or a built-in job, over files of any size on all cores: MapReduce
+    /// Run a MapReduce job over files of any size, on all cores of this machine
     #[cfg(feature = "job")]
     Job {
         #[command(subcommand)]
@@ -80,7 +80,7 @@ pub(crate) enum Command {
     /// Run programs on the machines of a cluster, and keep them running; `synod up tasks` starts it
     #[cfg(feature = "tasks")]
     Tasks(synod_tasks_cli::TasksArgs),
-    /// Run a WASI program so that it survives its machine: a backup replays it, and takes over
+    /// Run a WASI program with a backup replica that takes over if its machine fails
     #[cfg(feature = "vm-commands")]
     Vm {
         #[command(subcommand)]
@@ -94,14 +94,14 @@ pub(crate) enum Command {
     Version,
     /// Print a completion script for a shell
     Completions {
-        /// For this shell
+        /// The shell that will load the script
         shell: Shell,
     },
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct NodeArgs {
-    /// The node's configuration
+    /// The node's configuration file
     #[arg(long)]
     pub(crate) config: PathBuf,
     /// Start only if the configuration names this replicated log
@@ -118,7 +118,7 @@ pub(crate) struct NodeArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct RepairArgs {
-    /// The node's data directory; the node must not run
+    /// The node's data directory; the node must be stopped
     pub(crate) dir: PathBuf,
     /// Report the damage and change nothing; exit code 1 if there is none
     #[arg(long)]
@@ -126,7 +126,7 @@ pub(crate) struct RepairArgs {
     /// Discard the log and the snapshots even if no damage is found, or it cannot be determined
     #[arg(long)]
     pub(crate) force: bool,
-    /// Join this cluster (16 hexadecimal digits, as printed by `synod recover`) from now on, with
+    /// Move the node to this cluster (16 hexadecimal digits, as printed by `synod recover`); needs
     /// --force
     #[arg(long, value_name = "ID", requires = "force", value_parser = cluster_id)]
     pub(crate) cluster: Option<ClusterId>,
@@ -137,7 +137,7 @@ pub(crate) struct RepairArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct RecoverArgs {
-    /// The survivor's data directory; the node must not run
+    /// The survivor's data directory; the node must be stopped
     pub(crate) dir: PathBuf,
     /// Confirm that writes known only to the lost nodes may be lost
     #[arg(long)]
@@ -164,34 +164,41 @@ pub(crate) struct MembersArgs {
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
     #[command(subcommand)]
-    pub(crate) what: Membering,
+    pub(crate) what: MembersCommand,
 }
 
 /// Every command may be repeated: completed steps are skipped.
 #[derive(Subcommand, Debug)]
-pub(crate) enum Membering {
+pub(crate) enum MembersCommand {
     /// Print the members and their replication progress
     List,
     /// Add the node with this client address: as a learner and, once it has caught up, as a voter
     Add {
         /// The node's client address, `host:port`
         address: String,
-        /// Leave it a learner, which receives the log and has no vote
+        /// Keep the node a learner, which receives the log and has no vote
         #[arg(long)]
         learner: bool,
-        /// Make it an arbiter, which votes and never gets the log; Raft only
+        /// Make the node an arbiter, which votes but stores no log; Raft only
         #[arg(long, conflicts_with = "learner")]
         arbiter: bool,
-        /// Send no clients there, and never let it lead; an arbiter is hidden in any case
+        /// Hide the node from clients, and never let it lead; arbiters are always hidden
         #[arg(long)]
         hidden: bool,
     },
     /// Make a learner a voter
-    Promote { node: u64 },
+    Promote {
+        /// The learner's id
+        node: u64,
+    },
     /// Make a voter a learner
-    Demote { node: u64 },
+    Demote {
+        /// The voter's id
+        node: u64,
+    },
     /// Move all data and tasks off a member, and give it no new ones; it keeps its vote
     Drain {
+        /// The member's id
         node: u64,
         /// Let the member take data and tasks again
         #[arg(long)]
@@ -199,8 +206,9 @@ pub(crate) enum Membering {
     },
     /// Drain a member, then remove it
     Remove {
+        /// The member's id
         node: u64,
-        /// Go on even if the member is down and holds the last copies of data
+        /// Continue even if the member is down and holds the last copies of data
         #[arg(long)]
         accept_data_loss: bool,
     },
@@ -211,15 +219,20 @@ pub(crate) enum Membering {
         node: u64,
         /// The new node's client address, `host:port`
         address: String,
-        /// Go on even if the member is down and holds the last copies of data
+        /// Continue even if the member is down and holds the last copies of data
         #[arg(long)]
         accept_data_loss: bool,
     },
     /// Prefer a member as leader; with priority 0 it never leads
-    Priority { node: u64, priority: u8 },
-    /// Hand leadership over
+    Priority {
+        /// The member's id
+        node: u64,
+        /// From 0 to 255; members with a higher priority are preferred
+        priority: u8,
+    },
+    /// Transfer leadership to another voter
     Lead {
-        /// To this voter; else to the best one
+        /// The new leader's id [default: chosen by the current leader]
         node: Option<u64>,
     },
 }

@@ -1,15 +1,15 @@
 //! The `synod` binary: parses the command line and runs the command.
 //!
 //! `cli` defines the arguments. `commands` has a module for each subcommand that runs or contacts
-//! nodes, and `tools` has simulators, checkers and benchmarks. `words` reorders flags. Shared
+//! nodes, and `tools` has simulators, checkers and benchmarks. `arguments` reorders flags. Shared
 //! helpers are in [`synod_cli`]. The commands of other services are crates on top of that, each
 //! behind a feature of this one.
 
+mod arguments;
 mod cli;
 mod commands;
 #[cfg(feature = "tools")]
 mod tools;
-mod words;
 
 pub use synod_engines as engines;
 #[cfg(feature = "tools")]
@@ -39,21 +39,21 @@ fn run() -> ExitCode {
     if std::env::args_os().skip(1).eq(["tasks", "executor"]) {
         return synod_tasks_cli::execute();
     }
-    let words = std::env::args_os();
+    let args = std::env::args_os();
     #[cfg(feature = "job")]
-    let words = synod_job_cli::hadoop::translated(words);
+    let args = synod_job_cli::hadoop::translated(args);
     let command = cli::Cli::command();
-    let words = words::in_order(words, &command);
-    let cli = match parse(command, words) {
+    let args = arguments::reorder(args, &command);
+    let cli = match parse(command, args) {
         Ok(cli) => cli,
         Err(mut error) => {
-            words::hint(&mut error, &cli::Cli::command());
+            arguments::add_hint(&mut error, &cli::Cli::command());
             return wrong_usage(&error);
         }
     };
     match commands::run(cli) {
         Ok(exit) if output::is_lost() => {
-            let what = "what this command had to tell could not be written (is the device full?)";
+            let what = "the output could not be written (is the device full?)";
             exit::Failure::new(exit::Exit::Untold, what).report();
             match exit {
                 exit::Exit::Done => exit::Exit::Untold.into(),
@@ -72,15 +72,15 @@ fn run() -> ExitCode {
 }
 
 /// As `Cli::try_parse_from`, which would describe all commands a second time.
-fn parse(mut command: clap::Command, words: Vec<OsString>) -> Result<cli::Cli, clap::Error> {
-    let mut matches = command.try_get_matches_from_mut(words)?;
+fn parse(mut command: clap::Command, args: Vec<OsString>) -> Result<cli::Cli, clap::Error> {
+    let mut matches = command.try_get_matches_from_mut(args)?;
     cli::Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
 }
 
 /// Prints a usage error or the help text. With `--json`, an error is printed as JSON.
 fn wrong_usage(error: &clap::Error) -> ExitCode {
     if error.use_stderr() && std::env::args_os().any(|word| word == "--json") {
-        exit::Failure::tell_usage(&error.render().to_string());
+        exit::Failure::report_usage(&error.render().to_string());
     } else {
         // The output may be closed.
         error.print().ok();

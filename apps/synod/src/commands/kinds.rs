@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::say;
+use synod_cli::outln;
 use synod_engine::GroupId;
 use synod_runtime::{GroupKind, Lock};
 
@@ -23,7 +23,7 @@ impl Kinds {
     pub(super) fn of(lock: &Lock) -> Result<Self> {
         let unknown = |name: &str| {
             let what = format!(
-                "{} was written by an engine called {name:?}, which this program does not have; nothing was \
+                "{} was written by the engine {name:?}, which this program does not include; nothing was \
                  changed",
                 lock.dir().display()
             );
@@ -60,7 +60,7 @@ impl Kinds {
         if self.groups.len() > 1 {
             for (group, (service, log, is_on)) in &self.groups {
                 let off = if *is_on { "" } else { ", switched off" };
-                say!("{group} is {service} on {log}{off}");
+                outln!("{group} is {service} on {log}{off}");
             }
         }
     }

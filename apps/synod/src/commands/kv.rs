@@ -1,4 +1,4 @@
-//! `synod kv`: operations on keys, one at a time; transactions (`txn`, written as [`synod_clerk::script`] says);
+//! `synod kv`: operations on keys, transactions (in the syntax of [`synod_clerk::script`]), and
 //! watches.
 
 use std::io::ErrorKind;
@@ -7,8 +7,8 @@ use bytes::Bytes;
 use serde_json::json;
 use synod_clerk::{Clerk, Deleted, Entry, Expect, Range, Reads, Reason, Span, Swap, WriteError};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::{bytes_as_json, tell, write_bytes, write_raw};
-use synod_cli::{input, note, say};
+use synod_cli::output::{bytes_as_json, print_json, write_bytes, write_raw};
+use synod_cli::{input, note, outln};
 use synod_kv::limits::{MAX_RANGE_ENTRIES, MAX_VALUE_BYTES};
 use synod_kv::message::Rejected;
 
@@ -24,7 +24,7 @@ mod watch;
 pub(crate) async fn run(args: KvArgs) -> Result<Exit> {
     let KvArgs { cluster, mut operation } = args;
     let json = cluster.json;
-    let told = async {
+    let work = async {
         // Input is read first, so that bad input fails before connecting and slow input does not
         // count against the timeout.
         operation.read_input()?;
@@ -35,7 +35,7 @@ pub(crate) async fn run(args: KvArgs) -> Result<Exit> {
         }
         exit
     };
-    told.await.map_err(|failure: Failure| failure.in_json(json))
+    work.await.map_err(|failure: Failure| failure.in_json(json))
 }
 
 impl Operation {
@@ -54,7 +54,7 @@ impl Operation {
     }
 }
 
-/// A value from standard input, of which no more is read than a key may hold.
+/// Reads a value from standard input, up to the maximum size of a value.
 fn read_value() -> Result<Bytes> {
     match input::stdin(MAX_VALUE_BYTES) {
         Ok(bytes) => Ok(bytes.into()),
@@ -112,7 +112,8 @@ async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit
             show_range(&range, json);
             if range.more {
                 note!(
-                    "there are more: --limit or the bound on the size of an answer cut it; go on from the last key"
+                    "there are more keys: --limit or the maximum size of a reply was reached; \
+                     continue from the last key"
                 );
             }
             Ok(Exit::Done)
@@ -132,13 +133,13 @@ fn bounds(prefix: Bytes) -> (Bytes, Option<Bytes>) {
 async fn delete_all(clerk: &Clerk, prefix: String, json: bool) -> Result<Exit> {
     if prefix.is_empty() {
         return Err(Failure::usage(
-            "every key begins with nothing; name a prefix; nothing was changed",
+            "an empty prefix would delete all keys; name a prefix; nothing was changed",
         ));
     }
     let Deleted { count, revision } = clerk.delete_prefix(prefix.clone(), |_| {}).await?;
     match revision {
-        _ if json => tell(&json!({ "deleted": count, "revision": revision })),
-        Some(revision) => say!("{count} deleted, revision {revision}"),
+        _ if json => print_json(&json!({ "deleted": count, "revision": revision })),
+        Some(revision) => outln!("{count} deleted, revision {revision}"),
         None => note!("no key begins with {prefix:?}"),
     }
     Ok(if count > 0 { Exit::Done } else { Exit::No })
@@ -163,7 +164,7 @@ async fn show_all(clerk: &Clerk, prefix: Bytes, json: bool) -> Result<Exit> {
 fn show_range(range: &Range, json: bool) {
     for (key, entry) in &range.entries {
         if json {
-            tell(&entry_as_json(key, entry));
+            print_json(&entry_as_json(key, entry));
         } else {
             write_bytes(&[&key[..], b"\t", &entry.value].concat());
         }
@@ -180,18 +181,18 @@ fn expected(args: ExpectArgs) -> Expect {
 
 fn show_revision(revision: u64, json: bool) -> Exit {
     if json {
-        tell(&json!({ "revision": revision }));
+        print_json(&json!({ "revision": revision }));
     } else {
-        say!("revision {revision}");
+        outln!("revision {revision}");
     }
     Exit::Done
 }
 
 fn show_entry(key: &str, entry: Option<&Entry>, json: bool) -> Exit {
     match entry {
-        Some(entry) if json => tell(&entry_as_json(key.as_bytes(), entry)),
+        Some(entry) if json => print_json(&entry_as_json(key.as_bytes(), entry)),
         Some(entry) => write_bytes(&entry.value),
-        None if json => tell(&json!({ "key": key, "value": null })),
+        None if json => print_json(&json!({ "key": key, "value": null })),
         None => note!("there is no key {key:?}"),
     }
     if entry.is_some() { Exit::Done } else { Exit::No }
@@ -199,9 +200,9 @@ fn show_entry(key: &str, entry: Option<&Entry>, json: bool) -> Exit {
 
 fn show_difference(key: &str, revision: Option<u64>, json: bool) -> Exit {
     match revision {
-        _ if json => tell(&json!({ "swapped": false, "mod_revision": revision })),
+        _ if json => print_json(&json!({ "swapped": false, "mod_revision": revision })),
         Some(revision) => {
-            note!("{key:?} differs: changed last by revision {revision}; not swapped");
+            note!("{key:?} differs: last changed at revision {revision}; not swapped");
         }
         None => note!("there is no key {key:?}; not swapped"),
     }

@@ -9,41 +9,42 @@ use clap::Args;
 use rustix::termios::tcgetwinsize;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
-use synod_cluster::sign::local_dir;
-use synod_trace::{Clock, Columns, Mark, Topic, Trace, Wish, logs_in, span};
+use synod_cluster::discovery::local_dir;
+use synod_io::duration;
+use synod_trace::{Clock, Columns, Filter, Mark, Topic, Trace, logs_in};
 
 /// Polling interval for files that may still grow.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The page width if the output is not a terminal.
-const USUAL_WIDTH: usize = 160;
+const DEFAULT_WIDTH: usize = 160;
 
 /// Shown below the help.
-const LEVELS: &str = "\
-Nodes tell who leads, who is connected, and what ails them. Started with SYNOD_LOG=debug in their
-environment (`SYNOD_LOG=debug synod up`) they also tell each message, record and event, in the words
-of the simulator; with SYNOD_LOG=trace each timer too. That costs speed, and shows the beginning of
-what clients write.
+const AFTER_HELP: &str = "\
+By default, nodes log changes of leader, connections and problems. With SYNOD_LOG=debug in their
+environment (`SYNOD_LOG=debug synod up`) they also log each message, record and event, in the
+simulator's format. SYNOD_LOG=trace adds timers. Both slow the nodes down, and log the first bytes
+of the values that clients write.
 
   synod log --topics votes,leader         who voted for whom
-  synod log --last 30s --follow           what happens now
+  synod log --last 30s --follow           live activity
   synod sim run --seed 7 --trace | synod log -";
 
 /// Printed if no entry is shown.
-const SILENT: &str = "nothing of that was told; messages, records and events are if the nodes are started \
-                      with SYNOD_LOG=debug";
+const NO_ENTRIES: &str =
+    "no entries match; nodes log messages, records and events only if started with SYNOD_LOG=debug";
 
 #[derive(Args, Debug)]
-#[command(after_help = LEVELS)]
+#[command(after_help = AFTER_HELP)]
 pub(crate) struct LogArgs {
     /// Logs of nodes, directories with `nodeN.log`, a simulation's trace, or `-` for standard input [default:
     /// the local cluster]
     #[arg(value_name = "DIR|FILE")]
     from: Vec<PathBuf>,
-    /// Show only this [default: all but heartbeats and timers]
+    /// Show only these topics [default: all but heartbeats and timers]
     #[arg(long, value_enum, value_delimiter = ',', value_name = "TOPICS")]
     topics: Vec<Topic>,
-    /// Leave this out
+    /// Hide these topics
     #[arg(
         long,
         value_enum,
@@ -55,15 +56,15 @@ pub(crate) struct LogArgs {
     /// Show only these nodes: 1,3
     #[arg(long, value_delimiter = ',', value_parser = node)]
     nodes: Vec<String>,
-    /// Begin here: 12.5 or 2m after the beginning, 19:21:42 by the nodes' clocks (UTC), or
-    /// 2026-12-18T19:21:42Z
+    /// Start at this time: 12.5 or 2m after the first entry, 19:21:42 by the nodes' clocks (UTC),
+    /// or 2026-12-18T19:21:42Z
     #[arg(long, value_name = "TIME")]
     since: Option<Mark>,
-    /// End here
+    /// End at this time, written as for --since
     #[arg(long, value_name = "TIME")]
     until: Option<Mark>,
     /// Show only the last 30s, 10m or 2h
-    #[arg(long, value_name = "LENGTH", value_parser = span::parse, conflicts_with = "since")]
+    #[arg(long, value_name = "LENGTH", value_parser = duration::parse_nonzero, conflicts_with = "since")]
     last: Option<Duration>,
     /// Keep printing new entries until Ctrl-C
     #[arg(long, short, conflicts_with = "until")]
@@ -72,14 +73,14 @@ pub(crate) struct LogArgs {
     #[arg(long)]
     absolute: bool,
     /// Width in characters [default: that of the terminal]
-    #[arg(long, value_name = "LETTERS")]
+    #[arg(long, value_name = "COLUMNS")]
     width: Option<usize>,
     /// Print one JSON object per entry, for programs
     #[arg(long)]
     json: bool,
 }
 
-/// The name of a column.
+/// Converts a node id such as `1` to its column name, `n1`.
 fn node(text: &str) -> std::result::Result<String, String> {
     let is_id = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     Ok(if is_id { format!("n{text}") } else { text.to_owned() })
@@ -90,7 +91,7 @@ pub(crate) fn run(args: &LogArgs) -> Result<Exit> {
 }
 
 fn show(args: &LogArgs) -> Result<Exit> {
-    let wish = Wish {
+    let filter = Filter {
         topics: args.topics.clone(),
         not: args.not.clone(),
         nodes: args.nodes.clone(),
@@ -99,14 +100,14 @@ fn show(args: &LogArgs) -> Result<Exit> {
         last: args.last,
         follow: args.follow,
     };
-    let trace = Trace::open(&files(&args.from)?, wish).map_err(Failure::usage)?;
-    tell(args, trace)
+    let trace = Trace::open(&files(&args.from)?, filter).map_err(Failure::usage)?;
+    print_entries(args, trace)
 }
 
-/// The files that are meant.
+/// Expands directories to their log files. Without arguments, uses the local cluster.
 fn files(from: &[PathBuf]) -> Result<Vec<PathBuf>> {
     if from.is_empty() {
-        let what = "no cluster is running here; name the directory of one, or files";
+        let what = "no cluster is running here; name a cluster's directory, or log files";
         let dir = local_dir().ok_or_else(|| Failure::usage(what))?;
         return logs_in(&dir).map_err(Failure::usage);
     }
@@ -126,27 +127,27 @@ fn page(args: &LogArgs, trace: &Trace) -> Columns {
     let clock = if args.absolute { Clock::Absolute } else { Clock::Since(trace.begin()) };
     let terminal = io::stdout().is_terminal().then(|| tcgetwinsize(io::stdout()).ok()).flatten();
     let terminal = terminal.filter(|size| size.ws_col > 0 && size.ws_row > 0);
-    let width = terminal.map_or(USUAL_WIDTH, |size| size.ws_col.into());
+    let width = terminal.map_or(DEFAULT_WIDTH, |size| size.ws_col.into());
     let height = terminal.map(|size| size.ws_row.into());
     Columns::new(clock, args.width.unwrap_or(width), height)
 }
 
 /// Prints the selected entries until they end or the output is closed.
-fn tell(args: &LogArgs, mut trace: Trace) -> Result<Exit> {
+fn print_entries(args: &LogArgs, mut trace: Trace) -> Result<Exit> {
     let mut columns = page(args, &trace);
-    trace.nodes().map_err(Failure::usage)?.iter().for_each(|node| columns.seat(node));
+    trace.nodes().map_err(Failure::usage)?.iter().for_each(|node| columns.add_node(node));
     let mut out = io::BufWriter::new(anstream::stdout().lock());
-    let (mut page, mut is_silent) = (String::new(), true);
-    let told = loop {
+    let (mut page, mut is_empty) = (String::new(), true);
+    let written = loop {
         let Some(entry) = trace.next().map_err(Failure::usage)? else {
             let flushed = out.flush();
             if flushed.is_err() || !trace.may_grow() {
                 break flushed;
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
             continue;
         };
-        is_silent = false;
+        is_empty = false;
         page.clear();
         if args.json {
             page = format!("{}\n", entry.as_json(trace.begin()));
@@ -157,13 +158,13 @@ fn tell(args: &LogArgs, mut trace: Trace) -> Result<Exit> {
             break Err(error);
         }
     };
-    match told {
+    match written {
         // A broken pipe only means that the reader has exited.
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            let what = format!("what nodes told could not be written: {error}");
+            let what = format!("the output could not be written: {error}");
             return Err(Failure::new(Exit::Untold, what));
         }
-        Ok(()) if is_silent => note!("{SILENT}"),
+        Ok(()) if is_empty => note!("{NO_ENTRIES}"),
         Ok(()) | Err(_) => {}
     }
     Ok(Exit::Done)

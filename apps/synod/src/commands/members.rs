@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use synod_clerk::{Joining, Operator};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::place::{self, ClusterArgs, Target};
+use synod_cli::target::{self, ClusterArgs, Target};
 use synod_consensus::Change;
 use synod_engine::NodeId;
 use synod_lifecycle::ClusterCommand;
 
-use crate::cli::{Membering, MembersArgs};
+use crate::cli::{MembersArgs, MembersCommand};
 
 mod departure;
 mod leave;
@@ -31,8 +31,10 @@ pub(crate) async fn run(MembersArgs { cluster: args, what }: MembersArgs) -> Res
     let json = args.json;
     let work = async {
         let mut session = Session { target: args.target()?, args };
-        let is_change =
-            !matches!(what, Membering::List | Membering::Lead { .. } | Membering::Drain { .. });
+        let is_change = !matches!(
+            what,
+            MembersCommand::List | MembersCommand::Lead { .. } | MembersCommand::Drain { .. }
+        );
         if is_change {
             // A cluster without a leader is reported within the usual time limit.
             session.operator().led().await?;
@@ -63,37 +65,37 @@ impl Session {
         }
     }
 
-    async fn execute(&mut self, what: Membering) -> Result<()> {
+    async fn execute(&mut self, what: MembersCommand) -> Result<()> {
         match what {
-            Membering::List => return Ok(()),
-            Membering::Add { address, learner, arbiter, hidden } => {
+            MembersCommand::List => return Ok(()),
+            MembersCommand::Add { address, learner, arbiter, hidden } => {
                 let joining = match (learner, arbiter) {
                     (_, true) => Joining::Arbiter,
                     (true, false) => Joining::Learner,
                     (false, false) => Joining::Voter,
                 };
-                let address = place::address(&address)?;
+                let address = target::address(&address)?;
                 self.forget_drain(&address).await?;
                 self.operator().add(&address, joining, hidden).await?;
             }
-            Membering::Drain { node, cancel: false } => self.drain(NodeId(node)).await?,
-            Membering::Drain { node, cancel: true } => {
+            MembersCommand::Drain { node, cancel: false } => self.drain(NodeId(node)).await?,
+            MembersCommand::Drain { node, cancel: true } => {
                 self.operator().change_cluster(ClusterCommand::CancelDrain(NodeId(node))).await?;
             }
-            Membering::Remove { node, accept_data_loss } => {
+            MembersCommand::Remove { node, accept_data_loss } => {
                 self.prepare_leaving(NodeId(node), None, accept_data_loss).await?;
                 self.change(Change::Remove(NodeId(node))).await?;
             }
-            Membering::Replace { node, address, accept_data_loss } => {
-                let address = place::address(&address)?;
+            MembersCommand::Replace { node, address, accept_data_loss } => {
+                let address = target::address(&address)?;
                 self.prepare_leaving(NodeId(node), Some(&address), accept_data_loss).await?;
                 self.forget_drain(&address).await?;
                 self.operator().replace(NodeId(node), &address).await?;
             }
-            Membering::Lead { node } => self.operator().lead(node.map(NodeId)).await?,
-            Membering::Promote { node } => self.change(Change::Promote(NodeId(node))).await?,
-            Membering::Demote { node } => self.change(Change::Demote(NodeId(node))).await?,
-            Membering::Priority { node, priority } => {
+            MembersCommand::Lead { node } => self.operator().lead(node.map(NodeId)).await?,
+            MembersCommand::Promote { node } => self.change(Change::Promote(NodeId(node))).await?,
+            MembersCommand::Demote { node } => self.change(Change::Demote(NodeId(node))).await?,
+            MembersCommand::Priority { node, priority } => {
                 self.change(Change::Prioritise { node: NodeId(node), priority }).await?;
             }
         }

@@ -13,7 +13,7 @@ pub(crate) mod up;
 use clap::CommandFactory;
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::write_raw;
-use synod_cli::{block_on, say};
+use synod_cli::{block_on, outln};
 
 use crate::VERSION;
 use crate::cli::{Cli, Command};
@@ -53,7 +53,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
         #[cfg(feature = "tools")]
         Command::Tool(tool) => crate::tools::run(tool, cli.log_format),
         Command::Version => {
-            say!("synod {VERSION}");
+            outln!("synod {VERSION}");
             Ok(Exit::Done)
         }
         Command::Completions { shell } => {

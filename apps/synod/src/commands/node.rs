@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::input::read_text;
-use synod_cli::interrupt::asked_to_stop;
+use synod_cli::interrupt::stop_signal;
 use synod_cli::output::{cannot_start, start_logging};
 use synod_cli::{LogFormat, block_on};
 use synod_cluster::config::{Member, Node, STORE};
@@ -31,8 +31,8 @@ pub(crate) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
     let config = Node::of(&args.config, &read_text(&args.config)?)?;
     if let Some(engine) = args.engine.filter(|engine| *engine != config.engine) {
         let what = format!(
-            "{} says engine {}, not {engine}; nothing was changed; a cluster keeps the engine that it was \
-             made with",
+            "{} names the engine {}, not {engine}; nothing was changed; a cluster keeps the engine \
+             that it was created with",
             args.config.display(),
             config.engine
         );
@@ -42,7 +42,7 @@ pub(crate) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
     if args.check {
         return synod_ops_cli::check(&args.config, &config);
     }
-    match block_on(live(&config)) {
+    match block_on(serve(&config)) {
         Err(failure) if log_format == LogFormat::Json => {
             tracing::error!(node = config.id, "{}", failure.what);
             Ok(failure.exit)
@@ -67,16 +67,16 @@ fn prepare(config: &Node) -> Result<Vec<Service>> {
     Ok(services)
 }
 
-async fn live(config: &Node) -> Result<Exit> {
+async fn serve(config: &Node) -> Result<Exit> {
     let services = prepare(config)?;
-    let asked = asked_to_stop()?;
+    let stop_request = stop_signal()?;
     let limits = config.limits.native();
     let http_files = 2 * limits.max_http_connections as u32; // Two descriptors per connection.
     allow_connections(limits.max_connections.saturating_add(http_files));
     let Listening { clients, peers, http } = Listening::take(config, &Resolver::default())?;
     let store = Watched::default();
     let (feed, cluster) = (store.feed(), store.cluster());
-    let (mut node, fronts, reserve) = start(config, peers, (&services, store))?;
+    let (mut node, fronts, reserve) = start(config, peers, &services, store)?;
     let mut fronts = fronts.open(&mut node, config).map_err(|why| Failure::new(Exit::Data, why))?;
     let clients = {
         // Clients are served on the core's thread: that saves two changes of thread per request.
@@ -87,7 +87,7 @@ async fn live(config: &Node) -> Result<Exit> {
     let store = Service::named(STORE).and_then(|store| node.group::<Watched, ReplyTo>(store.group));
     let handle = store.expect("every node hosts the store: its file was checked");
     let mut registry = std::mem::take(&mut node.metrics);
-    let help = "Lines of its log that could not be written";
+    let help = "Log lines that could not be written";
     registry.register("synod_log_lines_lost", help, synod_logging::lost());
     let server_config = synod_native::Config {
         cluster: config.cluster(),
@@ -97,15 +97,16 @@ async fn live(config: &Node) -> Result<Exit> {
         limits,
     };
     let server = Server::new(server_config, handle, feed, registry);
-    let shown = server.http().located(config.nodes.iter().map(located).collect());
+    let http_server = server.http().located(config.nodes.iter().map(located).collect());
     let others = fronts.iter_mut().filter_map(|front| front.shown.take());
-    let shown = others.fold(shown, HttpServer::with);
-    let shown = shown.operated(backup::sources(&node, config.engine, &services).routes());
+    let http_server = others.fold(http_server, HttpServer::with);
+    let http_server =
+        http_server.operated(backup::sources(&node, config.engine, &services).routes());
     if let Some(tls) = Connector::current().tls() {
-        shown.secure(tls.clone()).map_err(|error| cannot_start(&error))?;
+        http_server.secure(tls.clone()).map_err(|error| cannot_start(&error))?;
     }
-    shown.attach(cluster.clone(), reserve, config.dir.clone());
-    server.tells_of(shown.clone());
+    http_server.attach(cluster.clone(), reserve, config.dir.clone());
+    server.tells_of(http_server.clone());
     let Member { client, peer, .. } = config.me();
     tracing::info!(node = config.id, pid = std::process::id(), client, peer, "serving");
     let serving = clients.into_iter().map(|listener| {
@@ -114,27 +115,31 @@ async fn live(config: &Node) -> Result<Exit> {
     });
     let serving: Vec<_> = serving.collect();
     let observing = http.into_iter().map(|listener| {
-        let http = shown.clone();
+        let http = http_server.clone();
         tokio::spawn(async move { http.serve(listener).await })
     });
     let observing: Vec<_> = observing.collect();
-    let duties = tokio::spawn(duties(server.clone(), shown.clone(), config.limits.peer_version()));
+    let background_tasks = tokio::spawn(background_tasks(
+        server.clone(),
+        http_server.clone(),
+        config.limits.peer_version(),
+    ));
     let reason = tokio::select! {
         // Signal handlers are installed before the node reports that it is ready.
         biased;
-        signal = asked => {
+        signal = stop_request => {
             tracing::info!(node = config.id, signal = signal?, "stopping");
             notify::stopping();
-            announce_restart(config, &shown).await;
+            announce_restart(config, &http_server).await;
             server.stop().await;
             for stop in fronts.into_iter().filter_map(|front| front.stop) {
                 stop.await;
             }
-            duties.abort();
+            background_tasks.abort();
             node.shutdown().await
         }
-        never = begin(&node, config, &services) => match never {},
-        never = end_restart(config, &shown) => match never {},
+        never = found_services(&node, config, &services) => match never {},
+        never = end_restart(config, &http_server) => match never {},
         why = enforce_level(&node, config, cluster) => return Err(Failure::new(Exit::Data, why)),
         reason = node.stopped() => reason,
     };
@@ -144,8 +149,8 @@ async fn live(config: &Node) -> Result<Exit> {
 }
 
 /// Runs the node's periodic work. Never returns.
-async fn duties(server: Server, shown: HttpServer, own: PeerVersion) {
-    tokio::join!(server.keep_time(), server.maintain_cluster(own), shown.run_lifecycles());
+async fn background_tasks(server: Server, http_server: HttpServer, own: PeerVersion) {
+    tokio::join!(server.keep_time(), server.maintain_cluster(own), http_server.run_lifecycles());
 }
 
 fn exit(config: &Node, reason: StopReason) -> Result<Exit> {
@@ -156,8 +161,8 @@ fn exit(config: &Node, reason: StopReason) -> Result<Exit> {
         }
         StopReason::Damaged(what) => {
             let what = format!(
-                "{what}; the node stopped, nothing was changed; put back what is missing, or run `synod repair` \
-                 so that the node joins anew"
+                "{what}; the node stopped, nothing was changed; restore the missing files, or run \
+                 `synod repair` so that the node can rejoin"
             );
             Err(Failure::new(Exit::Data, what))
         }
@@ -169,7 +174,7 @@ fn exit(config: &Node, reason: StopReason) -> Result<Exit> {
 }
 
 /// Reports readiness, then keeps starting services that are new to the cluster.
-async fn begin(node: &AnyNode, config: &Node, services: &[Service]) -> Infallible {
+async fn found_services(node: &AnyNode, config: &Node, services: &[Service]) -> Infallible {
     notify::ready();
     let others = services.iter().filter(|service| service.name != STORE);
     let others: Vec<_> = others.map(|service| (service.name, service.group)).collect();
@@ -186,12 +191,19 @@ fn located(Member { id, client, peer, http }: &Member) -> (NodeId, Located) {
 fn start(
     config: &Node,
     peers: Vec<Reserved>,
-    services: (&[Service], Watched),
+    services: &[Service],
+    store: Watched,
 ) -> Result<(AnyNode, Fronts, DiskReserve)> {
     let (node, endpoints) = config.hosted(peers);
     let endpoints = endpoints.connector(Connector::current());
-    let (part, knobs) = (|identity: &Identity| config.part_as(identity), config.knobs());
-    let (started, fronts) =
-        synod_serve::start_with_fronts(config.engine, (&node, endpoints), &part, &knobs, services)?;
+    let (part, log_settings) =
+        (|identity: &Identity| config.part_as(identity), config.log_settings());
+    let (started, fronts) = synod_serve::start_with_fronts(
+        config.engine,
+        (&node, endpoints),
+        &part,
+        &log_settings,
+        (services, store),
+    )?;
     Ok((started, fronts, DiskReserve::of(&node)))
 }

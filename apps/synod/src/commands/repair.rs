@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::{table, tell};
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::{print_json, table};
 use synod_engine::Sound;
 use synod_log::Part;
 use synod_runtime::Lock;
@@ -11,7 +11,7 @@ use synod_runtime::repair::{self, AnyLog, Checkup, Damage, Renewed, RepairError}
 
 use crate::cli::RepairArgs;
 use crate::commands::kinds::Kinds;
-use crate::engines::knobs::LogKnobs;
+use crate::engines::settings::LogSettings;
 use crate::engines::{Wired, with_engine};
 
 pub(crate) fn run(args: &RepairArgs) -> Result<Exit> {
@@ -33,13 +33,13 @@ fn repair(args: &RepairArgs) -> Result<Exit> {
     let examined = repair::examine_mixed(&lock, &|identity, group| {
         let part = Part { node: identity.node, initial_voters: None, incarnation: None };
         with_engine!(kinds.engine(group), Log => {
-            AnyLog::new::<Log>(Log::config(part, &LogKnobs::default(), Sound))
+            AnyLog::new::<Log>(Log::config(part, &LogSettings::default(), Sound))
         })
     });
     let checkup = match examined {
         Ok(checkup) => checkup,
         Err(RepairError::Log(error)) if args.force => {
-            say!("the log cannot be judged: {error}");
+            outln!("the log cannot be checked: {error}");
             return give_up(args, &lock, &Value::Null);
         }
         Err(error) => return Err(failed(error)),
@@ -52,25 +52,26 @@ fn repair(args: &RepairArgs) -> Result<Exit> {
     if checkup.damage.is_empty() && !args.force {
         let is_emptied = repair::looks_emptied(&lock, &checkup);
         if args.json {
-            tell(&json!({ "directory": report, "repaired": false, "emptied": is_emptied }));
+            print_json(&json!({ "directory": report, "repaired": false, "emptied": is_emptied }));
         } else if is_emptied {
-            say!(
+            outln!(
                 "The directory holds none of the cluster's data: it was emptied, or has never seen a leader."
             );
-            say!(
-                "If the node was a member before, the others refuse it as it is. Then run `synod repair --force`"
+            outln!(
+                "If the node was a member before, the others now refuse it. In that case run `synod \
+                 repair --force`"
             );
-            say!("here, start it, and run `synod members replace`. Nothing was changed.");
+            outln!("here, start it, and run `synod members replace`. Nothing was changed.");
         } else {
-            say!("Nothing is damaged. Nothing was changed; the node can be started.");
+            outln!("Nothing is damaged. Nothing was changed; the node can be started.");
         }
         return Ok(Exit::No);
     }
     if args.dry_run {
         if args.json {
-            tell(&json!({ "directory": report, "repaired": false }));
+            print_json(&json!({ "directory": report, "repaired": false }));
         } else {
-            say!(
+            outln!(
                 "Nothing was changed. Without --dry-run the log and the snapshots are moved aside."
             );
         }
@@ -90,7 +91,7 @@ fn give_up(args: &RepairArgs, lock: &Lock, report: &Value) -> Result<Exit> {
     let incarnation = format!("{:016x}", identity.incarnation.0);
     if args.json {
         let aside = aside.map(|path| path.display().to_string());
-        tell(&json!({
+        print_json(&json!({
             "directory": report,
             "repaired": true,
             "aside": aside,
@@ -99,35 +100,37 @@ fn give_up(args: &RepairArgs, lock: &Lock, report: &Value) -> Result<Exit> {
         return Ok(Exit::Done);
     }
     if let Some(aside) = aside {
-        say!("Moved its log and snapshots to {}; nothing was deleted.", aside.display());
+        outln!("Moved the log and snapshots to {}; nothing was deleted.", aside.display());
     }
     let node = identity.node.0;
     if let Some(cluster) = args.cluster {
-        say!(
-            "It belongs to cluster {:016x}: set that, and `join = true`, in its configuration.",
+        outln!(
+            "The node now belongs to cluster {:016x}: set this id and `join = true` in its configuration.",
             cluster.0
         );
     }
-    say!("Node {node} is incarnation {incarnation} now, and a member of nothing: it counts in no");
-    say!("quorum, and the other nodes refuse it, until they are told. Start it, and then say");
-    say!("`synod members replace {node} ADDRESS`, where clients reach it.");
+    outln!(
+        "Node {node} is now incarnation {incarnation} and is not a member: it counts in no quorum,"
+    );
+    outln!("and the other nodes refuse it. Start it, then run");
+    outln!("`synod members replace {node} ADDRESS` with its client address.");
     Ok(Exit::Done)
 }
 
 fn show(checkup: &Checkup) {
     let Checkup { identity, records, torn, damage } = checkup;
-    say!(
+    outln!(
         "Node {} of cluster {:016x}, incarnation {:016x}",
         identity.node.0,
         identity.cluster.0,
         identity.incarnation.0
     );
     if *records > 0 {
-        say!("{records} live records in its log");
+        outln!("{records} live records in its log");
     }
     if let Some(cut) = torn {
-        say!(
-            "A torn end, which the next start cuts and which is no damage: {} from byte {}",
+        outln!(
+            "An incomplete last write, which is not damage and is removed at the next start: {} from byte {}",
             cut.file.display(),
             cut.offset
         );
@@ -138,7 +141,7 @@ fn show(checkup: &Checkup) {
             let offset = offset.map_or_else(String::new, |offset| offset.to_string());
             rows.add_row([file.display().to_string(), offset, why.clone()]);
         }
-        say!("{rows}");
+        outln!("{rows}");
     }
 }
 

@@ -7,8 +7,8 @@ use comfy_table::{Cell, Color, Table};
 use serde_json::{Value, json};
 use synod_clerk::{Node, NodeReport, Nodes, Service, ServiceReport, State};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::{table, tell};
-use synod_cli::{note, say};
+use synod_cli::output::{print_json, table};
+use synod_cli::{note, outln};
 use synod_consensus::Role;
 use synod_engine::NodeId;
 use synod_lifecycle::{AdminReply, AdminRequest, NodeHealth, Problem, Severity};
@@ -33,24 +33,26 @@ pub(crate) async fn run(args: StatusArgs) -> Result<Exit> {
     });
     let healths: Healths = healths.collect();
     if json {
-        nodes.iter().for_each(|node| tell(&as_json(node, &nodes, &healths)));
+        nodes.iter().for_each(|node| print_json(&as_json(node, &nodes, &healths)));
         nodes.hidden().for_each(|member| {
             let (node, is_heard) = (member.node, nodes.is_heard(member.node));
             let seat = member.seat.name();
-            tell(&json!({ "node": node.0, "address": null, "seat": seat, "heard": is_heard }));
+            print_json(
+                &json!({ "node": node.0, "address": null, "seat": seat, "heard": is_heard }),
+            );
         });
     } else {
-        say!("{}", as_table(&nodes, &healths));
+        outln!("{}", as_table(&nodes, &healths));
         let members = healths.iter().filter(|(node, _)| nodes.members.contains(**node));
         let problems = NodeHealth::problems(members.map(|(_, health)| health));
         let services = nodes.services();
         if services.len() > 1 {
-            say!("\n{}", services_as_table(&services, &problems));
+            outln!("\n{}", services_as_table(&services, &problems));
         }
         show_problems(&problems);
     }
     warn_of_certificates(&nodes);
-    // A leader that is too busy to be asked leads all the same.
+    // The cluster may have a leader that is too busy to answer.
     match nodes.led() {
         Err(why) if nodes.follows_somebody() => {
             if !json {
@@ -66,7 +68,7 @@ fn show_problems(problems: &BTreeMap<&str, Vec<&Problem>>) {
     for (service, problems) in problems {
         for problem in problems {
             let level = if problem.severity == Severity::Warning { "warning" } else { "PROBLEM" };
-            say!("\n{level}  {service}: {problem}\n         {}", problem.advice);
+            outln!("\n{level}  {service}: {problem}\n         {}", problem.advice);
         }
     }
 }
@@ -91,7 +93,7 @@ fn warn_of_certificates(nodes: &Nodes) {
     let shown =
         nodes.iter().filter_map(|node| Some((&*node.address, connector.met(&node.address)?)));
     for (whose, certificate) in
-        shown.chain(connector.tls().map(Tls::first_to_expire).map(|it| ("here", it)))
+        shown.chain(connector.tls().map(Tls::first_to_expire).map(|own| ("here", own)))
     {
         certificate
             .warning()

@@ -1,7 +1,7 @@
 //! `synod up`: a whole local cluster, one child process per node.
 //!
-//! [`synod_cluster`] runs it, `told` prints. With `--detach`, `background` starts another `synod up` and leaves it;
-//! [`down`] stops it.
+//! [`synod_cluster`] runs the cluster, and `output` prints its events. With `--detach`,
+//! `background` starts another `synod up` and leaves it; [`down`] stops it.
 
 use std::path::PathBuf;
 
@@ -10,20 +10,20 @@ use clap::builder::PossibleValuesParser;
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
-use synod_cli::output::{never_wait, tell};
-use synod_cli::{LogFormat, note, say};
+use synod_cli::output::{make_nonblocking, print_json};
+use synod_cli::{LogFormat, note, outln};
 use synod_cluster::config::Cluster;
+use synod_cluster::discovery::DiscoveryFile;
 use synod_cluster::layout::CLUSTER_FILE;
 use synod_cluster::processes::{Ended, Program};
-use synod_cluster::sign::Sign;
-use synod_cluster::{Local, Wish};
+use synod_cluster::{Local, LocalOptions};
 use synod_serve::SERVICES;
 
 use crate::engines::EngineName;
 
 mod background;
 pub(crate) mod down;
-mod told;
+mod output;
 
 #[derive(Args, Debug)]
 pub(crate) struct UpArgs {
@@ -39,15 +39,16 @@ pub(crate) struct UpArgs {
     /// The cluster's data directory
     #[arg(long, default_value = "synod-data")]
     dir: PathBuf,
-    /// The first port of a new cluster [default: 7101]: clients from here on, peers 100 higher, HTTP 200 higher; 0
-    /// takes free ports. An existing cluster keeps its own
+    /// The first client port of a new cluster [default: 7101]; peer ports are 100 higher, HTTP
+    /// ports 200 higher; 0 picks free ports. An existing cluster keeps its own
     #[arg(long)]
     port: Option<u16>,
-    /// Speak TLS only, and check rights: makes certificates in DIR/certs, also for a cluster that is there
+    /// Require TLS and check permissions; creates certificates in DIR/certs, also for an existing
+    /// cluster
     #[cfg(feature = "auth")]
     #[arg(long)]
     secure: bool,
-    /// Start nodes again that were killed
+    /// Restart nodes that were killed
     #[arg(long)]
     restart: bool,
     /// Return once the cluster is ready, and let it run until `synod down`
@@ -59,33 +60,34 @@ pub(crate) struct UpArgs {
 }
 
 impl UpArgs {
-    fn wish(&self) -> Wish {
+    fn options(&self) -> LocalOptions {
         let Self { nodes, engine, port, restart, .. } = *self;
-        Wish { services: self.services.clone(), nodes, engine, port, restart }
+        LocalOptions { services: self.services.clone(), nodes, engine, port, restart }
     }
 
     /// Warns if `--port` is ignored because an existing cluster keeps its own ports.
-    fn mind_port(&self, cluster: &Cluster) {
+    fn warn_of_ignored_port(&self, cluster: &Cluster) {
         let first = cluster.nodes.first().map_or("", |node| &node.client);
         let is_other = |port: &u16| *port != 0 && !first.ends_with(&format!(":{port}"));
         if let Some(port) = self.port.filter(is_other) {
             let dir = self.dir.display();
             note!(
-                "{dir} holds a cluster already, which stays at {first}; --port {port} is for new ones"
+                "{dir} already holds a cluster, which stays at {first}; --port {port} only applies \
+                 to new clusters"
             );
         }
     }
 }
 
-/// The names of all services that there are.
+/// A parser that accepts the name of any service.
 fn service() -> PossibleValuesParser {
     PossibleValuesParser::new(SERVICES.iter().map(|service| service.name))
 }
 
 pub(crate) async fn run(args: UpArgs, log_format: LogFormat) -> Result<Exit> {
     #[cfg(feature = "auth")]
-    synod_auth_cli::secure(&args.dir, &args.wish(), args.secure)
-        .map_err(|it| it.in_json(args.json))?;
+    synod_auth_cli::secure(&args.dir, &args.options(), args.secure)
+        .map_err(|failure| failure.in_json(args.json))?;
     let ended = match args.detach {
         true => background::start(&args, log_format).await,
         false => serve(&args, log_format).await,
@@ -100,15 +102,15 @@ fn program(log_format: LogFormat) -> Result<Program> {
 }
 
 async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
-    never_wait()?;
+    make_nonblocking()?;
     let mut stop = Stop::listen()?;
-    let mut cluster = Local::start(&args.dir, &args.wish(), program(log_format)?)?;
-    args.mind_port(&cluster.described);
-    let _sign = Sign::put_up(&args.dir.join(CLUSTER_FILE));
+    let mut cluster = Local::start(&args.dir, &args.options(), program(log_format)?)?;
+    args.warn_of_ignored_port(&cluster.described);
+    let _discovery = DiscoveryFile::create(&args.dir.join(CLUSTER_FILE));
     if args.json {
-        tell(&told::started_as_json(&cluster.described, &cluster.nodes.pids(), &args.dir));
+        print_json(&output::started_as_json(&cluster.described, &cluster.nodes.pids(), &args.dir));
     } else {
-        told::show_cluster(&cluster.described, &cluster.nodes.pids(), &args.dir);
+        output::show_cluster(&cluster.described, &cluster.nodes.pids(), &args.dir);
     }
     let mut is_ready = false;
     loop {
@@ -116,15 +118,15 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
             leader = cluster.ready(), if !is_ready => {
                 is_ready = true;
                 if args.json {
-                    tell(&json!({ "event": "ready", "leader": leader }));
+                    print_json(&json!({ "event": "ready", "leader": leader }));
                 } else {
-                    told::show_how_to_use(leader, &cluster.described, &cluster.nodes.pids(), &args.dir);
-                    say!("\nCtrl-C stops the cluster; the same command starts it again with its data.");
+                    output::show_how_to_use(leader, &cluster.described, &cluster.nodes.pids(), &args.dir);
+                    outln!("\nCtrl-C stops the cluster; the same command starts it again with its data.");
                 }
             }
             ended = cluster.nodes.ended() => {
-                let event = told::ended_as_json(&ended, &cluster.nodes);
-                if args.json { tell(&event) } else { told::show_ended(&event) }
+                let event = output::ended_as_json(&ended, &cluster.nodes);
+                if args.json { print_json(&event) } else { output::show_ended(&event) }
                 if cluster.nodes.is_empty() {
                     let Ended { node, how, code, .. } = ended;
                     let what = format!("every node has ended; the last was node {node}, {how}");
@@ -132,23 +134,23 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
                     return Err(Failure::new(Exit::of_node(code), what));
                 }
             }
-            () = stop.asked() => break,
+            () = stop.requested() => break,
         }
     }
     if !args.json {
-        say!("stopping");
+        outln!("stopping");
     }
     // A second signal skips the graceful stop.
     tokio::select! {
         () = cluster.nodes.stop() => {}
-        () = stop.asked() => {}
+        () = stop.requested() => {}
     }
     // The directory stays held, so that `synod down` waits for the tasks too.
     cluster.nodes.kill();
     down::end_tasks(&args.dir, &cluster.described).await;
     drop(cluster);
     if args.json {
-        tell(&json!({ "event": "stopped" }));
+        print_json(&json!({ "event": "stopped" }));
     }
     Ok(Exit::Done)
 }

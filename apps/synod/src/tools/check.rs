@@ -13,15 +13,15 @@ use serde_json::{Value, json};
 use synod_check::recorded::{self, Consistency, Judgement, Kind, Recording, Size, Written};
 use synod_check::{DEFAULT_MAX_STEPS, Progress, Verdict};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::tell;
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::print_json;
 use synod_workload::MODELS;
 
 use crate::tools::named;
 
 #[derive(Args, Debug)]
 pub(crate) struct CheckArgs {
-    /// The history: a file, packed with gzip or not, a directory of Jepsen's, or - for standard input
+    /// The history: a file (plain or gzip), a Jepsen result directory, or - for standard input
     history: PathBuf,
     /// The model of the recorded system [default: detected from the history]
     #[arg(long, value_parser = models())]
@@ -35,7 +35,7 @@ pub(crate) struct CheckArgs {
     /// Give up on a key after this number of search steps, and report it as undecided
     #[arg(long, default_value_t = DEFAULT_MAX_STEPS, value_parser = clap::value_parser!(u64).range(1..))]
     max_steps: u64,
-    /// Draw a violation into this file
+    /// Write a diagram of the violation to this SVG file
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
     /// Print JSON, for programs
@@ -46,7 +46,7 @@ pub(crate) struct CheckArgs {
 /// All models, those of services too, by their names.
 fn models() -> impl TypedValueParser<Value = &'static str> {
     let known = Kind::ALL.iter().map(|(_, name, about)| (*name, *name, *about));
-    let services = MODELS.iter().map(|it| (it.name(), it.name(), it.about()));
+    let services = MODELS.iter().map(|model| (model.name(), model.name(), model.about()));
     named(&known.chain(services).collect::<Vec<_>>())
 }
 
@@ -55,7 +55,7 @@ fn models() -> impl TypedValueParser<Value = &'static str> {
 enum Format {
     /// Whole operations in JSON, as synod records them
     Synod,
-    /// Begins and ends of operations, as Jepsen and others record them: EDN, JSON or lines of a log
+    /// Invocations and completions, as Jepsen and others record them: EDN, JSON or log lines
     Jepsen,
 }
 
@@ -66,28 +66,30 @@ pub(crate) fn run(args: &CheckArgs) -> Result<Exit> {
 fn judge(args: &CheckArgs) -> Result<Exit> {
     let recording = read(args)?;
     let Size { operations, clients, keys } = recording.size();
-    let asked = args.consistency.unwrap_or_else(|| recording.usual());
-    let Judgement { verdict, key, operations: guilty, story, svg } =
-        follow(args, |progress| recording.judge(asked, args.max_steps, progress));
+    let consistency = args.consistency.unwrap_or_else(|| recording.usual());
+    let Judgement { verdict, key, operations: violation, story, svg } =
+        with_progress(args, |progress| recording.judge(consistency, args.max_steps, progress));
     if let Some((path, svg)) = args.svg.as_ref().zip(svg) {
         save(path, &svg)?;
     }
-    let (word, told) = match &verdict {
-        Verdict::Ok => (asked.to_string(), asked.to_string()),
-        Verdict::Illegal(_) => ("illegal".into(), format!("not {asked}")),
+    let (word, summary) = match &verdict {
+        Verdict::Ok => (consistency.to_string(), consistency.to_string()),
+        Verdict::Illegal(_) => ("illegal".into(), format!("not {consistency}")),
         Verdict::Unknown { .. } => ("undecided".into(), verdict.to_string()),
     };
     if args.json {
-        let guilty: Value = guilty.iter().map(as_json).collect();
+        let violation: Value = violation.iter().map(as_json).collect();
         // Text and numbers are written in JSON, or as they would be.
         let key = key.map(|key| serde_json::from_str(&key).unwrap_or_else(|_| json!(key)));
-        tell(&json!({ "verdict": word, "consistency": asked.to_string(), "operations": operations,
-                      "clients": clients, "keys": keys, "key": key, "violation": guilty,
-                      "told": story.unwrap_or(told) }));
+        print_json(
+            &json!({ "verdict": word, "consistency": consistency.to_string(), "operations": operations,
+                      "clients": clients, "keys": keys, "key": key, "violation": violation,
+                      "told": story.unwrap_or(summary) }),
+        );
     } else {
-        say!("operations {operations}, clients {clients}, keys {keys}: {told}");
+        outln!("operations {operations}, clients {clients}, keys {keys}: {summary}");
         if let Some(story) = story {
-            say!("{}", story.trim_end());
+            outln!("{}", story.trim_end());
         }
     }
     Ok(match verdict {
@@ -102,13 +104,13 @@ fn as_json(Written { lines, process, operation }: &Written) -> Value {
 }
 
 /// Runs the checker, with a progress bar on a terminal.
-fn follow(
+fn with_progress(
     args: &CheckArgs,
     judge: impl FnOnce(&mut dyn FnMut(Progress)) -> Judgement,
 ) -> Judgement {
     let bar = if args.json { ProgressBar::hidden() } else { ProgressBar::new(0) };
-    let style = ProgressStyle::with_template("{spinner} {pos} of {len} keys are judged, {elapsed}");
-    bar.set_style(style.expect("a template that was tried"));
+    let style = ProgressStyle::with_template("{spinner} {pos} of {len} keys checked, {elapsed}");
+    bar.set_style(style.expect("the template is valid"));
     bar.enable_steady_tick(Duration::from_millis(200));
     let judgement = judge(&mut |Progress { keys, decided }| {
         bar.set_length(keys as u64);
@@ -133,7 +135,7 @@ fn read(args: &CheckArgs) -> Result<Recording> {
     Recording::read_among(from, format, args.model, MODELS).map_err(|error| named(&error))
 }
 
-/// Opens a file, or that in a directory of Jepsen's which has the history.
+/// Opens a file, or the history in a Jepsen result directory.
 fn open(path: &Path) -> std::io::Result<File> {
     let names = ["history.edn", "history.edn.gz", "history.txt", "history.txt.gz"];
     let inside = names.iter().map(|name| path.join(name)).find(|file| file.is_file());
@@ -144,7 +146,7 @@ fn save(path: &Path, svg: &str) -> Result<()> {
     std::fs::write(path, svg).map_err(|error| {
         Failure::new(
             Exit::Untold,
-            format!("a violation was found, and {}: {error}", path.display()),
+            format!("a violation was found, but {} cannot be written: {error}", path.display()),
         )
     })
 }

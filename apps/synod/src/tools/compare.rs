@@ -3,8 +3,8 @@
 use clap::Args;
 use serde_json::{Map, Value};
 use synod_cli::exit::Exit;
-use synod_cli::output::tell;
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::print_json;
 
 use crate::compare::{self, key};
 
@@ -22,10 +22,10 @@ pub(crate) fn run(args: &CompareArgs) -> Exit {
     let tables = compare::tables(args.seeds);
     if args.json {
         let tables = tables.iter().map(|table| (key(table.title), table.as_json()));
-        tell(&Value::Object(tables.collect::<Map<_, _>>()));
+        print_json(&Value::Object(tables.collect::<Map<_, _>>()));
     } else {
         for table in tables {
-            say!("## {}\n\n{table}", table.title);
+            outln!("## {}\n\n{table}", table.title);
         }
     }
     Exit::Done

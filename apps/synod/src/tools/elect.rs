@@ -8,44 +8,43 @@ use std::process::{Command, Stdio};
 
 use clap::Args;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::interrupt::asked_to_stop;
-use synod_cli::output::{never_wait, start_logging};
-use synod_cli::{LogFormat, block_on, note, say};
+use synod_cli::interrupt::stop_signal;
+use synod_cli::output::{make_nonblocking, start_logging};
+use synod_cli::{LogFormat, block_on, note, outln};
 use synod_cluster::processes::die_with;
 use synod_elect::{Algorithm, Config, Error, Event, watchdog};
+use synod_io::clock::now_us;
 use synod_runtime::solo::Peers;
 
-use crate::tools::now_us;
-
-const ONE_ACTIVE: &str = "\
-One at a time:
-  With raft and paxos the command is stopped before that of another node can start, as long as no clock runs \
-one percent fast or slow. With the others there may be two for a while: whoever is slow or cut off is taken \
-for dead, and of a network in two parts each elects a leader.
+const AFTER_HELP: &str = "\
+Mutual exclusion:
+  With raft and paxos, the command is stopped before another node starts its copy, provided that \
+  no clock runs one percent fast or slow. With the other algorithms, two copies may run for a \
+  while: a slow or isolated node is considered dead, and each side of a partition elects a leader.
 
 Fencing:
-  The command finds the number of its reign in SYNOD_EPOCH, and its node in SYNOD_NODE. The numbers rise from \
-reign to reign, and no two nodes have the same. A store that refuses whoever comes with a lower one than it \
-has seen is safe with every algorithm, also from a command that stood still while another took over.
+  The command gets its epoch in SYNOD_EPOCH and its node's id in SYNOD_NODE. Each new leader has a \
+  higher epoch, and no two nodes share one. A store that rejects epochs below the highest it has \
+  seen is safe with every algorithm, even if a command was paused while another took over.
 
-The command ends:
-  By SIGTERM when its node no longer leads or is asked to stop, and by SIGKILL if that takes longer than \
---stop-ms; its process group with it. If it ends by itself, its node does, too, and another one leads: this \
-is for programs that go on for ever.
+Stopping the command:
+  The command's process group gets SIGTERM when its node loses leadership or is asked to stop, and \
+  SIGKILL once --stop-ms has passed. If the command exits by itself, its node exits too and \
+  another node takes over, so use this for long-running programs.
 
-Example, each line on a machine of its own, or in a terminal:
+Example (run each line on its own machine or in its own terminal):
   synod elect --id 1 --peers 1=127.0.0.1:7501,2=127.0.0.1:7502,3=127.0.0.1:7503 --exec ./scheduler
   synod elect --id 2 --peers 1=127.0.0.1:7501,2=127.0.0.1:7502,3=127.0.0.1:7503 --exec ./scheduler
   synod elect --id 3 --peers 1=127.0.0.1:7501,2=127.0.0.1:7502,3=127.0.0.1:7503 --exec ./scheduler";
 
 /// The arguments of `synod elect`.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = ONE_ACTIVE)]
+#[command(after_help = AFTER_HELP)]
 pub(crate) struct ElectArgs {
     /// This node's id among the peers
     #[arg(long)]
     pub(crate) id: u64,
-    /// All nodes, the same everywhere: the id of each, and where the others reach it
+    /// All nodes, the same everywhere: the id and address of each
     #[arg(long, value_name = "ID=HOST:PORT,...", value_delimiter = ',', value_parser = Peers::read_one, required = true)]
     pub(crate) peers: Vec<(u64, String)>,
     /// The election algorithm; the same everywhere
@@ -95,13 +94,13 @@ pub(crate) struct WatchdogArgs {
 
 pub(crate) fn run(args: &ElectArgs, log_format: LogFormat) -> Result<Exit> {
     start_logging(log_format, "warn")?;
-    never_wait()?;
-    block_on(live(args)).map_err(|failure| failure.in_json(args.json))
+    make_nonblocking()?;
+    block_on(serve(args)).map_err(|failure| failure.in_json(args.json))
 }
 
-async fn live(args: &ElectArgs) -> Result<Exit> {
-    let (config, asked, since_us) = (config(args)?, asked_to_stop()?, now_us());
-    let ended = synod_elect::run(&config, asked, |event| tell(args, since_us, event))
+async fn serve(args: &ElectArgs) -> Result<Exit> {
+    let (config, stop, since_us) = (config(args)?, stop_signal()?, now_us());
+    let ended = synod_elect::run(&config, stop, |event| print_event(args, since_us, event))
         .await
         .map_err(failure)?;
     ended.transpose().map(|_| Exit::Done)
@@ -123,14 +122,14 @@ fn config(args: &ElectArgs) -> Result<Config> {
 }
 
 /// Prints an event as JSON or as text.
-fn tell(args: &ElectArgs, since_us: u64, event: Event) {
-    let (mut told, words) = (event.as_json(), event.told_by(args.id));
+fn print_event(args: &ElectArgs, since_us: u64, event: Event) {
+    let (mut object, text) = (event.as_json(), event.describe(args.id));
     let at_us = now_us();
-    (told["at_us"], told["node"]) = (at_us.into(), args.id.into());
+    (object["at_us"], object["node"]) = (at_us.into(), args.id.into());
     let at_ms = at_us.saturating_sub(since_us) as f64 / 1_000.0;
-    let line = if args.json { told.to_string() } else { format!("{at_ms:>9.1} ms  {words}") };
+    let line = if args.json { object.to_string() } else { format!("{at_ms:>9.1} ms  {text}") };
     // With `--exec`, standard output belongs to the command.
-    if args.exec.is_empty() { say!("{line}") } else { note!("{line}") }
+    if args.exec.is_empty() { outln!("{line}") } else { note!("{line}") }
 }
 
 /// `synod watchdog`: see [`watchdog`].

@@ -4,8 +4,8 @@ use clap::Args;
 use comfy_table::ContentArrangement;
 use indicatif::{ProgressBar, ProgressStyle};
 use synod_cli::exit::Exit;
-use synod_cli::output::{table, tell};
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::{print_json, table};
 use synod_elections::Costs;
 
 #[derive(Args, Debug)]
@@ -28,19 +28,19 @@ pub(crate) fn run(args: &ElectionsArgs) -> Exit {
         false => ProgressBar::new(Costs::ROWS as u64),
     };
     let style = ProgressStyle::with_template("{bar:40} {pos}/{len} rows, {elapsed}");
-    bar.set_style(style.expect("a template that was tried"));
+    bar.set_style(style.expect("the template is valid"));
     let costs = Costs::measure(&args.nodes, args.seeds, || bar.inc(1));
     bar.finish_and_clear();
     if args.json {
-        tell(&costs.as_json());
+        print_json(&costs.as_json());
         return Exit::Done;
     }
     let figures = costs.figures().map(|figures| {
         let headings: Vec<_> = figures.headings.iter().map(String::as_str).collect();
-        let mut told = table(&headings);
-        told.set_content_arrangement(ContentArrangement::Dynamic).add_rows(figures.rows);
-        format!("{}\n\n{told}", figures.title)
+        let mut rendered = table(&headings);
+        rendered.set_content_arrangement(ContentArrangement::Dynamic).add_rows(figures.rows);
+        format!("{}\n\n{rendered}", figures.title)
     });
-    say!("{}", figures.join("\n\n"));
+    outln!("{}", figures.join("\n\n"));
     Exit::Done
 }

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 use synod_cli::exit::Exit;
-use synod_cli::output::{self, tell};
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::{self, print_json};
 use synod_epidemics::detection::{Detection, EXPECTED_PERIODS, FalseAlarms, MEMBERS};
 use synod_epidemics::tables::TABLES;
 
@@ -28,7 +28,7 @@ pub(super) fn table(number: u8, json: bool) -> Exit {
             exit = Exit::Missed;
         }
         if json {
-            tell(&json!({ "published": row, "simulated": mean, "agrees": agrees }));
+            print_json(&json!({ "published": row, "simulated": mean, "agrees": agrees }));
         }
         shown.add_row([
             row.k.to_string(),
@@ -45,7 +45,7 @@ pub(super) fn table(number: u8, json: bool) -> Exit {
         ]);
     }
     if !json {
-        say!("Table {number} of Demers et al. (1987), 1000 sites: {}\n{shown}", table.title);
+        outln!("Table {number} of Demers et al. (1987), 1000 sites: {}\n{shown}", table.title);
     }
     exit
 }
@@ -56,16 +56,16 @@ pub(super) fn detection(json: bool) -> Exit {
     let alarms = [(5, 3), (5, 0), (20, 3)]
         .map(|(loss_percent, relays)| FalseAlarms::measure(loss_percent, relays, 10_000));
     if json {
-        tell(
+        print_json(
             &json!({ "expected": EXPECTED_PERIODS, "periods": mean, "agrees": mean.agrees(), "false_alarms": alarms }),
         );
     } else {
-        say!("{MEMBERS} members, means of {CRASHES} crashes:");
-        say!(
+        outln!("{MEMBERS} members, means of {CRASHES} crashes:");
+        outln!(
             "  first detected in period {:.2} (SWIM's analysis: {EXPECTED_PERIODS:.2})",
             mean.first_detection
         );
-        say!(
+        outln!(
             "  suspected after {:.2} periods, dead everywhere after {:.2}",
             mean.first_suspicion,
             mean.dead_everywhere
@@ -86,7 +86,7 @@ pub(super) fn detection(json: bool) -> Exit {
                 deaths,
             ]);
         }
-        say!("{shown}");
+        outln!("{shown}");
     }
     if mean.agrees() { Exit::Done } else { Exit::Missed }
 }

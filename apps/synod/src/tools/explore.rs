@@ -10,9 +10,9 @@ use clap::builder::PossibleValuesParser;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::tell;
+use synod_cli::output::print_json;
 use synod_cli::program::program;
-use synod_cli::{interrupt, say};
+use synod_cli::{interrupt, outln};
 use synod_engine::Without;
 use synod_explore::{Budget, End, Exploration, Findings, Limits, Network, Trail};
 use synod_models::{MODELS, Model, Outcome, Size};
@@ -29,7 +29,8 @@ pub(crate) struct ExploreArgs {
     protocols: Vec<String>,
     #[command(flatten)]
     size: SizeArgs,
-    /// Break this rule, to see it found; `synod explore PROTOCOL --without help` lists them
+    /// Disable this safety rule, to see the violation found; `synod explore PROTOCOL --without
+    /// help` lists them
     #[arg(long, value_name = "RULE")]
     without: Option<String>,
     /// Give up a size after this number of minutes
@@ -41,7 +42,7 @@ pub(crate) struct ExploreArgs {
     /// Number of threads [default: all]
     #[arg(long)]
     jobs: Option<NonZeroU8>,
-    /// Write the shortest history that ends badly to this file, as a scenario
+    /// Write the shortest failing history to this file, as a scenario
     #[arg(long, value_name = "FILE")]
     script: Option<PathBuf>,
     /// Replay the history in this file instead of exploring, and print the result of each step
@@ -55,10 +56,10 @@ pub(crate) struct ExploreArgs {
 /// Omitted options take their values from the protocol's model.
 #[derive(Args, Debug, Default, PartialEq)]
 #[command(
-    next_help_heading = "What may happen in one history [default: several sizes, by the protocol]"
+    next_help_heading = "Bounds on one history [default: several sizes, depending on the protocol]"
 )]
 struct SizeArgs {
-    /// Nodes
+    /// Number of nodes
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
     nodes: Option<u8>,
     /// Requests of local users
@@ -76,14 +77,14 @@ struct SizeArgs {
     /// Datagrams that arrive twice
     #[arg(long, value_name = "N")]
     duplicates: Option<u8>,
-    /// Disks that stand still for a while
+    /// Disks that stall for a while
     #[arg(long, value_name = "N")]
     stalls: Option<u8>,
     /// The network model: links keep their order and end with a crash, each of their lanes keeps
     /// its own order, datagrams arrive in any order
     #[arg(long, value_name = "links|lanes|datagrams")]
     network: Option<Network>,
-    /// Begin with a leader whom all follow, not with nodes that have just started
+    /// Start with an established leader instead of freshly started nodes
     #[arg(long)]
     settled: bool,
 }
@@ -110,7 +111,8 @@ impl SizeArgs {
         };
         let of_datagrams = size.budget.losses > 0 || size.budget.duplicates > 0;
         if size.network != Network::Datagrams && of_datagrams {
-            let what = "links lose and repeat nothing: --losses and --duplicates need --network datagrams; nothing was run";
+            let what = "links neither lose nor duplicate messages: --losses and --duplicates need \
+                --network datagrams; nothing was run";
             return Err(Failure::usage(what));
         }
         Ok(vec![size])
@@ -122,14 +124,14 @@ pub(crate) fn run(args: &ExploreArgs) -> Result<Exit> {
 }
 
 fn explore_or_follow(args: &ExploreArgs) -> Result<Exit> {
-    let named = |name: &String| Model::named(name).expect("clap lets no other name pass");
+    let named = |name: &String| Model::named(name).expect("clap accepts only known names");
     let models: Vec<Model> = match &args.protocols[..] {
         [] => MODELS.to_vec(),
         names => names.iter().map(named).collect(),
     };
     let of_one = args.without.is_some() || args.script.is_some() || args.follow.is_some();
     if models.len() != 1 && of_one {
-        let what = "--without, --script and --follow are for one protocol; nothing was run";
+        let what = "--without, --script and --follow need exactly one protocol; nothing was run";
         return Err(Failure::usage(what));
     }
     if let Some(file) = &args.follow {
@@ -148,32 +150,32 @@ fn explore_or_follow(args: &ExploreArgs) -> Result<Exit> {
         })?;
     }
     if !args.json {
-        say!("{}", Outcome::heading());
+        outln!("{}", Outcome::heading());
     }
     interrupt::listen()?;
-    let (mut exit, mut trails, mut has_told) = (Exit::Done, String::new(), false);
+    let (mut exit, mut trails, mut has_reported) = (Exit::Done, String::new(), false);
     for (model, clusters) in models.iter().zip(&clusters) {
         for (size, cluster) in clusters {
             // The first search is reported even after an immediate interrupt.
-            if has_told && interrupt::is_asked() {
+            if has_reported && interrupt::is_stop_requested() {
                 exit = worse(exit, Exit::Undecided);
                 break;
             }
-            has_told = true;
+            has_reported = true;
             let begin = Instant::now();
             let found = explore(args, model, cluster);
             let seconds = begin.elapsed().as_secs_f64();
             let outcome = Outcome { model, size: *size, found: &found, seconds };
             if args.json {
-                let mut told = outcome.as_json();
-                told["version"] = json!(VERSION);
-                tell(&told);
+                let mut object = outcome.as_json();
+                object["version"] = json!(VERSION);
+                print_json(&object);
             } else {
-                say!("{outcome}");
+                outln!("{outcome}");
             }
-            exit = worse(exit, ending(&found));
+            exit = worse(exit, exit_of_findings(&found));
             if let Some(trail) = &found.broken {
-                trails.extend(["\n", &told_trail(args, model, *size, trail)?]);
+                trails.extend(["\n", &describe_trail(args, model, *size, trail)?]);
                 break;
             }
         }
@@ -182,7 +184,7 @@ fn explore_or_follow(args: &ExploreArgs) -> Result<Exit> {
         // An empty file is left at worst.
         Some(file) if trails.is_empty() => drop(std::fs::remove_file(file)),
         _ if args.json || trails.is_empty() => {}
-        _ => say!("{trails}"),
+        _ => outln!("{trails}"),
     }
     Ok(exit)
 }
@@ -202,32 +204,32 @@ fn cluster(args: &ExploreArgs, model: &Model, size: Size) -> Result<Exploration>
     Ok(cluster)
 }
 
-fn explore(args: &ExploreArgs, model: &Model, it: &Exploration) -> Findings {
+fn explore(args: &ExploreArgs, model: &Model, exploration: &Exploration) -> Findings {
     let all = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
     let time = Duration::from_secs(60 * u64::from(args.minutes));
     let jobs = args.jobs.map_or(all, NonZeroUsize::from);
     let limits = Limits { jobs, states: args.states, time };
     let bar = if args.json { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
     let style = ProgressStyle::with_template("{spinner} {msg}: {pos} states, {elapsed}");
-    bar.set_style(style.expect("a template that was tried"));
+    bar.set_style(style.expect("the template is valid"));
     bar.set_message(model.name);
-    let found = it.explore_while(limits, &mut |states| {
+    let found = exploration.explore_while(limits, &mut |states| {
         bar.set_position(states as u64);
-        !interrupt::is_asked()
+        !interrupt::is_stop_requested()
     });
     bar.finish_and_clear();
     found
 }
 
-fn ending(found: &Findings) -> Exit {
+fn exit_of_findings(found: &Findings) -> Exit {
     match &found.broken {
-        Some(trail) => bad(&trail.end),
+        Some(trail) => exit_of_end(&trail.end),
         None if found.is_complete => Exit::Done,
         None => Exit::Undecided,
     }
 }
 
-fn bad(end: &End) -> Exit {
+fn exit_of_end(end: &End) -> Exit {
     match end {
         End::Broken(_) | End::Late(_) => Exit::Violation,
         End::Stuck => Exit::Stalled,
@@ -241,7 +243,7 @@ fn worse(a: Exit, b: Exit) -> Exit {
 }
 
 /// Describes a failing history and how to replay it.
-fn told_trail(args: &ExploreArgs, model: &Model, size: Size, trail: &Trail) -> Result<String> {
+fn describe_trail(args: &ExploreArgs, model: &Model, size: Size, trail: &Trail) -> Result<String> {
     let script = model.scenario(size, trail);
     let Some(file) = &args.script else {
         return Ok(format!("{script}# {}", trail.end));
@@ -252,10 +254,10 @@ fn told_trail(args: &ExploreArgs, model: &Model, size: Size, trail: &Trail) -> R
     let without =
         args.without.as_ref().map(|rule| format!(" --without {rule}")).unwrap_or_default();
     // A scenario does not show what happens after its last command.
-    let again = match (EngineName::named(name), &trail.end) {
+    let replay = match (EngineName::named(name), &trail.end) {
         (Some(_), End::Broken(_)) => format!("{} sim script {file}{without}", program()),
         _ => format!("{} explore {name}{without} --follow {file}", program()),
     };
     let steps = trail.commands.len();
-    Ok(format!("{}\nafter {steps} commands; see it happen: {again}", trail.end))
+    Ok(format!("{}\nafter {steps} commands; to replay it: {replay}", trail.end))
 }

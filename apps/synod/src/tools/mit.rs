@@ -6,9 +6,9 @@ use std::time::Instant;
 use clap::{Args, ValueEnum};
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::{tell, write_bytes};
+use synod_cli::output::{print_json, write_bytes};
 use synod_cli::program::program;
-use synod_cli::{interrupt, say};
+use synod_cli::{interrupt, outln};
 use synod_sim::{Kind, Report, Swarm};
 use synod_simulations::told::as_json;
 
@@ -22,10 +22,10 @@ pub(crate) struct MitArgs {
     /// The scenarios, by their names in the course; all if none is named
     #[arg(value_name = "NAME", value_parser = scenario)]
     names: Vec<&'static str>,
-    /// Only those of this lab, as of 2021: 2 is the replicated log, 3 the service on it
+    /// Run only this lab of the 2021 course: 2 is the replicated log, 3 the key-value service
     #[arg(long, value_parser = clap::value_parser!(u8).range(2..=3))]
     lab: Option<u8>,
-    /// On this replicated log [default: on each]
+    /// The replicated log to test [default: all]
     #[arg(long, value_enum)]
     engine: Option<EngineName>,
     /// The first seed
@@ -37,7 +37,7 @@ pub(crate) struct MitArgs {
     /// Number of threads [default: all]
     #[arg(long)]
     jobs: Option<NonZeroUsize>,
-    /// Break this rule, to see it found; needs --engine
+    /// Disable this safety rule, to see the violation found; needs --engine
     #[arg(long, value_name = "RULE", requires = "engine")]
     without: Option<String>,
     /// Make one run, and print everything that happens; needs one scenario and --engine
@@ -57,10 +57,11 @@ fn scenario(name: &str) -> std::result::Result<&'static str, String> {
 
 pub(crate) fn run(args: &MitArgs) -> Result<Exit> {
     let lab = args.lab.map(|lab| lab.to_string()).unwrap_or_default();
-    let is_meant = |it: &&Scenario| {
-        it.part.starts_with(&lab) && (args.names.is_empty() || args.names.contains(&it.name))
+    let is_selected = |scenario: &&Scenario| {
+        scenario.part.starts_with(&lab)
+            && (args.names.is_empty() || args.names.contains(&scenario.name))
     };
-    let scenarios: Vec<&Scenario> = SCENARIOS.iter().filter(is_meant).collect();
+    let scenarios: Vec<&Scenario> = SCENARIOS.iter().filter(is_selected).collect();
     if scenarios.is_empty() {
         return Err(Failure::usage("no scenario of that name is in that lab; nothing was run"));
     }
@@ -81,9 +82,9 @@ pub(crate) fn run(args: &MitArgs) -> Result<Exit> {
     if args.json {
         let engines = told::as_json(&batches);
         let version = env!("CARGO_PKG_VERSION");
-        tell(&json!({ "version": version, "seconds": seconds, "engines": engines }));
+        print_json(&json!({ "version": version, "seconds": seconds, "engines": engines }));
     } else {
-        tell_batches(args, &scenarios, &batches, seconds);
+        print_batches(args, &scenarios, &batches, seconds);
     }
     let worst = batches.iter().map(|batch| batch.summary.worst()).max();
     Ok(exit(worst.unwrap_or(Kind::Ok)))
@@ -96,14 +97,14 @@ fn setting(args: &MitArgs, engine: EngineName, seed: u64) -> Result<Setting> {
 
 fn trace(args: &MitArgs, scenarios: &[&Scenario], engine: EngineName) -> Result<Exit> {
     let [scenario] = scenarios else {
-        return Err(Failure::usage("--trace is for one scenario; nothing was run"));
+        return Err(Failure::usage("--trace needs exactly one scenario; nothing was run"));
     };
     let (report, trace) = scenario.run(setting(args, engine, args.seed)?);
     write_bytes(trace.unwrap_or_default().as_bytes());
     if args.json {
-        tell(&as_json(&report));
+        print_json(&as_json(&report));
     } else {
-        say!("{report}");
+        outln!("{report}");
     }
     Ok(exit(report.verdict.kind()))
 }
@@ -114,7 +115,7 @@ fn batch(args: &MitArgs, scenarios: &[&Scenario], engine: EngineName) -> Result<
     let runs = Swarm::new(0..count * args.seeds);
     let swarm = Swarm { jobs: args.jobs.unwrap_or(runs.jobs), max_failures: usize::MAX, ..runs };
     let summary = swarm.run_while(
-        || !interrupt::is_asked(),
+        || !interrupt::is_stop_requested(),
         |run| {
             let seed = args.seed.wrapping_add(run / count);
             scenarios[(run % count) as usize].run(Setting { seed, ..setting }).0
@@ -123,18 +124,22 @@ fn batch(args: &MitArgs, scenarios: &[&Scenario], engine: EngineName) -> Result<
     Ok(Batch { engine, summary })
 }
 
-fn tell_batches(args: &MitArgs, scenarios: &[&Scenario], batches: &[Batch], seconds: f64) {
-    say!("{}\n", rows(&told::rows(scenarios, batches)));
+fn print_batches(args: &MitArgs, scenarios: &[&Scenario], batches: &[Batch], seconds: f64) {
+    outln!("{}\n", rows(&told::rows(scenarios, batches)));
     for (engine, report) in failures(batches) {
-        say!("{}: {} on {engine}, {report}", report.verdict.kind().name(), report.mix);
-        say!("  run it again, with {}: {}", env!("CARGO_PKG_VERSION"), again(args, engine, report));
+        outln!("{}: {} on {engine}, {report}", report.verdict.kind().name(), report.mix);
+        outln!(
+            "  run it again, with {}: {}",
+            env!("CARGO_PKG_VERSION"),
+            replay_command(args, engine, report)
+        );
     }
     let runs: u64 = batches.iter().map(|batch| batch.summary.runs).sum();
-    say!("{runs} runs in {seconds:.0} s, {} failures", failures(batches).count());
+    outln!("{runs} runs in {seconds:.0} s, {} failures", failures(batches).count());
 }
 
-/// The command that makes a run again, with its trace.
-fn again(args: &MitArgs, engine: EngineName, report: &Report) -> String {
+/// The command that replays a run with its trace.
+fn replay_command(args: &MitArgs, engine: EngineName, report: &Report) -> String {
     let rule = args.without.iter().map(|rule| format!(" --without {rule}"));
     let rule: String = rule.collect();
     let (program, scenario, seed) = (program(), report.mix, report.seed);

@@ -20,8 +20,6 @@ mod staleness;
 mod swarm;
 mod torture;
 
-use std::time::SystemTime;
-
 use clap::Subcommand;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use synod_cli::LogFormat;
@@ -45,7 +43,7 @@ use torture::TortureArgs;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Tool {
-    /// Measure a running cluster
+    /// Benchmark a running cluster, or this machine
     Bench {
         #[command(subcommand)]
         what: Bench,
@@ -55,16 +53,16 @@ pub(crate) enum Tool {
         #[command(subcommand)]
         what: Sim,
     },
-    /// Run a protocol in the simulator many times, each time under faults of its own
+    /// Run a protocol in the simulator with many seeds, each with different faults
     Swarm(Box<SwarmArgs>),
-    /// Run a protocol in every order in which things can happen, in a small cluster
+    /// Model-check a protocol: try every order of events in a small cluster
     Explore(Box<ExploreArgs>),
-    /// Run many copies of a program, of which one is active: leader election for anything
+    /// Elect a leader among copies of any program, so that only one is active
     Elect(Box<ElectArgs>),
     /// Run a command until its node no longer leads: `elect` starts this one
     #[command(hide = true)]
     Watchdog(WatchdogArgs),
-    /// Agree on one value, once and for ever, and watch how: Basic Paxos
+    /// Agree on a single value with Basic Paxos, and watch each phase
     Paxos {
         #[command(subcommand)]
         what: Paxos,
@@ -77,26 +75,26 @@ pub(crate) enum Tool {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Bench {
-    /// Drive the key-value store
+    /// Benchmark the key-value store
     Kv(BenchArgs),
-    /// Drive the work queue
+    /// Benchmark the work queue
     Queue(QueueArgs),
-    /// Drive the tunable store; its keys, under `synod-bench/`, stay there
+    /// Benchmark the tunable store; the keys that it writes under `synod-bench/` are kept
     Store(bench::store::StoreArgs),
-    /// Kill the leader of the local cluster, and measure how long writes stand still
+    /// Kill the leader of the local cluster, and measure how long writes are unavailable
     Failover(FailoverArgs),
-    /// Kill the leaders of `synod elect`, and measure how soon they are missed and replaced
+    /// Kill the leaders of `synod elect`, and measure the time to detect and replace them
     Elect(SuccessionArgs),
-    /// Measure what this machine can do: syncs, loopback, memory
+    /// Measure this machine's disk syncs, loopback network and memory
     Machine(MachineArgs),
 }
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Sim {
-    /// One run of a protocol under faults. Its invariants are checked, and for a log also the
-    /// key-value store on it: exactly-once and linearizability
+    /// Run a protocol once under faults and check its invariants. For a log, also check that the
+    /// key-value store on it is linearizable and applies each write once
     Run(Box<SimArgs>),
-    /// A scenario from a file, step by step, as it happens or told as a story
+    /// Run a scenario from a file step by step, optionally narrated in sentences
     Script(ScriptArgs),
     /// Disable one safety rule at a time, and report how soon random runs find each bug
     Canaries(CanariesArgs),
@@ -105,7 +103,7 @@ pub(crate) enum Sim {
     Compare(CompareArgs),
     /// Measure elections: the number of messages, and the time without a leader
     Elections(ElectionsArgs),
-    /// The lab tests of MIT's course on distributed systems, on every replicated log
+    /// Run the lab tests of MIT's distributed systems course on every replicated log
     Mit(MitArgs),
     /// Measure stale reads and latency of the tunable store, for each N, W and R
     Staleness(staleness::StalenessArgs),
@@ -149,17 +147,11 @@ pub(crate) fn named<T: Clone + Send + Sync + 'static>(
     let values = all.iter().map(|(_, name, what)| PossibleValue::new(*name).help(*what));
     PossibleValuesParser::new(values.collect::<Vec<_>>()).map(move |typed| {
         let known = all.iter().find(|(_, name, _)| *name == typed);
-        known.expect("only these can be typed").0.clone()
+        known.expect("clap accepts only these names").0.clone()
     })
 }
 
 /// The addresses of a node for clients of any service.
 pub(crate) fn server(Member { client, http, .. }: &Member) -> Server {
     Server { client: client.clone(), http: http.clone() }
-}
-
-/// Microseconds since 1970, for display. No decision depends on it.
-pub(crate) fn now_us() -> u64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    since.map_or(0, |since| since.as_micros() as u64)
 }

@@ -1,6 +1,7 @@
-//! `synod paxos`: Basic Paxos on sockets and disks, and every phase of it to be seen.
+//! `synod paxos`: Basic Paxos on real sockets and disks, with every phase shown.
 //!
-//! [`synod_decree`] is the node and how commands talk to it. `node` runs one, `up` a few; `propose` and `status` ask.
+//! [`synod_decree`] has the node and its client protocol. `node` runs one node and `up` several.
+//! `propose` and `status` are clients.
 
 use std::path::PathBuf;
 
@@ -16,22 +17,22 @@ mod status;
 mod up;
 
 /// The addresses of the nodes that `synod paxos up` starts.
-const USUAL: &str = "1=127.0.0.1:7401,2=127.0.0.1:7402,3=127.0.0.1:7403";
+const DEFAULT_PEERS: &str = "1=127.0.0.1:7401,2=127.0.0.1:7402,3=127.0.0.1:7403";
 
-const ONE_DECISION: &str = "\
-The nodes decide once. Every directory belongs to one decision: to decide something else, use other
-directories (and ports). Whatever is proposed once a value is chosen, the answer is that value, also
-after all nodes were killed and started again.";
+const AFTER_HELP: &str = "\
+The nodes decide only once, and each directory belongs to one decision. To decide something else,
+use other directories and ports. Once a value is chosen, every proposal returns that value, even
+after all nodes were killed and restarted.";
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Paxos {
     /// Start a few nodes in this terminal, and show their messages
-    #[command(after_help = ONE_DECISION)]
+    #[command(after_help = AFTER_HELP)]
     Up(UpArgs),
     /// Run one node, and show the messages that it sends and receives
-    #[command(after_help = ONE_DECISION)]
+    #[command(after_help = AFTER_HELP)]
     Node(NodeArgs),
-    /// Get a value chosen, or learn which other one is, and show each phase as it happens
+    /// Propose a value, show each phase, and print the value that is chosen
     ///
     /// The value is handed to one node, which proposes it. The output shows what that node sends,
     /// receives and persists until the outcome is known. `1a` and `1b` are the messages of phase 1
@@ -93,7 +94,7 @@ pub(crate) struct Show {
 pub(crate) struct ProposeArgs {
     /// The value to propose
     pub(crate) value: String,
-    /// The node that is to propose it; else the first that can be reached
+    /// The node that proposes the value [default: the first reachable one]
     #[arg(long)]
     pub(crate) node: Option<u64>,
     #[command(flatten)]
@@ -118,13 +119,13 @@ pub(crate) struct StatusArgs {
 /// All nodes.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct PeersArgs {
-    /// All nodes: the id of each, and where it is (UDP for nodes, TCP for commands)
+    /// All nodes: the id and address of each (UDP for nodes, TCP for commands)
     #[arg(
         long,
         value_name = "ID=HOST:PORT,...",
         value_delimiter = ',',
         value_parser = Peers::read_one,
-        default_value = USUAL,
+        default_value = DEFAULT_PEERS,
         env = "SYNOD_PAXOS"
     )]
     peers: Vec<(u64, String)>,

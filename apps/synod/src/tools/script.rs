@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::{tell, write_raw};
+use synod_cli::output::{print_json, write_raw};
 use synod_engine::Without;
 use synod_script::{Played, ScriptError};
 
@@ -13,21 +13,21 @@ use crate::engines::{EngineName, with_engine};
 
 #[derive(Args, Debug)]
 pub(crate) struct ScriptArgs {
-    /// The scenario
+    /// The scenario file
     file: PathBuf,
-    /// The replicated log that it is played on [default: the one that the file names, else raft]
+    /// The replicated log to run the scenario on [default: the one that the file names, else raft]
     #[arg(long, value_enum)]
     engine: Option<EngineName>,
     /// Narrate all events in sentences, even where the file does not ask for it
     #[arg(long)]
     narrate: bool,
-    /// Break this rule, to see what it prevents; `--without help` lists them
+    /// Disable this safety rule, to see what it prevents; `--without help` lists them
     #[arg(long, value_name = "RULE")]
     without: Option<String>,
-    /// Compare what happens with what the file says; exit code 1 and the difference if they differ
+    /// Compare the output with the file's expected output; on a mismatch, print it and exit with 1
     #[arg(long, conflicts_with_all = ["narrate", "rewrite"])]
     check: bool,
-    /// Write what happens into the file, in place of what it says
+    /// Replace the file's expected output with the actual output
     #[arg(long, conflicts_with = "narrate")]
     rewrite: bool,
     /// Print JSON, for programs
@@ -47,7 +47,7 @@ pub(crate) fn run(args: &ScriptArgs) -> Result<Exit> {
         } else {
             synod_script::play::<Log>(file, rules, args.narrate).and_then(|Played { text, ended }| {
                 if args.json {
-                    tell(&json!({ "engine": engine.name(), "played": text }));
+                    print_json(&json!({ "engine": engine.name(), "played": text }));
                 } else {
                     write_raw(text.as_bytes());
                 }
@@ -58,7 +58,7 @@ pub(crate) fn run(args: &ScriptArgs) -> Result<Exit> {
     ended.map(|()| Exit::Done).map_err(|error| failure(error).in_json(args.json))
 }
 
-/// The log that is asked for, or that the file is for.
+/// The engine from `--engine`, else the one that the file names, else the default.
 fn engine(args: &ScriptArgs) -> Result<EngineName> {
     let named = synod_script::engine(&args.file).map_err(failure)?;
     match (args.engine, named) {

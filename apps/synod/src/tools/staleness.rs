@@ -3,8 +3,8 @@
 use clap::{Args, value_parser};
 use serde_json::json;
 use synod_cli::exit::Exit;
-use synod_cli::output::{table, tell};
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::{print_json, table};
 use synod_store_sim::staleness::{AFTER_MS, Staleness, TUNINGS, measure};
 
 #[derive(Args, Debug)]
@@ -27,19 +27,24 @@ pub(crate) fn run(&StalenessArgs { reads, seed, json }: &StalenessArgs) -> Exit 
         let Staleness { stale, write, read } = measure(tuning, reads, seed);
         let times = [write, read].map(|time| time.as_secs_f64() * 1e3);
         if json {
-            tell(&json!({
+            print_json(&json!({
                 "n": n, "w": w, "r": r, "write_ms": times[0], "read_ms": times[1],
                 "reads": reads, "after_ms": AFTER_MS, "stale": stale,
             }));
         }
-        let shares = stale.map(|it| format!("{:.2} %", f64::from(it) * 100.0 / f64::from(reads)));
+        let shares =
+            stale.map(|value| format!("{:.2} %", f64::from(value) * 100.0 / f64::from(reads)));
         table.add_row(
-            [&tuning.map(|it| it.to_string())[..], &times.map(|it| format!("{it:.1}")), &shares]
-                .concat(),
+            [
+                &tuning.map(|value| value.to_string())[..],
+                &times.map(|value| format!("{value:.1}")),
+                &shares,
+            ]
+            .concat(),
         );
     }
     if !json {
-        say!("{table}");
+        outln!("{table}");
     }
     Exit::Done
 }

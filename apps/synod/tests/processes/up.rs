@@ -142,7 +142,7 @@ async fn a_cluster_keeps_the_engine_that_it_was_made_with() {
     gone(&up.pids).await;
     until("the nodes are gone", async || {
         let told = run(synod(dir.path()).args(recovery)).err;
-        told.contains("runs zab, which cannot go on from one survivor").then_some(())
+        told.contains("runs zab, which cannot recover from one survivor").then_some(())
     })
     .await;
 }
@@ -262,7 +262,7 @@ fn what_is_printed_reaches_the_cluster_that_printed_it() {
     assert_eq!(typed(dir.path(), &first[1]).code, Some(1), "the first one has no such key");
     assert_eq!(typed(dir.path(), &second[1]).out, "hello\n");
     let again = up("second one");
-    assert!(again.code == Some(0) && again.out.contains("runs already"), "{again:?}");
+    assert!(again.code == Some(0) && again.out.contains("already running"), "{again:?}");
 
     let down = |arguments: &[&str]| run(synod(dir.path()).arg("down").args(arguments));
     let stopped = down(&["--dir", "second one"]);

@@ -13,7 +13,7 @@ fn synod(dir: &Path, arguments: &str) -> (Option<i32>, String) {
 
 /// The arguments of the command that is printed, which names this program.
 fn how_to_see_it(text: &str) -> &str {
-    let (_, command) = text.trim_end().rsplit_once("see it happen: ").unwrap();
+    let (_, command) = text.trim_end().rsplit_once("to replay it: ").unwrap();
     command.strip_prefix(env!("CARGO_BIN_EXE_synod")).unwrap().trim_start()
 }
 
@@ -97,7 +97,7 @@ fn what_cannot_be_explored_is_refused_in_words() {
     for (arguments, what) in [
         ("explore raft --network links --duplicates 1", "need --network datagrams"),
         ("explore raft --without gravity", "one_vote_per_term"),
-        ("explore --without own_epochs", "for one protocol"),
+        ("explore --without own_epochs", "exactly one protocol"),
         ("explore raft --follow nowhere.txt", "nowhere.txt"),
         ("explore raft --follow /dev/zero", "more than 16777216 bytes"),
         ("explore chess", "basic-paxos"),

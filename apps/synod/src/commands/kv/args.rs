@@ -13,7 +13,7 @@ pub(crate) enum Operation {
     Get {
         #[command(flatten)]
         keys: KeyArgs,
-        /// Print the value and nothing else, not even the end of the line
+        /// Print only the value, without a trailing newline
         #[arg(long, conflicts_with_all = ["json", "prefix"])]
         raw: bool,
         /// The consistency of the read
@@ -25,7 +25,7 @@ pub(crate) enum Operation {
     Put {
         #[arg(allow_negative_numbers = true)]
         key: String,
-        /// `-` reads it from standard input
+        /// The value; `-` reads it from standard input
         #[arg(allow_negative_numbers = true, value_parser = value)]
         value: Bytes,
     },
@@ -33,7 +33,7 @@ pub(crate) enum Operation {
     Append {
         #[arg(allow_negative_numbers = true)]
         key: String,
-        /// `-` reads it from standard input
+        /// The value; `-` reads it from standard input
         #[arg(allow_negative_numbers = true, value_parser = value)]
         value: Bytes,
     },
@@ -44,7 +44,7 @@ pub(crate) enum Operation {
         #[command(flatten)]
         keys: KeyArgs,
     },
-    /// Set a key if it is as expected; exit code 1 if it is not
+    /// Compare and swap: set a key if it is as expected; exit code 1 if it is not
     Cas {
         #[arg(allow_negative_numbers = true)]
         key: String,
@@ -60,7 +60,7 @@ pub(crate) enum Operation {
         /// The first key
         #[arg(default_value = "", allow_negative_numbers = true)]
         start: String,
-        /// Before this key
+        /// The end of the range, exclusive
         #[arg(allow_negative_numbers = true, conflicts_with = "prefix")]
         end: Option<String>,
         #[command(flatten)]
@@ -72,7 +72,8 @@ pub(crate) enum Operation {
         #[arg(long, value_enum, default_value_t)]
         reads: Level,
     },
-    /// Compare, then do one thing or another, all at once; exit code 1 if a comparison fails
+    /// Run a transaction: compare, then apply one of two branches atomically; exit code 1 if a
+    /// comparison fails
     #[command(after_help = TXN)]
     Txn {
         /// The file with the transaction; `-` is standard input
@@ -161,12 +162,12 @@ impl From<Keys> for Span {
 /// The consistency level of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
 pub(crate) enum Level {
-    /// The leader; linearizable
+    /// Read at the leader; linearizable
     #[default]
     Leader,
-    /// Any node; linearizable
+    /// Read at any node; linearizable
     Any,
-    /// Any node, at once; it may be old
+    /// Read at any node without waiting; the value may be stale
     Stale,
 }
 
@@ -174,13 +175,13 @@ pub(crate) enum Level {
 pub(crate) struct WatchArgs {
     #[command(flatten)]
     pub(crate) keys: KeyArgs,
-    /// From this revision on, instead of from now on
+    /// Start at this revision [default: now]
     #[arg(long)]
     pub(crate) rev: Option<u64>,
     /// Also print the previous value
     #[arg(long)]
     pub(crate) prev: bool,
-    /// Only such events
+    /// Print only this kind of event
     #[arg(long, value_enum)]
     pub(crate) only: Option<Only>,
     /// Exit after this number of events
@@ -201,10 +202,10 @@ pub(crate) struct ExpectArgs {
     /// The key must have this value
     #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
     pub(crate) expect: Option<String>,
-    /// There must be no such key
+    /// The key must not exist
     #[arg(long)]
     pub(crate) absent: bool,
-    /// The key must have been changed last by this revision
+    /// The key's last change must have this revision
     #[arg(long, value_name = "REVISION")]
     pub(crate) revision: Option<u64>,
 }

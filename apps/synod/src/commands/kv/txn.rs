@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use synod_clerk::{Action, Clerk, Done, Txn, TxnDone, script};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::input::read_text;
-use synod_cli::output::{bytes_as_json, tell, write_bytes};
-use synod_cli::{note, say};
+use synod_cli::output::{bytes_as_json, print_json, write_bytes};
+use synod_cli::{note, outln};
 
 use super::entry_as_json;
 
@@ -16,7 +16,7 @@ pub(super) async fn run(clerk: &Clerk, txn: Txn, json: bool) -> Result<Exit> {
     let done = clerk.txn(txn).await?;
     let actions = if done.succeeded { branches.0 } else { branches.1 };
     if json {
-        tell(&as_json(&done));
+        print_json(&as_json(&done));
     } else {
         show(&done, &actions);
     }
@@ -32,7 +32,7 @@ pub(super) fn read(file: &Path) -> Result<Txn> {
 
 fn show(done: &TxnDone, actions: &[Action]) {
     let branch = if done.succeeded { "then" } else { "else" };
-    say!("{branch}, revision {}", done.revision);
+    outln!("{branch}, revision {}", done.revision);
     for (action, result) in actions.iter().zip(&done.results) {
         match (action, result) {
             (Action::Put { key, .. }, Done::Put { prev }) => {
@@ -47,11 +47,11 @@ fn show(done: &TxnDone, actions: &[Action]) {
                     write_bytes(&[&key[..], b"\t", &entry.value].concat());
                 }
                 if *more {
-                    note!("there are more");
+                    note!("there are more keys");
                 }
             }
             (_, Done::Delete { deleted, prev }) => {
-                say!("deleted {deleted}");
+                outln!("deleted {deleted}");
                 for (key, entry) in prev {
                     write_bytes(&[b"was\t", &key[..], b"\t", &entry.value].concat());
                 }

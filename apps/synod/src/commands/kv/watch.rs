@@ -6,7 +6,7 @@ use serde_json::json;
 use synod_clerk::{Clerk, Event, Filter, WatchOptions, Watcher};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
-use synod_cli::output::{as_text, bytes_as_json, shown, tell};
+use synod_cli::output::{as_text, bytes_as_json, escape_for_terminal, print_json};
 
 use super::args::{Only, WatchArgs};
 use super::entry_as_json;
@@ -21,7 +21,7 @@ pub(super) async fn run(clerk: &Clerk, args: WatchArgs, json: bool) -> Result<Ex
     };
     let (mut watcher, from) = clerk.watch(WatchOptions { keys, from: rev, filter, prev }).await?;
     if json {
-        tell(&json!({ "watching": from }));
+        print_json(&json!({ "watching": from }));
     } else {
         note!("watching from revision {from}; Ctrl-C ends it");
     }
@@ -42,7 +42,7 @@ async fn show(watcher: &mut Watcher, count: Option<u64>, json: bool) -> Result<E
         let line = if json {
             format!("{}\n", as_text(&as_json(&event))).into_bytes()
         } else {
-            shown(&as_line(&event)).into_owned()
+            escape_for_terminal(&as_line(&event)).into_owned()
         };
         // Flushed per line, because the reader is waiting. The command ends when the reader has
         // gone.
@@ -55,7 +55,8 @@ async fn show(watcher: &mut Watcher, count: Option<u64>, json: bool) -> Result<E
     Ok(Exit::Done)
 }
 
-/// Revision, what happened, the key, the value; then, if it was asked for, what was before.
+/// Formats an event as tab-separated fields: revision, kind, key, value and, on request, the
+/// previous value.
 fn as_line(event: &Event) -> Vec<u8> {
     let mut line = format!("{}\t", event.revision()).into_bytes();
     line.extend_from_slice(if event.entry().is_some() { b"put\t" } else { b"delete\t" });
@@ -74,11 +75,11 @@ fn as_line(event: &Event) -> Vec<u8> {
 
 fn as_json(event: &Event) -> serde_json::Value {
     let key = event.key();
-    let mut told = match event.entry() {
+    let mut object = match event.entry() {
         Some(entry) => {
-            let mut told = entry_as_json(key, entry);
-            told["event"] = json!(if event.is_create() { "create" } else { "change" });
-            told
+            let mut object = entry_as_json(key, entry);
+            object["event"] = json!(if event.is_create() { "create" } else { "change" });
+            object
         }
         None => json!({
             "event": "delete",
@@ -87,7 +88,7 @@ fn as_json(event: &Event) -> serde_json::Value {
         }),
     };
     if let Some(prev) = event.prev() {
-        told["prev"] = entry_as_json(key, prev);
+        object["prev"] = entry_as_json(key, prev);
     }
-    told
+    object
 }

@@ -14,7 +14,7 @@ use super::leave::has_same_directory;
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The consequences of one node's departure, at one moment.
-pub(super) struct Outlook {
+pub(super) struct DepartureReport {
     /// Whether the node answers, or is in contact with the leader. A node that was started on
     /// an emptied directory has none of the member's data, and does not count.
     pub(super) is_running: bool,
@@ -22,7 +22,7 @@ pub(super) struct Outlook {
     services: BTreeMap<String, Option<Departure>>,
 }
 
-impl Outlook {
+impl DepartureReport {
     pub(super) async fn ask(operator: &Operator, nodes: &Nodes, node: NodeId) -> Result<Self> {
         let names = nodes.services().into_iter().map(|service| (service.name.to_owned(), None));
         let answers = nodes.report(node).is_some_and(|report| {
@@ -31,18 +31,18 @@ impl Outlook {
                 || member.is_none_or(|member| has_same_directory(member, report))
         });
         let is_running = answers || nodes.is_heard(node);
-        let mut outlook = Self { is_running, services: names.collect() };
+        let mut departure = Self { is_running, services: names.collect() };
         let replies = operator.ask_all(nodes, &AdminRequest::Departure(node), ANSWER_TIMEOUT).await;
         for (_, reply) in replies.into_iter().filter(|(from, _)| nodes.members.contains(*from)) {
             match reply {
-                AdminReply::Departure(answers) => outlook.merge(answers),
+                AdminReply::Departure(answers) => departure.merge(answers),
                 AdminReply::Refused(why) => {
                     return Err(Failure::new(Exit::NotDone, format!("{why}; nothing was changed")));
                 }
                 _ => {}
             }
         }
-        Ok(outlook)
+        Ok(departure)
     }
 
     /// Merges one node's answers. Of two answers for one service, the less favourable counts.
@@ -117,29 +117,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_drained_only_when_every_service_says_so_on_every_node() {
+    fn a_node_is_drained_only_when_all_services_on_all_nodes_agree() {
         let answer = |name: &str, answer| BTreeMap::from([(name.to_owned(), answer)]);
-        let mut outlook = Outlook { is_running: true, services: BTreeMap::new() };
-        assert!(!outlook.is_drained(), "nobody has answered");
-        outlook.merge(answer("fs", None));
-        assert_eq!((outlook.is_drained(), outlook.unanswered()), (false, vec!["fs"]));
-        outlook.merge(answer("fs", Some(Departure::default())));
-        outlook.merge(answer("fs", None));
-        assert!(outlook.is_drained());
+        let mut departure = DepartureReport { is_running: true, services: BTreeMap::new() };
+        assert!(!departure.is_drained(), "nobody has answered");
+        departure.merge(answer("fs", None));
+        assert_eq!((departure.is_drained(), departure.unanswered()), (false, vec!["fs"]));
+        departure.merge(answer("fs", Some(Departure::default())));
+        departure.merge(answer("fs", None));
+        assert!(departure.is_drained());
         let lost = Problem::error("lost", "1 file", "").affecting(1, ["/a"]);
-        outlook.merge(answer("fs", Some(Departure::new(2, "2 chunks to copy", vec![lost]))));
-        outlook.merge(answer("fs", Some(Departure::default())));
-        assert!(!outlook.is_drained());
-        assert_eq!(outlook.progress(), "fs: 2 chunks to copy");
-        assert_eq!(outlook.losses().unwrap(), "\n  fs: 1 file: /a");
-        assert!(!outlook.is_stuck());
+        departure.merge(answer("fs", Some(Departure::new(2, "2 chunks to copy", vec![lost]))));
+        departure.merge(answer("fs", Some(Departure::default())));
+        assert!(!departure.is_drained());
+        assert_eq!(departure.progress(), "fs: 2 chunks to copy");
+        assert_eq!(departure.losses().unwrap(), "\n  fs: 1 file: /a");
+        assert!(!departure.is_stuck());
     }
 
     #[test]
     fn a_drain_is_stuck_when_only_unreadable_data_is_left() {
         let lost = Departure::new(0, "", vec![Problem::error("lost", "1 file", "")]);
-        let outlook =
-            Outlook { is_running: true, services: [("fs".to_owned(), Some(lost))].into() };
-        assert!(outlook.is_stuck() && !outlook.is_drained());
+        let departure =
+            DepartureReport { is_running: true, services: [("fs".to_owned(), Some(lost))].into() };
+        assert!(departure.is_stuck() && !departure.is_drained());
     }
 }

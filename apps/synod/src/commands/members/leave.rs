@@ -11,7 +11,7 @@ use synod_engine::NodeId;
 use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand, ClusterState, FeatureLevel};
 use tokio::time::sleep;
 
-use super::departure::{ANSWER_TIMEOUT, Outlook};
+use super::departure::{ANSWER_TIMEOUT, DepartureReport};
 use super::{STEP_TIMEOUT, Session};
 
 /// Interval between questions to the services.
@@ -29,12 +29,13 @@ impl Session {
     /// `members drain`.
     pub(super) async fn drain(&mut self, node: NodeId) -> Result<()> {
         self.operator().change_cluster(ClusterCommand::Drain(node)).await?;
-        let is_blocked = |outlook: &Outlook| !outlook.is_running && outlook.losses().is_some();
-        let outlook = self.await_drain(node, is_blocked).await?;
-        let Some(losses) = outlook.losses() else { return Ok(()) };
-        let (state, advice) = match outlook.is_running {
+        let is_blocked =
+            |departure: &DepartureReport| !departure.is_running && departure.losses().is_some();
+        let departure = self.await_drain(node, is_blocked).await?;
+        let Some(losses) = departure.losses() else { return Ok(()) };
+        let (state, advice) = match departure.is_running {
             true => ("cannot read", "See `synod doctor`; restore or delete them"),
-            false => ("is down, and holds", "Start it: the drain then goes on by itself"),
+            false => ("is down, and holds", "Start it: the drain then continues by itself"),
         };
         let what = format!("node {} {state} the last copies of:{losses}\n{advice}", node.0);
         Err(Failure::new(Exit::NotDone, what))
@@ -53,17 +54,17 @@ impl Session {
         else {
             return Ok(());
         };
-        let newcomer = match successor {
-            Some(address) => Some(self.newcomer(address).await?),
+        let joining_node = match successor {
+            Some(address) => Some(self.joining_node(address).await?),
             None => None,
         };
-        let returning = newcomer.filter(|newcomer| newcomer.log.node == node);
+        let returning = joining_node.filter(|joining_node| joining_node.log.node == node);
         if returning.as_ref().is_some_and(|report| has_same_directory(member, report)) {
             return Ok(());
         }
         self.extend(STEP_TIMEOUT);
-        let outlook = Outlook::ask(&self.operator(), &nodes, node).await?;
-        if outlook.is_drained() {
+        let departure = DepartureReport::ask(&self.operator(), &nodes, node).await?;
+        if departure.is_drained() {
             return Ok(());
         }
         let can_drain = self.cluster_state(&nodes).await?.level >= FeatureLevel::LIFECYCLE;
@@ -77,7 +78,7 @@ impl Session {
                 successor,
             )
             .await?;
-        } else if outlook.is_running && returning.is_none() {
+        } else if departure.is_running && returning.is_none() {
             if let Some(address) = successor {
                 let hidden =
                     member.contact.as_ref().is_some_and(|contact| !contact.serves_clients());
@@ -87,20 +88,22 @@ impl Session {
                 self.operator().followed().await?;
             }
             self.operator().change_cluster(ClusterCommand::Drain(node)).await?;
-            if self.await_drain(node, |outlook| !outlook.is_running).await?.is_drained() {
+            if self.await_drain(node, |departure| !departure.is_running).await?.is_drained() {
                 self.extend(STEP_TIMEOUT);
                 return Ok(());
             }
         }
-        self.check_losses(node, accept_loss, can_drain || outlook.has_answers()).await
+        self.check_losses(node, accept_loss, can_drain || departure.has_answers()).await
     }
 
     /// Clears the draining mark that an earlier member left on the id of the node at `address`.
     pub(super) async fn forget_drain(&self, address: &str) -> Result<()> {
-        let (operator, newcomer) = (self.operator(), self.newcomer(address).await?);
-        let (nodes, node) = (operator.led().await?, newcomer.log.node);
-        let is_member =
-            nodes.members.member(node).is_some_and(|member| has_same_directory(member, &newcomer));
+        let (operator, joining_node) = (self.operator(), self.joining_node(address).await?);
+        let (nodes, node) = (operator.led().await?, joining_node.log.node);
+        let is_member = nodes
+            .members
+            .member(node)
+            .is_some_and(|member| has_same_directory(member, &joining_node));
         if !is_member && self.cluster_state(&nodes).await?.draining.contains(&node) {
             operator.change_cluster(ClusterCommand::CancelDrain(node)).await?;
         }
@@ -111,38 +114,38 @@ impl Session {
     async fn await_drain(
         &mut self,
         node: NodeId,
-        gives_up: impl Fn(&Outlook) -> bool,
-    ) -> Result<Outlook> {
+        gives_up: impl Fn(&DepartureReport) -> bool,
+    ) -> Result<DepartureReport> {
         let mut pending = BTreeMap::<String, u64>::new();
         let (mut progress, mut noted_at) = (String::new(), None::<Instant>);
         self.extend(STALL_TIMEOUT);
         loop {
             let operator = self.operator();
             let nodes = operator.nodes(ANSWER_TIMEOUT).await;
-            let outlook = Outlook::ask(&operator, &nodes, node).await?;
+            let departure = DepartureReport::ask(&operator, &nodes, node).await?;
             let is_late = Instant::now() + POLL_INTERVAL >= self.target.deadline;
-            let is_over = outlook.is_stuck() || gives_up(&outlook);
-            if outlook.is_drained() || !is_late && nodes.leader().is_some() && is_over {
-                return Ok(outlook);
+            let is_over = departure.is_stuck() || gives_up(&departure);
+            if departure.is_drained() || !is_late && nodes.leader().is_some() && is_over {
+                return Ok(departure);
             }
             if is_late {
                 let id = node.0;
                 let what = format!(
-                    "node {id} is not drained yet ({progress}). It is still a member: do not stop it. The drain \
-                     goes on by itself; repeat this command to wait for it, or undo it with `synod members \
-                     drain {id} --cancel`"
+                    "node {id} is not drained yet ({progress}). It is still a member: do not stop \
+                     it. The drain continues by itself; repeat this command to wait for it, or undo \
+                     it with `synod members drain {id} --cancel`"
                 );
                 return Err(Failure::new(Exit::NotDone, what));
             }
-            for (service, now) in outlook.pending() {
+            for (service, now) in departure.pending() {
                 if pending.insert(service.to_owned(), now).is_some_and(|before| now < before) {
                     self.extend(STALL_TIMEOUT);
                 }
             }
-            if outlook.progress() != progress
+            if departure.progress() != progress
                 && noted_at.is_none_or(|at| at.elapsed() >= NOTE_INTERVAL)
             {
-                (progress, noted_at) = (outlook.progress(), Some(Instant::now()));
+                (progress, noted_at) = (departure.progress(), Some(Instant::now()));
                 if !self.args.json {
                     note!("draining node {}: {progress}", node.0);
                 }
@@ -166,10 +169,10 @@ impl Session {
             false => self.target.deadline.min(Instant::now() + OPTIONAL_ANSWER_TIMEOUT),
         };
         let (operator, id) = (self.operator(), node.0);
-        let outlook = loop {
-            let outlook = Outlook::ask(&operator, &operator.led().await?, node).await?;
-            if outlook.unanswered().is_empty() || Instant::now() + 2 * POLL_INTERVAL >= until {
-                break outlook;
+        let departure = loop {
+            let departure = DepartureReport::ask(&operator, &operator.led().await?, node).await?;
+            if departure.unanswered().is_empty() || Instant::now() + 2 * POLL_INTERVAL >= until {
+                break departure;
             }
             sleep(POLL_INTERVAL).await;
         };
@@ -177,7 +180,7 @@ impl Session {
             let way_out = "To give that data up, repeat this command with --accept-data-loss";
             Err(Failure::new(Exit::NotDone, format!("{why}. {way_out}. Node {id} was not removed")))
         };
-        match outlook.losses() {
+        match departure.losses() {
             Some(losses) if accept_loss => {
                 note!("node {id} leaves with the last copies of:{losses}");
             }
@@ -189,15 +192,16 @@ impl Session {
             }
             None => {}
         }
-        match outlook.unanswered().join(", ") {
+        match departure.unanswered().join(", ") {
             services if services.is_empty() => {}
             services if must_answer => {
                 return refuse(format!(
-                    "{services} cannot tell whether node {id} holds last copies; finish any upgrade, see `synod doctor`, and try again"
+                    "{services} cannot determine whether node {id} holds last copies; finish any \
+                     upgrade, see `synod doctor`, and try again"
                 ));
             }
             services => note!(
-                "{services} cannot tell whether node {id} holds last copies: keep its directory"
+                "{services} cannot determine whether node {id} holds last copies: keep its directory"
             ),
         }
         self.extend(STEP_TIMEOUT);
@@ -223,7 +227,7 @@ impl Session {
     }
 
     /// The report of the node at `address`, which may just have been started.
-    async fn newcomer(&self, address: &str) -> Result<NodeReport> {
+    async fn joining_node(&self, address: &str) -> Result<NodeReport> {
         let until = self.target.deadline.min(Instant::now() + START_TIMEOUT);
         loop {
             match status_of(address, &self.target.options).await {
@@ -231,8 +235,9 @@ impl Session {
                 Err(_) if Instant::now() < until => sleep(POLL_INTERVAL).await,
                 Err(error) => {
                     let what = format!(
-                        "{address} cannot be asked who it is: {error}; nothing was changed; start the node \
-                         first (`synod node`, with `join = true` in its configuration)"
+                        "cannot get the status of the node at {address}: {error}; nothing was \
+                         changed; start the node first (`synod node`, with `join = true` in its \
+                         configuration)"
                     );
                     return Err(Failure::new(Exit::Unreachable, what));
                 }

@@ -3,9 +3,9 @@
 use comfy_table::Cell;
 use serde_json::json;
 use synod_clerk::{NodeReport, Nodes};
-use synod_cli::output::{table, tell};
-use synod_cli::place::Target;
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::{print_json, table};
+use synod_cli::target::Target;
 use synod_consensus::{Member, Seat};
 
 /// One member's row in the table.
@@ -23,7 +23,7 @@ pub(super) fn show(nodes: &Nodes, target: &Target, json: bool) {
     let Some(leader) = nodes.leader() else { return };
     let rows = leader.log.members.iter().map(|member| Row::of(member, leader, nodes, target));
     if json {
-        rows.for_each(|row| tell(&row.as_json(leader)));
+        rows.for_each(|row| print_json(&row.as_json(leader)));
         return;
     }
     let mut table =
@@ -42,7 +42,7 @@ pub(super) fn show(nodes: &Nodes, target: &Target, json: bool) {
             or_dash(row.incarnation),
         ]);
     }
-    say!("{table}");
+    outln!("{table}");
 }
 
 impl<'a> Row<'a> {
@@ -56,7 +56,7 @@ impl<'a> Row<'a> {
         let client = contact.filter(|contact| contact.serves_clients());
         let client = client.map(|contact| contact.client_address.clone());
         let or_configured = contact.is_none().then_some(configured).flatten();
-        let (role, behind) = standing(member, leader);
+        let (role, behind) = role_and_lag(member, leader);
         Self {
             member,
             role,
@@ -88,7 +88,7 @@ impl<'a> Row<'a> {
 }
 
 /// A member's role, and the number of committed entries that it lacks according to the leader.
-fn standing(member: &Member, leader: &NodeReport) -> (&'static str, Option<u64>) {
+fn role_and_lag(member: &Member, leader: &NodeReport) -> (&'static str, Option<u64>) {
     if member.node == leader.log.node {
         return ("leader", Some(0));
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 use synod_engine::NodeId;
 
-/// A bar on a terminal, from the moment on when there is something to wait for.
+/// A progress bar that appears on a terminal at the first update.
 #[derive(Debug)]
 pub(super) struct Progress {
     bar: Option<ProgressBar>,
@@ -23,8 +23,8 @@ impl Progress {
             return;
         }
         let bar = self.bar.get_or_insert_with(|| {
-            let template = "node {prefix} catches up {bar:40} {msg}";
-            let style = ProgressStyle::with_template(template).expect("it is well-formed");
+            let template = "node {prefix} is catching up {bar:40} {msg}";
+            let style = ProgressStyle::with_template(template).expect("the template is valid");
             let bar = ProgressBar::new(0).with_style(style).with_prefix(node.0.to_string());
             bar.enable_steady_tick(Duration::from_millis(200));
             bar

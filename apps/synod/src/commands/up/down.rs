@@ -1,4 +1,4 @@
-//! `synod down`: stops the cluster that a `synod up` runs, in this terminal or another or none.
+//! `synod down`: stops the cluster that a `synod up` runs, in a terminal or detached.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,18 +7,18 @@ use clap::Args;
 use rustix::process::{Signal, kill_process};
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::tell;
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::print_json;
 use synod_cluster::config::Cluster;
-use synod_cluster::hold::{Holder, holder};
+use synod_cluster::discovery::local_dir;
 use synod_cluster::layout::{CLUSTER_FILE, node_dir};
-use synod_cluster::sign::local_dir;
+use synod_cluster::lock::{Holder, holder};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-/// Longer than nodes are given before they are killed.
-const PATIENCE: Duration = Duration::from_secs(20);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// Maximum wait for `synod up` to exit. Longer than the time that it gives its nodes to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Args, Debug)]
 pub(crate) struct DownArgs {
@@ -31,10 +31,10 @@ pub(crate) struct DownArgs {
 }
 
 pub(crate) async fn run(args: DownArgs) -> Result<Exit> {
-    go_down(&args).await.map_err(|failure| failure.in_json(args.json))
+    stop_and_report(&args).await.map_err(|failure| failure.in_json(args.json))
 }
 
-async fn go_down(args: &DownArgs) -> Result<Exit> {
+async fn stop_and_report(args: &DownArgs) -> Result<Exit> {
     let dir = args.dir.clone().or_else(local_dir);
     let cluster = match &args.dir {
         // An explicitly named directory must contain a cluster.
@@ -53,22 +53,23 @@ async fn go_down(args: &DownArgs) -> Result<Exit> {
     let nodes = cluster.as_ref().map(|cluster| cluster.nodes.len());
     if args.json {
         let pid = stopped.map(|holder| holder.pid.as_raw_pid());
-        tell(&json!({ "stopped": pid.is_some(), "cluster": id, "dir": dir, "pid": pid }));
+        print_json(&json!({ "stopped": pid.is_some(), "cluster": id, "dir": dir, "pid": pid }));
         return Ok(Exit::Done);
     }
-    let place = dir.as_deref().map_or_else(|| "here".into(), |dir| format!("in {}", dir.display()));
+    let location =
+        dir.as_deref().map_or_else(|| "here".into(), |dir| format!("in {}", dir.display()));
     match stopped {
-        Some(Holder { pid, .. }) => say!(
-            "stopped cluster {} {place}: {} nodes, and the `synod up` that ran them, pid {pid}",
+        Some(Holder { pid, .. }) => outln!(
+            "stopped cluster {} {location}: {} nodes, and the `synod up` that ran them, pid {pid}",
             id.unwrap_or_default(),
             nodes.unwrap_or(0)
         ),
         None if ended_tasks > 0 => {
-            say!(
-                "no `synod up` runs a cluster {place}; ended {ended_tasks} tasks that it had left"
+            outln!(
+                "no `synod up` runs a cluster {location}; ended {ended_tasks} tasks that it had left"
             );
         }
-        None => say!("no `synod up` runs a cluster {place}; nothing was stopped"),
+        None => outln!("no `synod up` runs a cluster {location}; nothing was stopped"),
     }
     Ok(Exit::Done)
 }
@@ -102,18 +103,18 @@ pub(super) async fn stop(dir: &Path) -> Result<Option<Holder>> {
             return Err(Failure::new(Exit::NotDone, what));
         }
     }
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + STOP_TIMEOUT;
     while holder(dir) == Some(running) {
         if Instant::now() > deadline {
             let what = format!(
-                "process {pid}, which runs {}, was asked to stop and has not after {} s; `kill -9 {pid}` ends \
-                 it and its nodes, and loses nothing",
+                "process {pid}, which runs {}, has not stopped after {} s; `kill -9 {pid}` ends it \
+                 and its nodes without losing data",
                 dir.display(),
-                PATIENCE.as_secs()
+                STOP_TIMEOUT.as_secs()
             );
             return Err(Failure::new(Exit::Unknown, what));
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(Some(running))
 }

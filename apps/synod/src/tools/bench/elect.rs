@@ -4,8 +4,8 @@ use clap::{Args, ValueEnum};
 use serde_json::json;
 use synod_bench::succession::{Plan, measure};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::{table, tell};
-use synod_cli::{block_on, interrupt, say};
+use synod_cli::output::{print_json, table};
+use synod_cli::{block_on, interrupt, outln};
 use synod_cluster::ports;
 use synod_elect::Algorithm;
 
@@ -43,7 +43,7 @@ async fn measure_all(args: &SuccessionArgs) -> Result<Exit> {
     rows.add_row(["", "p50", "most", "p50", "most", "p50", "most"]);
     let program = std::env::current_exe().map_err(|error| Failure::new(Exit::Fatal, error))?;
     for algorithm in algorithms {
-        let algorithm = algorithm.to_possible_value().expect("it can be typed");
+        let algorithm = algorithm.to_possible_value().expect("no value is hidden");
         let name = algorithm.get_name().to_owned();
         let plan = Plan {
             program: program.clone(),
@@ -52,7 +52,7 @@ async fn measure_all(args: &SuccessionArgs) -> Result<Exit> {
             rounds: args.rounds,
             timeout_ms: args.timeout_ms,
         };
-        let times = measure(&plan, &interrupt::wish()).await.map_err(failure)?;
+        let times = measure(&plan, &interrupt::stop_receiver()).await.map_err(failure)?;
         if times[0].is_empty() {
             break;
         }
@@ -60,7 +60,7 @@ async fn measure_all(args: &SuccessionArgs) -> Result<Exit> {
         if args.json {
             let [missed, led, known] =
                 figures.map(|[p50, most]| json!({ "p50": p50, "most": most }));
-            tell(
+            print_json(
                 &json!({ "election": name, "missed_ms": missed, "led_ms": led, "known_ms": known }),
             );
         }
@@ -68,11 +68,12 @@ async fn measure_all(args: &SuccessionArgs) -> Result<Exit> {
         rows.add_row([name].into_iter().chain(figures));
     }
     if !args.json {
-        say!("{rows}\n");
-        say!(
-            "milliseconds from kill -9 of the leader of {} nodes, {}{} times each, where {} of silence are borne",
+        outln!("{rows}\n");
+        outln!(
+            "milliseconds from kill -9 of the leader of {} nodes, {}{} times each, with a leader \
+             timeout of {} ms",
             args.nodes,
-            if interrupt::is_asked() { "up to " } else { "" },
+            if interrupt::is_stop_requested() { "up to " } else { "" },
             args.rounds,
             args.timeout_ms
         );

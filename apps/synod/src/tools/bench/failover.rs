@@ -1,4 +1,5 @@
-//! `synod bench failover`: how long writes stand still when the leader of the local cluster is killed.
+//! `synod bench failover`: how long writes are unavailable when the leader of the local cluster is
+//! killed.
 
 use std::time::Duration;
 
@@ -8,9 +9,9 @@ use synod_bench::Error;
 use synod_bench::failover::{Killed, Plan, are_local, measure};
 use synod_bench::keys::prefix;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::tell;
-use synod_cli::place::ClusterArgs;
-use synod_cli::{block_on, interrupt, say};
+use synod_cli::output::print_json;
+use synod_cli::target::ClusterArgs;
+use synod_cli::{block_on, interrupt, outln};
 
 use super::{clean_up, failure, servers};
 
@@ -22,7 +23,7 @@ pub(crate) struct FailoverArgs {
     /// Number of times to kill the leader
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     rounds: u32,
-    /// Clients that write all the time, one after the other
+    /// Number of clients, each with one write in flight
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     clients: u32,
     /// Time without faults before each kill, in milliseconds
@@ -39,11 +40,13 @@ pub(crate) fn run(args: &FailoverArgs) -> Result<Exit> {
 async fn kill(args: &FailoverArgs) -> Result<Exit> {
     let target = args.cluster.target()?;
     if !are_local(&servers(&target)) {
-        return Err(Failure::usage("only a cluster of this machine can be killed from here"));
+        return Err(Failure::usage(
+            "this benchmark kills nodes, so it needs a cluster on this machine",
+        ));
     }
     if target.runner.is_some_and(|runner| !runner.restarts) {
-        let what = "the nodes of this cluster stay dead once they are killed; nothing was killed; stop it, and \
-                    start it with `synod up --restart`";
+        let what = "this cluster does not restart killed nodes; nothing was killed; stop it, and \
+            start it with `synod up --restart`";
         return Err(Failure::usage(what));
     }
     let plan = Plan {
@@ -53,11 +56,11 @@ async fn kill(args: &FailoverArgs) -> Result<Exit> {
         calm: Duration::from_millis(args.calm_ms),
     };
     let (servers, mut times) = (servers(&target), Vec::new());
-    let stop = interrupt::wish();
+    let stop = interrupt::stop_receiver();
     let ended = measure(&plan, &servers, &stop, |Killed { node, time }| {
         times.push(time.as_secs_f64() * 1_000.0);
         if !args.cluster.json {
-            say!("round {}: node {node} killed, {} ms", times.len(), time.as_millis());
+            outln!("round {}: node {node} killed, {} ms", times.len(), time.as_millis());
         }
     });
     let ended = ended.await;
@@ -80,12 +83,12 @@ fn show(args: &FailoverArgs, times: &mut [f64]) {
     let at = |share: f64| times[((times.len() as f64 * share) as usize).min(times.len() - 1)];
     let (rounds, min, p50, p90, max) = (times.len(), at(0.0), at(0.5), at(0.9), at(1.0));
     if args.cluster.json {
-        return tell(&json!({
+        return print_json(&json!({
             "rounds": rounds, "clients": args.clients,
             "min_ms": min, "p50_ms": p50, "p90_ms": p90, "max_ms": max, "all_ms": times,
         }));
     }
-    say!(
+    outln!(
         "\nfrom kill -9 of the leader to the first acknowledged write, {rounds} rounds: least {min:.0} ms, p50 \
          {p50:.0} ms, p90 {p90:.0} ms, most {max:.0} ms"
     );

@@ -33,16 +33,16 @@ impl LoadArgs {
     /// The load plan for this number of connections.
     pub(super) fn plan(&self, connections: u32) -> Result<Plan> {
         if !(self.seconds > 0.0 && self.seconds <= 86_400.0) {
-            return Err(Failure::usage("--seconds is above 0 and at most a day"));
+            return Err(Failure::usage("--seconds must be above 0 and at most a day"));
         }
         if !(0.0..=3_600.0).contains(&self.warm_up_seconds) {
-            return Err(Failure::usage("--warm-up-seconds is between 0 and 3600"));
+            return Err(Failure::usage("--warm-up-seconds must be between 0 and 3600"));
         }
         if self.rate.is_some_and(|rate| !(0.001..=10_000_000.0).contains(&rate)) {
-            return Err(Failure::usage("--rate is between 0.001 and 10000000"));
+            return Err(Failure::usage("--rate must be between 0.001 and 10000000"));
         }
         if self.in_flight < connections {
-            return Err(Failure::usage("--in-flight is at least --connections"));
+            return Err(Failure::usage("--in-flight must be at least --connections"));
         }
         Ok(Plan {
             in_flight: self.in_flight,

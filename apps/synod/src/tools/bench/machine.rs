@@ -1,4 +1,5 @@
-//! `synod bench machine`: what this machine can do at best, to be read beside what the cluster does.
+//! `synod bench machine`: the limits of this machine's disk, loopback and memory, as a baseline for
+//! the other benchmarks.
 
 use std::path::PathBuf;
 
@@ -6,13 +7,13 @@ use clap::Args;
 use serde_json::{Value, json};
 use synod_bench::machine::{Machine, Times, measure};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::tell;
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::print_json;
 
 /// The arguments of `synod bench machine`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct MachineArgs {
-    /// A directory on the disk in question; 64 MiB are written there and removed
+    /// A directory on the disk to measure; 64 MiB are written there and removed
     #[arg(long, default_value = ".")]
     dir: PathBuf,
     /// Print JSON, for programs
@@ -27,11 +28,11 @@ pub(crate) fn run(args: &MachineArgs) -> Result<Exit> {
     })?;
     if args.json {
         let sync = |(bytes, times): &(usize, Times)| {
-            let mut told = as_json(times);
-            told["bytes"] = json!(bytes);
-            told
+            let mut object = as_json(times);
+            object["bytes"] = json!(bytes);
+            object
         };
-        tell(&json!({
+        print_json(&json!({
             "sync": syncs.iter().map(sync).collect::<Vec<_>>(),
             "loopback_round_trip": as_json(&round_trips),
             "loopback_bytes_per_second": stream,
@@ -40,11 +41,11 @@ pub(crate) fn run(args: &MachineArgs) -> Result<Exit> {
         return Ok(Exit::Done);
     }
     for (bytes, times) in &syncs {
-        say!("write and fdatasync of {:>3} KiB   {}", bytes >> 10, as_text(times));
+        outln!("write and fdatasync of {:>3} KiB   {}", bytes >> 10, as_text(times));
     }
-    say!("round trip of 1 byte, loopback  {}", as_text(&round_trips));
-    say!("one stream over the loopback    {:.1} GB/s", stream / 1e9);
-    say!("copying in memory, one thread   {:.1} GB/s", copy / 1e9);
+    outln!("round trip of 1 byte, loopback  {}", as_text(&round_trips));
+    outln!("one stream over the loopback    {:.1} GB/s", stream / 1e9);
+    outln!("copying in memory, one thread   {:.1} GB/s", copy / 1e9);
     Ok(Exit::Done)
 }
 

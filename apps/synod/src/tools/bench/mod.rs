@@ -24,9 +24,9 @@ use synod_bench::load::{Plan, Tally};
 use synod_bench::report::as_json;
 use synod_bench::{Error, Servers};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::tell;
-use synod_cli::place::{ClusterArgs, Target};
+use synod_cli::output::print_json;
 use synod_cli::program::program;
+use synod_cli::target::{ClusterArgs, Target};
 use synod_cli::{block_on, interrupt, note};
 use synod_workload::Server;
 
@@ -59,15 +59,15 @@ pub(crate) struct BenchArgs {
     /// The distribution of keys
     #[arg(long, default_value = "uniform", value_parser = named(&DISTRIBUTIONS))]
     pub(crate) distribution: Distribution,
-    /// Leave the keys in the store; else they are removed in the end
+    /// Keep the benchmark's keys instead of removing them at the end
     #[arg(long)]
     pub(crate) keep: bool,
 }
 
 /// The key distributions, with names and help texts.
 const DISTRIBUTIONS: [(Distribution, &str, &str); 2] = [
-    (Distribution::Uniform, "uniform", "Each as often as any other"),
-    (Distribution::Zipf, "zipf", "Few very often, most rarely (Zipf's law, exponent 0.99)"),
+    (Distribution::Uniform, "uniform", "All keys are equally likely"),
+    (Distribution::Zipf, "zipf", "A few keys get most requests (Zipf's law, exponent 0.99)"),
 ];
 
 pub(crate) fn run(args: &BenchArgs) -> Result<Exit> {
@@ -77,7 +77,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Exit> {
 
 fn measure(args: &BenchArgs) -> Result<Exit> {
     if !(0.0..=1.0).contains(&args.read_share) {
-        return Err(Failure::usage("--read-share is between 0 and 1"));
+        return Err(Failure::usage("--read-share must be between 0 and 1"));
     }
     let plan = args.load.plan(args.connections)?;
     let mut target = args.cluster.target()?;
@@ -86,7 +86,7 @@ fn measure(args: &BenchArgs) -> Result<Exit> {
     let keys = Keys::new(args.keys, args.distribution);
     let measured = drive(args, &plan, &servers(&target), &keys);
     if let Ok((tally, time)) = &measured
-        && (tally.done() > 0 || !interrupt::is_asked())
+        && (tally.done() > 0 || !interrupt::is_stop_requested())
     {
         show(args, &plan, tally, *time);
     }
@@ -98,16 +98,19 @@ fn measure(args: &BenchArgs) -> Result<Exit> {
             Ok(())
         })?;
     }
-    enough(&measured?.0)
+    require_results(&measured?.0)
 }
 
-/// Whether anything was measured.
-fn enough(tally: &Tally) -> Result<Exit> {
+/// Fails if no request was measured.
+fn require_results(tally: &Tally) -> Result<Exit> {
     match tally.done() {
-        0 if interrupt::is_asked() => {
+        0 if interrupt::is_stop_requested() => {
             Err(Failure::new(Exit::NotDone, "stopped before anything was measured"))
         }
-        0 => Err(Failure::new(Exit::NotDone, "no request was done; `synod status` may say why")),
+        0 => Err(Failure::new(
+            Exit::NotDone,
+            "no request was done; check the cluster with `synod status`",
+        )),
         _ => Ok(Exit::Done),
     }
 }
@@ -115,11 +118,11 @@ fn enough(tally: &Tally) -> Result<Exit> {
 fn show(args: &BenchArgs, plan: &Plan, tally: &Tally, time: Duration) {
     let BenchArgs { connections, value_bytes, keys, .. } = args;
     if args.cluster.json {
-        let mut told = as_json(&["puts", "reads"], plan, tally, time);
-        told["value_bytes"] = json!(value_bytes);
-        told["read_share"] = json!(args.read_share);
-        told["keys"] = json!(keys);
-        return tell(&told);
+        let mut object = as_json(&["puts", "reads"], plan, tally, time);
+        object["value_bytes"] = json!(value_bytes);
+        object["read_share"] = json!(args.read_share);
+        object["keys"] = json!(keys);
+        return print_json(&object);
     }
     let about = format!("over {connections} connections, {value_bytes}-byte values, {keys} keys");
     report::show(&about, plan, tally, time);
@@ -134,7 +137,7 @@ fn drive(
     keys: &Keys,
 ) -> Result<(Tally, Duration)> {
     let store = Kv::new(keys.clone(), args.value_bytes, args.read_share, plan.seed);
-    let stop = interrupt::wish();
+    let stop = interrupt::stop_receiver();
     if args.read_share > 0.0 {
         let bar = ProgressBar::new(args.keys).with_style(
             ProgressStyle::with_template("filling {bar:40} {human_pos}/{human_len}")
@@ -186,7 +189,7 @@ async fn clean_up(target: &Target, cluster: &ClusterArgs, prefix: &str) {
     if let Err(failure) = removed {
         let at = cluster.cluster.iter().map(|name| format!(" --cluster {name}"));
         note!(
-            "the keys of the benchmark are still there, or some of them: {}; `{} kv delete {prefix} --prefix{}` \
+            "some keys of the benchmark may remain: {}; `{} kv delete {prefix} --prefix{}` \
              removes them",
             failure.what,
             program(),

@@ -6,14 +6,13 @@ use clap::Args;
 use synod_bench::report::as_json;
 use synod_bench::service::{empty, measure as drive};
 use synod_cli::exit::{Exit, Result};
-use synod_cli::output::tell;
-use synod_cli::place::ClusterArgs;
+use synod_cli::output::print_json;
+use synod_cli::target::ClusterArgs;
 use synod_cli::{block_on, interrupt, note};
 use synod_workload::queue::Tasks;
 
 use super::load::LoadArgs;
-use super::{enough, failure, report, servers, spinner};
-use crate::tools::now_us;
+use super::{failure, report, require_results, servers, spinner};
 
 /// The arguments of `synod bench queue`.
 #[derive(Args, Clone, Debug)]
@@ -33,18 +32,18 @@ fn measure(args: &QueueArgs) -> Result<Exit> {
     let plan = args.load.plan(args.load.threads.min(args.load.in_flight))?;
     let servers = servers(&args.cluster.target()?).nodes;
     interrupt::listen()?;
-    let tasks = Arc::new(Tasks::steady(now_us() / 1_000));
+    let tasks = Arc::new(Tasks::steady(synod_io::clock::now_ms()));
     let spinner = spinner("measuring");
-    let driven = drive(&plan, &tasks, &servers, &interrupt::wish());
+    let driven = drive(&plan, &tasks, &servers, &interrupt::stop_receiver());
     spinner.finish_and_clear();
     let (tally, time) = driven.map_err(failure)?;
     if args.cluster.json {
-        tell(&as_json(&["push", "take", "done"], &plan, &tally, time));
+        print_json(&as_json(&["push", "take", "done"], &plan, &tally, time));
     } else {
         report::show("at the queue", &plan, &tally, time);
     }
     if let Err(error) = block_on(async { empty(&*tasks, &servers).await.map_err(failure) }) {
         note!("{}", error.what);
     }
-    enough(&tally)
+    require_results(&tally)
 }

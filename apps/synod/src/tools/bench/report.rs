@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use synod_bench::load::{Plan, Tally};
 use synod_bench::report::{bars, per_second};
+use synod_cli::outln;
 use synod_cli::output::table;
-use synod_cli::say;
 
 /// Prints what was measured during `time`, under a load that is described as `about`.
 pub(super) fn show(about: &str, plan: &Plan, tally: &Tally, time: Duration) {
     let at_most = if plan.rate.is_some() { "at most " } else { "" };
-    say!("{at_most}{} in flight {about}, {time:?}", plan.in_flight);
+    outln!("{at_most}{} in flight {about}, {time:?}", plan.in_flight);
     if let Some(rate) = plan.rate {
         let done = tally.done() as f64 / time.as_secs_f64();
-        say!("asked for {rate} a second, done {done:.0}, dropped {}", tally.dropped);
+        outln!("asked for {rate} a second, done {done:.0}, dropped {}", tally.dropped);
     }
     let headings =
         ["", "per second", "p50 us", "p90 us", "p99 us", "p99.9 us", "max us", "requests"];
@@ -26,17 +26,17 @@ pub(super) fn show(about: &str, plan: &Plan, tally: &Tally, time: Duration) {
         let rest = [micros(histogram.max()), histogram.len().to_string()];
         table.add_row([(*name).to_owned(), speed].into_iter().chain(latencies).chain(rest));
     }
-    say!("\n{table}");
+    outln!("\n{table}");
     for (name, histogram) in &tally.kinds {
-        say!("\n{name}, latency:");
-        bars(histogram).iter().for_each(|bar| say!("{bar}"));
+        outln!("\n{name}, latency:");
+        bars(histogram).iter().for_each(|bar| outln!("{bar}"));
     }
     let (not_done, unknown) = (tally.not_done, tally.unknown);
-    say!("\nerrors: {not_done} not done, {unknown} unknown");
+    outln!("\nerrors: {not_done} not done, {unknown} unknown");
     if tally.elections > 0 {
-        say!("elections meanwhile: {}", tally.elections);
+        outln!("elections meanwhile: {}", tally.elections);
     }
     if let Some(error) = &tally.last_error {
-        say!("the last one: {error}");
+        outln!("the last one: {error}");
     }
 }

@@ -9,12 +9,12 @@ use synod_bench::report::as_json;
 use synod_bench::store::Rows;
 use synod_cli::exit::{Exit, Result};
 use synod_cli::interrupt;
-use synod_cli::output::tell;
-use synod_cli::place::ClusterArgs;
+use synod_cli::output::print_json;
+use synod_cli::target::ClusterArgs;
 use synod_store_cli::TuningArgs;
 
 use super::load::LoadArgs;
-use super::{enough, failure, report, servers, spinner};
+use super::{failure, report, require_results, servers, spinner};
 
 /// The arguments of `synod bench store`.
 #[derive(Args, Clone, Debug)]
@@ -51,12 +51,12 @@ fn measure(args: &StoreArgs) -> Result<Exit> {
     let rows = Rows { keyspace, tuning, keys, value_bytes: value_bytes as usize, read_percent };
     interrupt::listen()?;
     let spinner = spinner("measuring");
-    let driven = drive(&plan, &Arc::new(rows), &servers, &interrupt::wish());
+    let driven = drive(&plan, &Arc::new(rows), &servers, &interrupt::stop_receiver());
     spinner.finish_and_clear();
     let (tally, time) = driven.map_err(failure)?;
     match args.cluster.json {
-        true => tell(&as_json(&["puts", "gets"], &plan, &tally, time)),
+        true => print_json(&as_json(&["puts", "gets"], &plan, &tally, time)),
         false => report::show("at the tunable store", &plan, &tally, time),
     }
-    enough(&tally)
+    require_results(&tally)
 }

@@ -5,12 +5,12 @@ use std::path::Path;
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::input::read_text;
-use synod_cli::output::tell;
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::print_json;
 use synod_explore::Followed;
 use synod_models::{History, Model, leaders};
 
-use super::{ExploreArgs, bad, cluster};
+use super::{ExploreArgs, cluster, exit_of_end};
 
 /// Replays a history, without a limit on its faults.
 pub(super) fn run(args: &ExploreArgs, model: &Model, file: &Path) -> Result<Exit> {
@@ -25,35 +25,35 @@ pub(super) fn run(args: &ExploreArgs, model: &Model, file: &Path) -> Result<Exit
         let at = impossible.command;
         let (line, command) = (history.lines[at], &history.commands[at]);
         let possible = impossible.possible.join("; ");
-        Failure::usage(format!("{name}:{line}: there is no `{command}` now; there is: {possible}"))
+        Failure::usage(format!(
+            "{name}:{line}: `{command}` is not possible here; possible commands: {possible}"
+        ))
     })?;
     followed.told.insert(0, ("start".to_owned(), cluster.beginning()));
-    Ok(told(args, model, followed))
+    Ok(print_steps(args, model, followed))
 }
 
 /// Prints the result of each command and of the whole history.
-fn told(args: &ExploreArgs, model: &Model, Followed { told, end }: Followed) -> Exit {
-    let exit = end.as_ref().map_or(Exit::Done, bad);
-    let (end, leaders) = (end.map(|end| end.to_string()), leaders(&told));
+fn print_steps(args: &ExploreArgs, model: &Model, followed: Followed) -> Exit {
+    let Followed { told: steps, end } = followed;
+    let exit = end.as_ref().map_or(Exit::Done, exit_of_end);
+    let (end, leaders) = (end.map(|end| end.to_string()), leaders(&steps));
     if args.json {
-        let told = told.iter().map(|(command, came)| json!({ "command": command, "came": came }));
-        tell(
-            &json!({ "protocol": model.name, "told": told.collect::<Vec<_>>(), "leaders": leaders, "end": end }),
+        let steps = steps.iter().map(|(command, came)| json!({ "command": command, "came": came }));
+        print_json(
+            &json!({ "protocol": model.name, "told": steps.collect::<Vec<_>>(), "leaders": leaders, "end": end }),
         );
         return exit;
     }
-    for (command, came) in told {
-        say!("{command}");
-        came.iter().for_each(|line| say!("    {line}"));
+    for (command, came) in steps {
+        outln!("{command}");
+        came.iter().for_each(|line| outln!("    {line}"));
     }
-    let is_well = match leaders.len() {
+    let no_violation = match leaders.len() {
         0 | 1 => "all is well".to_owned(),
         // A protocol that promises a single leader has an invariant for it.
-        _ => format!(
-            "{} lead at the same time; what is promised holds all the same",
-            leaders.join(" and ")
-        ),
+        _ => format!("{} lead at the same time; this protocol allows that", leaders.join(" and ")),
     };
-    say!("{}", end.unwrap_or(is_well));
+    outln!("{}", end.unwrap_or(no_violation));
     exit
 }

@@ -1,9 +1,9 @@
 //! `synod paxos node`: one node, until a signal or a failure stops it.
 
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::interrupt::asked_to_stop;
-use synod_cli::output::{never_wait, start_logging, tell};
-use synod_cli::{LogFormat, block_on, say};
+use synod_cli::interrupt::stop_signal;
+use synod_cli::output::{make_nonblocking, print_json, start_logging};
+use synod_cli::{LogFormat, block_on, outln};
 use synod_cluster::processes::die_with;
 use synod_decree::{Config, Node};
 use synod_runtime::StopReason;
@@ -15,12 +15,12 @@ pub(super) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
         die_with(parent)?;
     }
     start_logging(log_format, "info")?;
-    never_wait()?;
-    block_on(live(args)).map_err(|failure| failure.in_json(args.show.json))
+    make_nonblocking()?;
+    block_on(serve(args)).map_err(|failure| failure.in_json(args.show.json))
 }
 
-async fn live(args: &NodeArgs) -> Result<Exit> {
-    let asked = asked_to_stop()?;
+async fn serve(args: &NodeArgs) -> Result<Exit> {
+    let stop_request = stop_signal()?;
     let mut config = Config::new(args.id, args.peers.find()?, &args.dir);
     config.learning = args.show.learning;
     let (node, mut seen) = Node::start(&config).await.map_err(failure)?;
@@ -31,14 +31,14 @@ async fn live(args: &NodeArgs) -> Result<Exit> {
         while let Some(seen) = seen.recv().await {
             let since = *since.get_or_insert(seen.at_us);
             if json {
-                tell(&seen.json());
+                print_json(&seen.json());
             } else if !seen.is_question() {
-                say!("{}", seen.line(since));
+                outln!("{}", seen.line(since));
             }
         }
     });
     let reason = tokio::select! {
-        signal = asked => {
+        signal = stop_request => {
             signal?;
             node.shutdown().await
         }

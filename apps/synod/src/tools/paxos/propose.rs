@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::tell;
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::print_json;
 use synod_decree::Value;
 use synod_decree::console::{Answer, Conversation, Question, ask_any};
 use synod_decree::seen::value_json;
@@ -38,12 +38,12 @@ pub(super) async fn run(args: ProposeArgs) -> Result<Exit> {
     };
     let is_own = chosen == value;
     if args.json {
-        tell(&json!({ "event": "outcome", "value": value_json(&chosen), "own": is_own }));
+        print_json(&json!({ "event": "outcome", "value": value_json(&chosen), "own": is_own }));
     } else {
         let green = anstyle::AnsiColor::Green.on_default().bold();
         let word = if is_own { "your value" } else { "another value, before yours" };
         let text = String::from_utf8_lossy(&chosen.0);
-        say!("\nchosen: {green}{text}{green:#} ({word})");
+        outln!("\nchosen: {green}{text}{green:#} ({word})");
     }
     Ok(if is_own { Exit::Done } else { Exit::No })
 }
@@ -53,25 +53,25 @@ async fn follow(mut conversation: Conversation, json: bool) -> Result<Value> {
     let mut since = None;
     loop {
         let answer = conversation.hear().await.map_err(lost)?;
-        match answer.ok_or_else(|| lost("it ended the conversation"))? {
+        match answer.ok_or_else(|| lost("it closed the connection"))? {
             Answer::Seen(seen) => {
                 let since = *since.get_or_insert(seen.at_us);
-                if json { tell(&seen.json()) } else { say!("{}", seen.line(since)) }
+                if json { print_json(&seen.json()) } else { outln!("{}", seen.line(since)) }
             }
             Answer::Chosen(value) => return Ok(value),
             Answer::Refused(why) => {
                 let what = format!("the node refuses: {why}");
                 return Err(Failure::new(Exit::NotDone, what));
             }
-            Answer::Status(_) => return Err(lost("it answers another question")),
+            Answer::Status(_) => return Err(lost("it sent an unexpected reply")),
         }
     }
 }
 
 fn lost(why: impl std::fmt::Display) -> Failure {
     let what = format!(
-        "the node was lost ({why}): the value may or may not be chosen; ask again, at another node if \
-         this one is gone"
+        "the node was lost ({why}): the value may or may not be chosen; propose again, at another \
+         node if this one is down"
     );
     Failure::new(Exit::Unknown, what)
 }

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 use synod_cli::exit::{Exit, Result};
-use synod_cli::output::{table, tell};
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::{print_json, table};
 use synod_decree::console::status;
 use synod_decree::seen::{ballot_json, proposal_json, value_json};
 
@@ -19,7 +19,7 @@ pub(super) async fn run(args: StatusArgs) -> Result<Exit> {
     }
     if args.json {
         for (node, status) in statuses {
-            tell(&match status {
+            print_json(&match status {
                 None => json!({ "node": node, "reachable": false }),
                 Some(status) => json!({
                     "node": node,
@@ -37,6 +37,6 @@ pub(super) async fn run(args: StatusArgs) -> Result<Exit> {
         let words = status.map_or_else(|| "unreachable".to_owned(), |status| status.words);
         table.add_row([node.to_string(), words]);
     }
-    say!("{table}");
+    outln!("{table}");
     Ok(Exit::Done)
 }

@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::process::{ExitStatus, Stdio};
 
 use clap::ValueEnum;
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
-use synod_cli::output::{never_wait, tell};
+use synod_cli::output::{make_nonblocking, print_json};
 use synod_cli::program::program;
-use synod_cli::{LogFormat, block_on, say};
-use tokio::process::{Child, Command};
+use synod_cli::{LogFormat, block_on, outln};
+use synod_io::clock::now_us;
+use synod_io::process::{Child, Monitor, Signal};
+use tokio::process::Command;
 use tokio::task::JoinSet;
 
 use super::UpArgs;
-use crate::tools::now_us;
 
 pub(super) fn run(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
-    never_wait()?;
+    make_nonblocking()?;
     block_on(serve(args, log_format)).map_err(|failure| failure.in_json(args.show.json))
 }
 
@@ -33,38 +33,33 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
         format!("{}=127.0.0.1:{port}", node + 1)
     });
     let peers = peers.collect::<Vec<_>>().join(",");
-    let (mut running, mut ends, since_us) = (BTreeMap::new(), JoinSet::new(), now_us());
+    let (mut running, mut exits, since_us) = (BTreeMap::new(), JoinSet::new(), now_us());
     for node in 1..=args.nodes {
-        let mut child = spawn(args, log_format, (node, since_us), &peers)?;
-        running.insert(node, child.id().expect("it has not been waited for"));
-        ends.spawn(async move { (node, child.wait().await) });
+        let child = spawn(args, log_format, node, since_us, &peers)?.monitor();
+        running.insert(node, child.clone());
+        exits.spawn(async move { (node, child.wait().await) });
     }
     show(args, &running, &peers);
     loop {
         tokio::select! {
-            Some(Ok((node, status))) = ends.join_next() => {
+            Some(Ok((node, status))) = exits.join_next() => {
                 let (how, exit) = how_ended(status);
                 running.remove(&node);
-                tell_end(args, node, &how);
+                print_exit(args, node, &how);
                 if running.is_empty() {
                     let what = format!("every node has ended; the last was node {node}: {how}");
                     return Err(Failure::new(exit, what));
                 }
             }
-            () = stop.asked() => break,
+            () = stop.requested() => break,
         }
     }
     if !args.show.json {
-        say!("stopping");
+        outln!("stopping");
     }
-    for pid in running.values() {
-        // Ctrl-C may have reached the node too. A second signal is harmless.
-        if let Some(pid) = Pid::from_raw(*pid as i32) {
-            kill_process(pid, Signal::TERM).ok();
-        }
-    }
+    running.values().for_each(|child| child.signal(Signal::TERM));
     // A node that has only just started dies of the signal, and loses nothing.
-    while ends.join_next().await.is_some() {}
+    while exits.join_next().await.is_some() {}
     Ok(Exit::Done)
 }
 
@@ -80,25 +75,26 @@ fn how_ended(status: std::io::Result<ExitStatus>) -> (String, Exit) {
     }
 }
 
-fn tell_end(args: &UpArgs, node: u64, how: &str) {
+fn print_exit(args: &UpArgs, node: u64, how: &str) {
     if args.show.json {
-        tell(&json!({ "event": "ended", "node": node, "how": how }));
+        print_json(&json!({ "event": "ended", "node": node, "how": how }));
     } else {
         let yellow = anstyle::AnsiColor::Yellow.on_default();
-        say!("{yellow}node {node} ended: {how}{yellow:#}");
+        outln!("{yellow}node {node} ended: {how}{yellow:#}");
     }
 }
 
 fn spawn(
     args: &UpArgs,
     log_format: LogFormat,
-    (node, since_us): (u64, u64),
+    node: u64,
+    since_us: u64,
     peers: &str,
 ) -> Result<Child> {
     let cannot = |error: std::io::Error| {
         Failure::new(Exit::Fatal, format!("node {node} cannot be started: {error}"))
     };
-    let learning = args.show.learning.to_possible_value().expect("it can be typed");
+    let learning = args.show.learning.to_possible_value().expect("no value is hidden");
     let mut command = Command::new(std::env::current_exe().map_err(cannot)?);
     command
         .args(["--log-format", log_format.name(), "paxos", "node"])
@@ -110,29 +106,31 @@ fn spawn(
         .args(args.show.json.then_some("--json"))
         .env("SYNOD_LOG", std::env::var("SYNOD_LOG").unwrap_or_else(|_| "warn".into()))
         .stdin(Stdio::null());
-    command.spawn().map_err(cannot)
+    Child::spawn(&mut command).map_err(cannot)
 }
 
-fn show(args: &UpArgs, running: &BTreeMap<u64, u32>, peers: &str) {
+fn show(args: &UpArgs, running: &BTreeMap<u64, Monitor>, peers: &str) {
+    let pids = || running.iter().map(|(node, child)| (*node, child.pid()));
     if args.show.json {
-        for (node, pid) in running {
-            tell(&json!({ "event": "started", "node": node, "pid": pid, "peers": peers }));
+        for (node, pid) in pids() {
+            print_json(&json!({ "event": "started", "node": node, "pid": pid, "peers": peers }));
         }
         return;
     }
     let strong = anstyle::Style::new().bold();
-    for (node, pid) in running {
-        say!("node {node}, pid {pid}, in {}", args.dir.join(format!("node{node}")).display());
+    for (node, pid) in pids() {
+        outln!("node {node}, pid {pid}, in {}", args.dir.join(format!("node{node}")).display());
     }
-    say!("\nIn another terminal:\n");
-    let at = if peers == super::USUAL { String::new() } else { format!(" --peers {peers}") };
+    outln!("\nIn another terminal:\n");
+    let at =
+        if peers == super::DEFAULT_PEERS { String::new() } else { format!(" --peers {peers}") };
     for line in ["propose red", "propose blue --node 2", "status"] {
-        say!("  {strong}{} paxos {line}{at}{strong:#}", program());
+        outln!("  {strong}{} paxos {line}{at}{strong:#}", program());
     }
     if running.len() > 2
-        && let Some(pid) = running.values().last()
+        && let Some((_, pid)) = pids().next_back()
     {
-        say!("  {strong}kill -9 {pid}{strong:#}    a node dies, the others go on");
+        outln!("  {strong}kill -9 {pid}{strong:#}    a node dies, the others go on");
     }
-    say!("\nCtrl-C stops the nodes; the same command starts them again, with what they know.\n");
+    outln!("\nCtrl-C stops the nodes; the same command starts them again with their data.\n");
 }

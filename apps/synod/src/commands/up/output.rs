@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use synod_cli::outln;
 use synod_cli::output::table;
-use synod_cli::program::{program, word};
-use synod_cli::say;
-use synod_cluster::config::{Cluster, Node, TlsKnobs};
+use synod_cli::program::{program, shell_quote};
+use synod_cluster::config::{Cluster, Node, TlsSettings};
 use synod_cluster::processes::{Ended, Processes};
-use synod_cluster::{layout, sign};
+use synod_cluster::{discovery, layout};
 use synod_serve::Service;
 use synod_tls::Files;
 
@@ -40,7 +40,7 @@ pub(super) fn started_as_json(cluster: &Cluster, pids: &Pids, dir: &Path) -> Val
 pub(super) fn show_cluster(cluster: &Cluster, pids: &Pids, dir: &Path) {
     let count = cluster.nodes.len();
     let engine = cluster.engine;
-    say!("cluster {:016x}, {count} nodes on {engine}, in {}\n", cluster.cluster, dir.display());
+    outln!("cluster {:016x}, {count} nodes on {engine}, in {}\n", cluster.cluster, dir.display());
     let scheme = if cluster.tls.is_some() { "https" } else { "http" };
     let mut table = table(&["node", "pid", "clients", "metrics and health", "log"]);
     for node in &cluster.nodes {
@@ -49,25 +49,25 @@ pub(super) fn show_cluster(cluster: &Cluster, pids: &Pids, dir: &Path) {
         let log = layout::log_file(dir, node.id).display().to_string();
         table.add_row([node.id.to_string(), pid, node.client.clone(), http, log]);
     }
-    say!("{table}\n");
+    outln!("{table}\n");
 }
 
-/// Commands that reach this cluster, as they are printed.
+/// Prints example commands for this cluster.
 pub(super) fn show_how_to_use(leader: u64, cluster: &Cluster, pids: &Pids, dir: &Path) {
     let strong = anstyle::Style::new().bold();
     let at = match reached_by_default(dir) {
         true => String::new(),
-        false => format!(" --cluster {}", word(&dir.join(layout::CLUSTER_FILE))),
+        false => format!(" --cluster {}", shell_quote(&dir.join(layout::CLUSTER_FILE))),
     };
-    say!("ready: node {leader} leads. In another terminal:\n");
+    outln!("ready: node {leader} leads. In another terminal:\n");
     for line in ["kv put greeting hello", "kv get greeting", "status"] {
-        say!("  {strong}{} {line}{at}{strong:#}", program());
+        outln!("  {strong}{} {line}{at}{strong:#}", program());
     }
     let https = cluster.nodes.iter().filter_map(|node| node.http.as_ref());
     let tries = services(cluster, dir).into_iter().flat_map(|service| service.tries);
     // Each example uses a different node, since any node answers.
     for ((path, body), http) in tries.zip(https.cycle()) {
-        say!(
+        outln!(
             "  {strong}{}{strong:#}",
             secured(cluster, format!("curl http://{http}/{path} -d '{body}'"))
         );
@@ -75,25 +75,31 @@ pub(super) fn show_how_to_use(leader: u64, cluster: &Cluster, pids: &Pids, dir: 
     let http = cluster.nodes.iter().find_map(|node| node.http.as_deref()).unwrap_or_default();
     for hint in services(cluster, dir).into_iter().flat_map(|service| service.hints) {
         let hint = hint.replace("{http}", http).replace("{synod}", program());
-        say!("  {strong}{}{strong:#}", secured(cluster, hint.replace("{cluster}", &at)));
+        outln!("  {strong}{}{strong:#}", secured(cluster, hint.replace("{cluster}", &at)));
     }
     if let Some(pid) = pids.get(&leader)
         && pids.len() > 2
     {
-        say!("  {strong}kill -9 {pid}{strong:#}    the leader dies, writes go on");
+        outln!("  {strong}kill -9 {pid}{strong:#}    the leader dies, writes go on");
     }
 }
 
 /// Adapts an example command to TLS, if the cluster uses it.
 fn secured(cluster: &Cluster, line: String) -> String {
-    let Some(Files { ca, own: Some((cert, key)), .. }) = cluster.tls.as_ref().map(TlsKnobs::files)
+    let Some(Files { ca, own: Some((cert, key)), .. }) =
+        cluster.tls.as_ref().map(TlsSettings::files)
     else {
         return line;
     };
     let line = line.replace("http://", "https://").replace("webhdfs://", "swebhdfs://");
     line.replace(
         "curl ",
-        &format!("curl --cacert {} --cert {} --key {} ", word(&ca), word(&cert), word(&key)),
+        &format!(
+            "curl --cacert {} --cert {} --key {} ",
+            shell_quote(&ca),
+            shell_quote(&cert),
+            shell_quote(&key)
+        ),
     )
 }
 
@@ -107,13 +113,13 @@ fn services(cluster: &Cluster, dir: &Path) -> Vec<Service> {
 pub(super) fn show_how_to_stop(dir: &Path) {
     let at = match reached_by_default(dir) {
         true => String::new(),
-        false => format!(" --dir {}", word(dir)),
+        false => format!(" --dir {}", shell_quote(dir)),
     };
-    say!("\n`{} down{at}` stops the cluster; `up` starts it again with its data.", program());
+    outln!("\n`{} down{at}` stops the cluster; `up` starts it again with its data.", program());
 }
 
 fn reached_by_default(dir: &Path) -> bool {
-    sign::is_default(&dir.join(layout::CLUSTER_FILE))
+    discovery::is_default(&dir.join(layout::CLUSTER_FILE))
 }
 
 pub(super) fn ended_as_json(ended: &Ended, nodes: &Processes) -> Value {
@@ -133,14 +139,14 @@ pub(super) fn show_ended(event: &Value) {
     let yellow = anstyle::AnsiColor::Yellow.on_default();
     let (node, pid) = (&event["node"], &event["pid"]);
     let how = event["how"].as_str().unwrap_or_default();
-    say!("{yellow}node {node} (pid {pid}) ended: {how}{yellow:#}");
+    outln!("{yellow}node {node} (pid {pid}) ended: {how}{yellow:#}");
     match event["restarted"].as_u64() {
-        Some(pid) => say!("node {node} runs again, pid {pid}"),
-        None => say!("{} of {} nodes run", event["running"], event["nodes"]),
+        Some(pid) => outln!("node {node} runs again, pid {pid}"),
+        None => outln!("{} of {} nodes run", event["running"], event["nodes"]),
     }
 }
 
-/// The processes that an event `started` names.
+/// The pids in a `started` event.
 pub(super) fn pids(event: &Value) -> Pids {
     let nodes = event["nodes"].as_array().map_or(&[][..], Vec::as_slice);
     let pid = |node: &Value| Some((node["node"].as_u64()?, node["pid"].as_u64()? as u32));

@@ -5,13 +5,13 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 use clap::{Arg, Command};
 
-/// Flags that many commands have, and whether a value follows. They may stand anywhere, as with etcdctl and
-/// kubectl: before the command's name, too.
-const ANYWHERE: [(&str, bool); 3] =
+/// Flags that may also precede the command's name, as with etcdctl and kubectl. The second field
+/// says whether a value follows.
+const MOVABLE_FLAGS: [(&str, bool); 3] =
     [("--cluster", true), ("--timeout-ms", true), ("--json", false)];
 
 /// Moves flags that precede the name of their command behind it.
-pub(crate) fn in_order(words: impl IntoIterator<Item = OsString>, cli: &Command) -> Vec<OsString> {
+pub(crate) fn reorder(words: impl IntoIterator<Item = OsString>, cli: &Command) -> Vec<OsString> {
     let mut words = words.into_iter();
     let mut ordered: Vec<_> = words.next().into_iter().collect();
     let mut early = Vec::new();
@@ -19,7 +19,7 @@ pub(crate) fn in_order(words: impl IntoIterator<Item = OsString>, cli: &Command)
     while command.has_subcommands() {
         let Some(word) = words.next() else { break };
         let text = word.to_string_lossy().into_owned();
-        if let Some((_, takes_value)) = ANYWHERE.iter().find(|(flag, _)| is(&text, flag)) {
+        if let Some((_, takes_value)) = MOVABLE_FLAGS.iter().find(|(flag, _)| is(&text, flag)) {
             early.push(word);
             early.extend((*takes_value && !text.contains('=')).then(|| words.next()).flatten());
             continue;
@@ -44,7 +44,8 @@ pub(crate) fn in_order(words: impl IntoIterator<Item = OsString>, cli: &Command)
     ordered
 }
 
-/// Whether this is the name of something that a command takes: `synod sim raft` means `synod sim run raft`.
+/// Whether `name` is a possible value of a positional argument: `synod sim raft` means `synod sim
+/// run raft`.
 fn takes(command: &Command, name: &str) -> bool {
     let mut names = command.get_positionals().flat_map(Arg::get_possible_values);
     names.any(|known| known.matches(name, false))
@@ -61,9 +62,9 @@ const OPTIONAL: &[&str] = &[
     "users", "vm", "watchdog",
 ];
 
-/// Names the commands whose subcommand was typed without them: `synod get` means `synod kv get`; or says that this
-/// program was built without what was typed.
-pub(crate) fn hint(error: &mut Error, cli: &Command) {
+/// Improves the error for an unknown command. Suggests `synod kv get` for `synod get`, or explains
+/// that this build lacks the command.
+pub(crate) fn add_hint(error: &mut Error, cli: &Command) {
     if error.kind() != ErrorKind::InvalidSubcommand {
         return;
     }
@@ -71,26 +72,26 @@ pub(crate) fn hint(error: &mut Error, cli: &Command) {
         return;
     };
     if typed == "vm" && cli.find_subcommand(typed).is_none() {
-        let what = "this synod was built to serve, without 'vm'; the whole program, with a WebAssembly engine: cargo \
-                    install --locked --path apps/synod --features vm\n";
+        let what = "this synod was built without 'vm'; to install one with a WebAssembly engine: \
+            cargo install --locked --path apps/synod --features vm\n";
         *error = Error::raw(ErrorKind::InvalidSubcommand, what);
         return;
     }
     if OPTIONAL.contains(&typed.as_str()) && cli.find_subcommand(typed).is_none() {
         let what = format!(
-            "this synod was built to serve, without '{typed}'; the whole program: cargo run --release -p synod -- \
-             {typed}\n"
+            "this synod was built without '{typed}'; to run one with the default features: cargo run \
+             --release -p synod -- {typed}\n"
         );
         *error = Error::raw(ErrorKind::InvalidSubcommand, what);
         return;
     }
-    let meant = cli.get_subcommands().filter_map(|outer| {
+    let expected = cli.get_subcommands().filter_map(|outer| {
         let inner = outer.find_subcommand(typed)?;
         Some(format!("{} {}", outer.get_name(), inner.get_name()))
     });
-    let meant: Vec<_> = meant.collect();
-    if !meant.is_empty() {
-        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(meant));
+    let expected: Vec<_> = expected.collect();
+    if !expected.is_empty() {
+        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(expected));
     }
 }
 
@@ -103,13 +104,13 @@ mod tests {
 
     fn ordered(typed: &str) -> String {
         let words = typed.split(' ').map(OsString::from);
-        let words = in_order(words, &Cli::command());
+        let words = reorder(words, &Cli::command());
         words.join(" ".as_ref()).into_string().unwrap()
     }
 
     #[test]
     fn flags_before_a_command_go_behind_its_name() {
-        for (typed, meant) in [
+        for (typed, expected) in [
             ("synod --cluster F kv get k", "synod kv get --cluster F k"),
             ("synod --cluster=F --json kv get k", "synod kv get --cluster=F --json k"),
             ("synod --json status", "synod status --json"),
@@ -125,28 +126,28 @@ mod tests {
             ("synod sim --json zab", "synod sim run zab --json"),
             ("synod sim run raft", "synod sim run raft"),
         ] {
-            assert_eq!(ordered(typed), meant);
+            assert_eq!(ordered(typed), expected);
         }
     }
 
     #[test]
     fn a_subcommand_without_its_command_is_recognised() {
-        let hint = |typed: &str| {
+        let message = |typed: &str| {
             let mut error = Cli::command().try_get_matches_from(["synod", typed]).unwrap_err();
-            hint(&mut error, &Cli::command());
+            add_hint(&mut error, &Cli::command());
             error.to_string()
         };
-        assert!(hint("get").contains("'kv get'"), "{}", hint("get"));
-        assert!(hint("add").contains("'members add'"), "{}", hint("add"));
-        assert!(!hint("frobnicate").contains("frobnicate'\n\n  tip"));
+        assert!(message("get").contains("'kv get'"), "{}", message("get"));
+        assert!(message("add").contains("'members add'"), "{}", message("add"));
+        assert!(!message("frobnicate").contains("frobnicate'\n\n  tip"));
     }
 
     #[test]
-    fn a_program_without_tools_says_how_to_build_one_that_has_them() {
+    fn a_missing_feature_is_explained() {
         let lean = Command::new("synod").subcommand(Command::new("up"));
         let mut error = lean.clone().try_get_matches_from(["synod", "sim"]).unwrap_err();
-        hint(&mut error, &lean);
-        assert!(error.to_string().contains("built to serve, without 'sim'"), "{error}");
+        add_hint(&mut error, &lean);
+        assert!(error.to_string().contains("built without 'sim'"), "{error}");
     }
 
     #[test]
