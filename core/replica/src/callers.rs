@@ -117,14 +117,12 @@ enum Waiting<Q, C> {
 /// The callers that wait for the log.
 pub struct Callers<S: StateMachine, C> {
     pending: Pending<Waiting<S::Query, C>>,
-    /// The epoch in which this node leads.
-    epoch: Option<Epoch>,
     confirmations: Vec<Confirmation>,
 }
 
 impl<S: StateMachine, C> Default for Callers<S, C> {
     fn default() -> Self {
-        Self { pending: Pending::default(), epoch: None, confirmations: Vec::new() }
+        Self { pending: Pending::default(), confirmations: Vec::new() }
     }
 }
 
@@ -163,7 +161,8 @@ impl<S: StateMachine, C> Callers<S, C> {
         (self.pending.insert(Waiting::Confirm(round)), Request::Read)
     }
 
-    /// Removes the results of the confirmations that have ended. Call this after each event.
+    /// Removes the results of the confirmations that have ended. Call this after each event, and
+    /// pass them on only after all work up to that event is done.
     pub fn confirmations(&mut self) -> impl Iterator<Item = Confirmation> {
         self.confirmations.drain(..)
     }
@@ -182,7 +181,7 @@ impl<S: StateMachine, C> Callers<S, C> {
                 let reads = tokens.into_iter().filter_map(|token| match self.ended(token) {
                     Ok(Some(Waiting::Read(query, caller))) => Some(Ok((query, caller))),
                     Ok(Some(Waiting::Confirm(round))) => {
-                        self.confirmations.push(Confirmation { round, epoch: self.epoch });
+                        self.confirmations.push(Confirmation { round, is_ready: true });
                         None
                     }
                     Ok(None) => None,
@@ -194,7 +193,7 @@ impl<S: StateMachine, C> Callers<S, C> {
             Event::Install(snapshot) => Heard::Work(Work::Install(snapshot)),
             Event::Refused { token, refusal } => match self.ended(token)? {
                 Some(Waiting::Confirm(round)) => {
-                    self.confirmations.push(Confirmation { round, epoch: None });
+                    self.confirmations.push(Confirmation { round, is_ready: false });
                     Heard::Nothing
                 }
                 Some(waiting) => waiting.refused(refusal),
@@ -217,9 +216,7 @@ impl<S: StateMachine, C> Callers<S, C> {
             },
             Event::Members(members) => Heard::Members(members),
             Event::Leadership { role, leader, epoch } => {
-                let leadership = Leadership { role, leader, epoch };
-                self.epoch = leadership.reign();
-                Heard::Leadership(leadership)
+                Heard::Leadership(Leadership { role, leader, epoch })
             }
         })
     }

@@ -16,9 +16,10 @@ use crate::{Duties, Orders};
 ///   sent. Delivery is immediate, so a deposed leader's duties may receive it. Use
 ///   [`Duties::asked`] for a request that must see the earlier writes of other clients.
 /// - **An output is released after leadership is confirmed.** It waits for a linearizable read that
-///   starts after the output was produced. No successor had been elected at that time, whether an
-///   input, a timer or an applied command caused the output. A worker that gets an answer can
-///   therefore rely on a timeout counted from its own request.
+///   starts after the output was produced, and is dropped if the state then has a later
+///   [begin](Duties::begin) command. No successor's duties had therefore started when an input, a
+///   timer or an applied command caused the output. A worker that gets an answer can rely on a
+///   timeout counted from its own request. Duties without a begin command lack this guarantee.
 /// - **Outputs are released in order, without gaps.** Those that still wait when the run ends are
 ///   dropped.
 ///
@@ -44,7 +45,7 @@ pub trait InteractiveDuties<S: StateMachine>: Duties<S> {
     /// Called for each input.
     fn receive(&mut self, state: &S, input: Self::Input, orders: &mut Orders<Self::Timer>);
 
-    /// Appends the pending outputs to `outputs`. Called after the start, and after each batch of
+    /// Moves the pending outputs to `outputs`, which is empty. Called after the start, and after each batch of
     /// inputs, applied commands, queries and timers. Work that is done once per batch belongs here.
     fn flush(
         &mut self,

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use synod_consensus::{Epoch, StateMachine};
+use synod_consensus::StateMachine;
 use synod_engine::Instant;
 
 use crate::{InteractiveDuties, Replica, Run};
@@ -35,9 +35,8 @@ pub struct Round(u64);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Confirmation {
     pub(crate) round: Round,
-    /// The epoch in which this node led when the read became ready. `None` if it did not lead, or
-    /// the read was refused.
-    pub(crate) epoch: Option<Epoch>,
+    /// Whether the read became ready. Otherwise it was refused.
+    pub(crate) is_ready: bool,
 }
 
 /// The outputs of the current run that are not released yet. At most one confirmation is in flight
@@ -69,14 +68,17 @@ impl<O> Default for Outbox<O> {
 }
 
 impl<O> Outbox<O> {
-    /// Records the result of a round. The next call of [`attend`](Self::attend) releases the outputs.
+    /// Records the result of a round. The next call of [`attend`](Self::attend) releases the
+    /// outputs, if their run has not ended.
+    ///
+    /// The replica must have done all work that precedes the read. A ready read alone proves
+    /// nothing, because a deposed leader can forward it before it reports its new role.
     pub fn confirmed(&mut self, now: Instant, confirmation: Confirmation) {
-        let Some(run) = self.run else { return };
         if confirmation.round != self.last_round || self.in_flight == 0 {
             return;
         }
         let covered = core::mem::take(&mut self.in_flight);
-        if confirmation.epoch == Some(run.epoch()) {
+        if confirmation.is_ready {
             self.confirmed = covered;
         } else {
             self.retry_at = Some(now + CONFIRM_RETRY);
@@ -93,7 +95,9 @@ impl<O> Outbox<O> {
     ) -> Option<Instant> {
         self.follow(replica.run(), &mut perform);
         let flush = |duties: &mut D, state: &S, orders: &mut _| {
-            duties.flush(state, orders, &mut self.outputs);
+            let mut outputs = Vec::new();
+            duties.flush(state, orders, &mut outputs);
+            self.outputs.append(&mut outputs);
             if self.outputs.len() - self.confirmed > D::MAX_OUTPUTS {
                 orders.restart();
             }
@@ -102,6 +106,8 @@ impl<O> Outbox<O> {
         if !D::CONFIRMS_OUTPUTS {
             self.confirmed = self.outputs.len();
         }
+        let confirmed = core::mem::take(&mut self.confirmed);
+        self.outputs.drain(..confirmed).for_each(|output| perform(Effect::Output(output)));
         self.follow(replica.run(), &mut perform);
 
         self.retry_at.take_if(|at| *at <= now);
@@ -113,10 +119,8 @@ impl<O> Outbox<O> {
         next.into_iter().chain(self.retry_at).min()
     }
 
-    /// Releases the confirmed outputs. Then drops the others if `run` is not their run.
+    /// Reports a change of the run, and drops the outputs of the old one.
     fn follow(&mut self, run: Option<Run>, perform: &mut impl FnMut(Effect<O>)) {
-        let confirmed = core::mem::take(&mut self.confirmed);
-        self.outputs.drain(..confirmed).for_each(|output| perform(Effect::Output(output)));
         if run == self.run {
             return;
         }
@@ -134,7 +138,7 @@ impl<O> Outbox<O> {
 mod tests {
     use alloc::vec;
 
-    use synod_consensus::Index;
+    use synod_consensus::{Epoch, Index};
 
     use super::*;
     use crate::{Duties, NotLeader, Orders};
@@ -202,8 +206,8 @@ mod tests {
             effects
         }
 
-        fn confirm(&mut self, round: u64, epoch: Option<u64>) -> Vec<Effect<u8>> {
-            let confirmation = Confirmation { round: Round(round), epoch: epoch.map(Epoch) };
+        fn confirm(&mut self, round: u64, is_ready: bool) -> Vec<Effect<u8>> {
+            let confirmation = Confirmation { round: Round(round), is_ready };
             self.outbox.confirmed(self.now, confirmation);
             self.send(&[])
         }
@@ -214,11 +218,12 @@ mod tests {
         let mut leader = Leader::new();
         assert_eq!(leader.send(&[7]), [Effect::Confirm(Round(1))]);
         assert_eq!(leader.send(&[8]), []);
-        assert_eq!(leader.confirm(1, Some(1)), [Effect::Output(7), Effect::Confirm(Round(2))]);
-        assert_eq!(leader.confirm(2, None), [], "a refused round is repeated after a delay");
+        assert_eq!(leader.confirm(1, true), [Effect::Output(7), Effect::Confirm(Round(2))]);
+        assert_eq!(leader.confirm(2, false), [], "a refused round is repeated after a delay");
         leader.now = leader.now + CONFIRM_RETRY;
         assert_eq!(leader.send(&[]), [Effect::Confirm(Round(3))]);
-        assert_eq!(leader.confirm(3, Some(2)), [], "the node leads in another epoch");
+        leader.replica.lead(None);
+        assert_eq!(leader.confirm(3, true), [Effect::Ended], "the run ended before the read");
     }
 
     #[test]
@@ -230,8 +235,8 @@ mod tests {
         assert_eq!(effects, vec![Effect::Ended, Effect::Started(leader.run())], "over the limit");
         assert_eq!(leader.replica.receive(first, 5), Err(NotLeader));
         assert_eq!(leader.send(&[6]), [Effect::Confirm(Round(2))]);
-        assert_eq!(leader.confirm(1, Some(1)), []);
-        assert_eq!(leader.confirm(2, Some(1)), [Effect::Output(6)]);
+        assert_eq!(leader.confirm(1, true), []);
+        assert_eq!(leader.confirm(2, true), [Effect::Output(6)]);
         leader.replica.lead(None);
         assert_eq!(leader.send(&[]), [Effect::Ended]);
     }

@@ -55,6 +55,8 @@ pub struct Replica<S: StateMachine, D: Duties<S> = ()> {
     /// Work that waits for the apply delay. A snapshot's bytes are kept with it, because a newer
     /// snapshot may delete its blob in the meantime.
     behind: VecDeque<(Work<S, Asker>, Option<Pieces>)>,
+    /// The number of pieces of work that are done.
+    performed: usize,
     lag: Duration,
     cancel_ppm: u32,
     /// The next scheduled run of the duties.
@@ -164,6 +166,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
             members: Arc::default(),
             impatient: BTreeMap::new(),
             behind: VecDeque::new(),
+            performed: 0,
             lag: config.lag,
             cancel_ppm: config.cancel_ppm,
             attended: None,
@@ -317,6 +320,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         work: Work<S, Asker>,
         pieces: Option<Pieces>,
     ) {
+        self.performed += 1;
         self.machine.set_time(Instant::START + desk.now());
         let done = match work {
             Work::Commit { batch, own } => {

@@ -1,11 +1,12 @@
 //! A replica whose leader runs [`InteractiveDuties`], and the simulated server that uses them.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use synod_consensus::{Event, Membership, StateMachine, Task};
 use synod_engine::{Blob, Instant, NodeId, TaskId};
-use synod_replica::{Effect, InteractiveDuties, Leadership, NotLeader, Outbox, Run};
+use synod_replica::{Confirmation, Effect, InteractiveDuties, Leadership, NotLeader, Outbox, Run};
 
 use super::{Answer, Call, Log, Replica, Replicated};
 use crate::{App, Caller, Desk, Dice};
@@ -126,6 +127,8 @@ impl<R, A, F> From<Answer<R, A>> for FrontedAnswer<R, A, F> {
 pub struct Fronted<S: StateMachine, D: InteractiveDuties<S>, F> {
     replica: Replica<S, D>,
     outbox: Outbox<D::Output>,
+    /// Results of confirmations, each with the number of pieces of work that must be done first.
+    confirmations: VecDeque<(usize, Confirmation)>,
     front: F,
     /// The run of which the front was notified.
     run: Option<Run>,
@@ -157,15 +160,22 @@ where
 
     fn start(config: &Self::Config, _: &mut Desk<'_, E, Self>) -> Self {
         let (replica, outbox) = (Replica::new(config), Outbox::default());
-        Self { replica, outbox, front: F::default(), run: None, inputs: Vec::new() }
+        Self {
+            replica,
+            outbox,
+            confirmations: VecDeque::new(),
+            front: F::default(),
+            run: None,
+            inputs: Vec::new(),
+        }
     }
 
     fn event(&mut self, desk: &mut Desk<'_, E, Self>, event: Event) {
         let changes_members = matches!(event, Event::Members(_));
         self.replica.on_event(desk, event);
-        for confirmation in self.replica.callers.confirmations() {
-            self.outbox.confirmed(Instant::START + desk.now(), confirmation);
-        }
+        let work = self.replica.performed + self.replica.behind.len();
+        let ended = self.replica.callers.confirmations();
+        self.confirmations.extend(ended.map(|confirmation| (work, confirmation)));
         if changes_members {
             self.with_front(desk, F::members_changed);
         }
@@ -235,6 +245,12 @@ where
     /// Runs the duties and the front in turn, until the front sends no more inputs.
     fn attend<E: Log>(&mut self, desk: &mut Desk<'_, E, Self>) {
         let now = Instant::START + desk.now();
+        let performed = self.replica.performed;
+        while let Some((_, confirmation)) =
+            self.confirmations.pop_front_if(|(work, _)| *work <= performed)
+        {
+            self.outbox.confirmed(now, confirmation);
+        }
         loop {
             let machine = &mut self.replica.machine;
             machine.set_time(now);

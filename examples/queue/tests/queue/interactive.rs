@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_consensus::{Epoch, Options, Scripted};
 use synod_engine::{Engine, Instant, NodeId, Sound, Unchecked, Violation};
+use synod_queue::{Answer, Query, Queue, Response, Watch};
 use synod_raft::Raft;
 use synod_replica::{Duties, InteractiveDuties, NotLeader, Orders};
 use synod_sim::replicated::{Front, Fronted, FrontedAnswer, FrontedCall, Port, Replicated};
@@ -23,45 +24,46 @@ struct Pong {
     produced: Instant,
 }
 
-/// Duties that answer each ping from a timer, so that the output is later than its input.
+/// Duties that answer each ping from a timer, so that the output is later than its input. The
+/// queue serves only as their fence.
 struct Responder<const CONFIRMS: bool> {
     started: Instant,
     pongs: Vec<Pong>,
 }
 
-impl<const CONFIRMS: bool> Duties<()> for Responder<CONFIRMS> {
+impl<const CONFIRMS: bool> Duties<Queue> for Responder<CONFIRMS> {
     type Timer = Caller;
 
-    fn begin(_: Epoch) -> Option<Bytes> {
-        None
+    fn begin(epoch: Epoch) -> Option<Bytes> {
+        Watch::begin(epoch)
     }
 
-    fn has_begun((): &(), _: Epoch) -> bool {
-        true
+    fn has_begun(queue: &Queue, epoch: Epoch) -> bool {
+        Watch::has_begun(queue, epoch)
     }
 
-    fn start((): &(), orders: &mut Orders<Caller>) -> Self {
+    fn start(_: &Queue, orders: &mut Orders<Caller>) -> Self {
         Self { started: orders.now(), pongs: Vec::new() }
     }
 
-    fn applied(&mut self, (): &(), _: &mut Orders<Caller>) {}
+    fn applied(&mut self, _: &Response, _: &mut Orders<Caller>) {}
 
-    fn fired(&mut self, (): &(), caller: Caller, orders: &mut Orders<Caller>) {
+    fn fired(&mut self, _: &Queue, caller: Caller, orders: &mut Orders<Caller>) {
         let (epoch, produced) = (orders.epoch(), orders.now());
         self.pongs.push(Pong { caller, epoch, started: self.started, produced });
     }
 }
 
-impl<const CONFIRMS: bool> InteractiveDuties<()> for Responder<CONFIRMS> {
+impl<const CONFIRMS: bool> InteractiveDuties<Queue> for Responder<CONFIRMS> {
     type Input = Caller;
     type Output = Pong;
     const CONFIRMS_OUTPUTS: bool = CONFIRMS;
 
-    fn receive(&mut self, (): &(), caller: Caller, orders: &mut Orders<Caller>) {
+    fn receive(&mut self, _: &Queue, caller: Caller, orders: &mut Orders<Caller>) {
         orders.set_timer(caller, Duration::from_millis(10));
     }
 
-    fn flush(&mut self, (): &(), _: &mut Orders<Caller>, outputs: &mut Vec<Pong>) {
+    fn flush(&mut self, _: &Queue, _: &mut Orders<Caller>, outputs: &mut Vec<Pong>) {
         outputs.append(&mut self.pongs);
     }
 }
@@ -105,7 +107,7 @@ struct Pinger {
 
 impl<E: Engine, A> Workload<E, A> for Pinger
 where
-    A: App<E, Call = FrontedCall<(), ()>, Answer = FrontedAnswer<(), (), Reply>>,
+    A: App<E, Call = FrontedCall<Query, ()>, Answer = FrontedAnswer<Response, Answer, Reply>>,
 {
     fn begin(&mut self, outside: &mut Outside<'_, E, A>) {
         outside.wake(ClientId(0), PING_INTERVAL);
@@ -154,8 +156,8 @@ fn run<const CONFIRMS: bool>(seed: u64) -> Report {
     let mix = [Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::BAD_CLOCKS][(seed % 4) as usize].clone();
     let plan = Plan { seed, mix, max_events: 5_000, ..Plan::default() };
     let lag = Duration::from_millis(if seed.is_multiple_of(3) { 20 } else { 0 });
-    let app = Replicated { lag, ..Replicated::new(()) };
-    let mut sim: Sim<Raft, Fronted<(), Responder<CONFIRMS>, Server>, _, _> =
+    let app = Replicated { lag, ..Replicated::new(Queue::default()) };
+    let mut sim: Sim<Raft, Fronted<Queue, Responder<CONFIRMS>, Server>, _, _> =
         Sim::new(plan, founders.map(config), app, Unchecked, Pinger::default());
     sim.run()
 }
