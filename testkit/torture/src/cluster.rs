@@ -1,18 +1,15 @@
 //! A local cluster: creates the nodes' files, and starts, signals and stops their processes.
 
 use std::collections::BTreeMap;
-use std::fs::OpenOptions;
 use std::net::SocketAddr;
-use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{ExitStatus, Output, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::process::ExitStatus;
+use std::sync::{Mutex, MutexGuard};
 
-use rustix::process::{Pid, Signal, kill_process};
 use synod_clerk::Options;
 use synod_engine::ClusterId;
-use tokio::process::Command;
-use tokio::sync::watch;
+use synod_io::process::{Monitor, Signal};
+use synod_io::sync::lock;
 
 use synod_cluster::config::{self, Listen, Member, Node, Services, resolve};
 use synod_cluster::hold::{Hold, hold};
@@ -23,14 +20,14 @@ use synod_network::Network;
 use synod_workload::Server;
 
 use crate::disk::Disk;
+use crate::program::{Program, describe_end};
 
 type Result<T> = std::result::Result<T, Error>;
 
 /// A cluster of child processes, and the network between them.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    dir: PathBuf,
-    program: PathBuf,
+    program: Program,
     described: config::Cluster,
     network: Network,
     processes: Mutex<BTreeMap<u64, Process>>,
@@ -42,33 +39,25 @@ pub(crate) struct Cluster {
 }
 
 /// A node that was started.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct Process {
-    pid: u32,
-    ended: watch::Receiver<Option<ExitStatus>>,
+    child: Monitor,
     /// Whether an exit is expected, because the node was signalled or its data was damaged.
-    may_end: bool,
+    exit_expected: bool,
 }
 
 impl Cluster {
-    /// Creates the files of a new cluster in `dir`, with one spare node. If `wants_disks` is set,
-    /// gives each node its own disk, or returns the reason why that failed.
+    /// Creates the files of a new cluster, with one spare node, in the program's directory. If
+    /// `wants_disks` is set, gives each node its own disk, or returns the reason why that failed.
     pub(crate) fn make(
-        dir: &Path,
+        program: &Program,
         service: &str,
         engine: EngineName,
         founders: u64,
         wants_disks: bool,
     ) -> Result<(Self, Option<String>)> {
+        let dir = &program.dir;
         let cannot = cannot_use(dir);
-        if dir.exists() && std::fs::read_dir(dir).map_err(&cannot)?.next().is_some() {
-            let what = format!(
-                "{} is not empty; nothing was changed; go on there with --resume, or choose another \
-                 directory with --dir",
-                dir.display()
-            );
-            return Err(Error::new(Kind::Data, what));
-        }
         let count = founders + 1;
         let ports = ports::free(4 * count as usize)?;
         let address = |port: u16| format!("127.0.0.1:{port}");
@@ -80,8 +69,6 @@ impl Cluster {
             nodes.push(Member { id, client, peer, http: Some(http) });
             listens.push(Listen { peer: Some(listen), ..Listen::default() });
         }
-        std::fs::create_dir_all(dir).map_err(&cannot)?;
-        let dir = &dir.canonicalize().map_err(&cannot)?;
         let cluster = u64::from(std::process::id()) << 32 | u64::from(ports[0]);
         let no_disks = wants_disks.then(|| make_disks(dir, count).err()).flatten();
         let has_disks = wants_disks && no_disks.is_none();
@@ -109,15 +96,14 @@ impl Cluster {
         }
         let described = config::Cluster { tls: None, cluster, engine, nodes };
         std::fs::write(dir.join(CLUSTER_FILE), described.to_toml()).map_err(&cannot)?;
-        Ok((Self::open(dir)?, no_disks))
+        Ok((Self::open(program)?, no_disks))
     }
 
-    /// Opens the cluster in `dir` without starting any node.
-    pub(crate) fn open(dir: &Path) -> Result<Self> {
-        let dir = dir.canonicalize().map_err(cannot_use(dir))?;
+    /// Opens the cluster in the program's directory without starting any node.
+    pub(crate) fn open(program: &Program) -> Result<Self> {
+        let (program, dir) = (program.clone(), program.dir.clone());
         let described = config::Cluster::read(&dir.join(CLUSTER_FILE))?;
         let hold = hold(&dir, false)?;
-        let program = std::env::current_exe().map_err(cannot_use(&dir))?;
         let network = Network::start().map_err(cannot_use(&dir))?;
         let (mut data, mut disks) = (BTreeMap::new(), BTreeMap::new());
         for member in &described.nodes {
@@ -128,14 +114,14 @@ impl Cluster {
             }
             let file = Node::read(&layout::node_file(&dir, member.id))?;
             let (at, to) = (resolve(&member.peer)?, resolve(file.listen().1)?);
-            lead(&network, member.id, at, to)?;
-            let serves = member.http.iter().chain([&member.client]).map(|at| resolve(at));
-            let serves = serves.collect::<Result<Vec<_>>>()?;
-            ports::keep(serves.into_iter().chain([at, to]).map(|at| at.port()));
+            add_proxy(&network, member.id, at, to)?;
+            let addresses = member.http.iter().chain([&member.client]).map(|at| resolve(at));
+            let addresses = addresses.collect::<Result<Vec<_>>>()?;
+            ports::keep(addresses.into_iter().chain([at, to]).map(|at| at.port()));
             data.insert(member.id, file.dir);
         }
         let processes = Mutex::default();
-        Ok(Self { dir, program, described, network, processes, data, disks, _hold: hold })
+        Ok(Self { program, described, network, processes, data, disks, _hold: hold })
     }
 
     pub(crate) fn network(&self) -> &Network {
@@ -160,7 +146,7 @@ impl Cluster {
 
     fn member(&self, node: u64) -> &Member {
         let member = self.described.nodes.iter().find(|member| member.id == node);
-        member.expect("only nodes of this cluster are asked for")
+        member.expect("the node belongs to this cluster")
     }
 
     /// Client options for this cluster.
@@ -185,30 +171,24 @@ impl Cluster {
 
     /// A node's configuration.
     pub(crate) fn file(&self, node: u64) -> PathBuf {
-        layout::node_file(&self.dir, node)
+        layout::node_file(&self.program.dir, node)
     }
 
-    /// Starts a node. Its stderr is appended to its log file.
+    /// Starts a node. Its output is appended to its log file.
     pub(crate) fn start(&self, node: u64) -> Result<()> {
-        let log = layout::log_file(&self.dir, node);
-        let cannot = |error: std::io::Error| {
+        let config = self.file(node).display().to_string();
+        let arguments = ["node", "--config", &config, "--parent", &std::process::id().to_string()];
+        let child = self.program.spawn(&arguments, &self.log(node)).map_err(|error| {
             Error::new(Kind::System, format!("node {node} cannot be started: {error}"))
-        };
-        let log = OpenOptions::new().append(true).create(true).open(log).map_err(cannot)?;
-        let mut command = self.program();
-        command.args(["node", "--config"]).arg(layout::node_file(&self.dir, node));
-        command.args(["--parent", &std::process::id().to_string()]);
-        let mut child = command.stdout(Stdio::null()).stderr(log).spawn().map_err(cannot)?;
-        let pid = child.id().expect("it has not been waited for");
-        let (tell, ended) = watch::channel(None);
-        tokio::spawn(async move {
-            // No other task waits for this child, so waiting cannot fail.
-            let status = child.wait().await.unwrap_or_default();
-            tell.send_replace(Some(status));
-        });
-        let before = self.lock().insert(node, Process { pid, ended, may_end: false });
+        })?;
+        let before = self.lock().insert(node, Process { child, exit_expected: false });
         assert!(before.is_none(), "node {node} was started twice");
         Ok(())
+    }
+
+    /// The process id of a node that was started.
+    pub(crate) fn pid(&self, node: u64) -> Option<u32> {
+        self.lock().get(&node).map(|process| process.child.pid())
     }
 
     /// The nodes that were started and not ended.
@@ -216,70 +196,62 @@ impl Cluster {
         self.lock().keys().copied().collect()
     }
 
-    /// Sends a signal to a node that runs.
+    /// Sends a signal to a node, unless it has exited.
     pub(crate) fn signal(&self, node: u64, signal: Signal) {
-        if let Some(process) = self.lock().get(&node)
-            && process.ended.borrow().is_none()
-            && let Some(pid) = Pid::from_raw(process.pid as i32)
-        {
-            // The process may be exiting right now.
-            kill_process(pid, signal).ok();
+        if let Some(process) = self.lock().get(&node) {
+            process.child.signal(signal);
         }
     }
 
     /// Marks an exit of this node as expected.
-    pub(crate) fn let_end(&self, node: u64) {
+    pub(crate) fn expect_exit(&self, node: u64) {
         if let Some(process) = self.lock().get_mut(&node) {
-            process.may_end = true;
+            process.exit_expected = true;
         }
     }
 
     /// Waits for a node to exit and returns its status.
     pub(crate) async fn ended(&self, node: u64) -> Option<ExitStatus> {
-        let mut process = self.lock().get(&node)?.clone();
-        let status = *process.ended.wait_for(Option::is_some).await.ok()?;
+        let child = self.lock().get(&node)?.child.clone();
+        let status = child.wait().await.ok();
         self.lock().remove(&node);
         status
     }
 
     /// Ends a node with this signal.
     pub(crate) async fn end(&self, node: u64, signal: Signal) -> Option<ExitStatus> {
-        self.let_end(node);
+        self.expect_exit(node);
         self.signal(node, signal);
         self.ended(node).await
     }
 
     /// Describes a node that exited unexpectedly, if there is one.
-    pub(crate) fn casualty(&self) -> Option<String> {
+    pub(crate) fn unexpected_exit(&self) -> Option<String> {
         let processes = self.lock();
-        let (node, process) = processes
-            .iter()
-            .find(|(_, process)| !process.may_end && process.ended.borrow().is_some())?;
-        Some(self.obituary(*node, (*process.ended.borrow())?))
+        let mut running = processes.iter().filter(|(_, process)| !process.exit_expected);
+        running.find_map(|(node, process)| Some(self.describe_exit(*node, process.child.status()?)))
     }
 
     /// Describes a node's exit status and its last log line.
-    pub(crate) fn obituary(&self, node: u64, status: ExitStatus) -> String {
-        let how = match (status.code(), status.signal()) {
-            (Some(code), _) => format!("exit code {code}"),
-            (None, Some(signal)) => format!("signal {signal}"),
-            (None, None) => status.to_string(),
-        };
-        let said = layout::last_line(&layout::log_file(&self.dir, node)).unwrap_or_default();
-        format!("node {node} ended with {how}: {said}")
+    pub(crate) fn describe_exit(&self, node: u64, status: ExitStatus) -> String {
+        describe_end(&format!("node {node}"), status, &self.log(node))
     }
 
-    /// Runs a `synod` command against this cluster.
-    pub(crate) async fn synod(&self, arguments: &[&str]) -> std::io::Result<Output> {
-        let mut command = self.program();
-        command.env("SYNOD_CLUSTER", self.dir.join(CLUSTER_FILE)).args(arguments);
-        command.kill_on_drop(true).output().await
+    /// Runs a `synod` command against this cluster. Returns its error message if it fails.
+    pub(crate) async fn synod(&self, arguments: &[&str]) -> std::result::Result<(), String> {
+        let mut command = self.program.command(arguments);
+        command.env("SYNOD_CLUSTER", self.program.dir.join(CLUSTER_FILE));
+        match command.output().await {
+            Ok(output) if output.status.success() => Ok(()),
+            Ok(output) => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+            Err(error) => Err(error.to_string()),
+        }
     }
 
     /// Sends SIGTERM to all nodes and waits until they exit.
     pub(crate) async fn stop(&self) {
         for node in self.running() {
-            self.let_end(node);
+            self.expect_exit(node);
             self.signal(node, Signal::CONT);
             self.signal(node, Signal::TERM);
         }
@@ -288,24 +260,12 @@ impl Cluster {
         }
     }
 
-    /// A command that runs this executable in the cluster's directory.
-    fn program(&self) -> Command {
-        let mut command = Command::new(&self.program);
-        // A separate process group keeps Ctrl-C from reaching the child directly.
-        command.current_dir(&self.dir).stdin(Stdio::null()).process_group(0);
-        command
+    fn log(&self, node: u64) -> PathBuf {
+        layout::log_file(&self.program.dir, node)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Process>> {
-        self.processes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for node in self.running() {
-            self.signal(node, Signal::KILL);
-        }
+        lock(&self.processes)
     }
 }
 
@@ -316,7 +276,7 @@ fn make_disks(dir: &Path, count: u64) -> std::result::Result<(), String> {
         (1..=count).try_for_each(|node| Disk::make(&image(dir, node), &mount(dir, node)).map(drop));
     if made.is_err() {
         for node in 1..=count {
-            // Some of them were never made.
+            // Some of the disks were never created.
             std::fs::remove_file(image(dir, node)).ok();
             std::fs::remove_dir(mount(dir, node)).ok();
         }
@@ -332,15 +292,14 @@ fn mount(dir: &Path, node: u64) -> PathBuf {
     dir.join(format!("disk{node}"))
 }
 
-fn lead(network: &Network, node: u64, at: SocketAddr, to: SocketAddr) -> Result<()> {
-    let led = network.lead(node as usize, at, to);
-    led.map(drop).map_err(|error| {
-        let what = format!("the way to node {node} cannot begin at {at}: {error}");
+fn add_proxy(network: &Network, node: u64, at: SocketAddr, to: SocketAddr) -> Result<()> {
+    network.lead(node as usize, at, to).map(drop).map_err(|error| {
+        let what = format!("the proxy of node {node} cannot listen on {at}: {error}");
         Error::new(Kind::Address, what)
     })
 }
 
-fn cannot_use(dir: &Path) -> impl Fn(std::io::Error) -> Error {
+pub(crate) fn cannot_use(dir: &Path) -> impl Fn(std::io::Error) -> Error {
     let dir = dir.display().to_string();
     move |error| {
         Error::new(Kind::Data, format!("{dir} cannot be used: {error}; nothing was changed"))

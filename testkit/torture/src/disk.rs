@@ -46,10 +46,10 @@ impl Disk {
     /// Allocates all free space to a ballast file, without writing data.
     pub(crate) fn fill(&self) -> io::Result<()> {
         let ballast = File::create(self.ballast())?;
-        let (mut taken, mut piece) = (0, SIZE_BYTES);
+        let (mut reserved, mut piece) = (0, SIZE_BYTES);
         while piece >= BLOCK_BYTES {
-            match fallocate(&ballast, FallocateFlags::empty(), taken, piece) {
-                Ok(()) => taken += piece,
+            match fallocate(&ballast, FallocateFlags::empty(), reserved, piece) {
+                Ok(()) => reserved += piece,
                 Err(Errno::NOSPC) => piece /= 2,
                 Err(other) => return Err(other.into()),
             }
@@ -93,8 +93,11 @@ fn run(program: &str, arguments: &[&Path]) -> Result<(), String> {
     match output.status.success() {
         true => Ok(()),
         false => {
-            let said = String::from_utf8_lossy(&output.stderr);
-            Err(format!("{program}: {}", said.lines().next().unwrap_or("it failed")))
+            let message = String::from_utf8_lossy(&output.stderr);
+            Err(format!(
+                "{program}: {}",
+                message.lines().next().unwrap_or("failed without a message")
+            ))
         }
     }
 }
@@ -116,6 +119,6 @@ mod tests {
         disk.free();
         std::fs::write(&other, [7; 8_192]).unwrap();
         drop(disk);
-        assert!(!other.exists(), "it is not mounted any more");
+        assert!(!other.exists(), "the disk is unmounted");
     }
 }

@@ -6,11 +6,11 @@ use std::fmt;
 /// instead.
 #[derive(Debug)]
 pub enum Error {
-    /// A problem with the files, addresses or processes of the cluster.
+    /// Invalid settings, or a problem with the files, addresses or processes of the cluster.
     Cluster(synod_cluster::Error),
     /// No server answers.
     Unreachable(String),
-    /// The cluster was unhealthy before any fault was injected.
+    /// The service was unhealthy before any fault was injected.
     NotWell(String),
     /// The report could not be written.
     Untold(String),

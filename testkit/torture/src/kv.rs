@@ -6,29 +6,31 @@
 //! all keys, and all replicas must be equal at the end.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::path::Path;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_check::registers::{Input, Output, Registers};
 use synod_clerk::{Action, Clerk, Entry, Expect, Options, ReadError, Reads, Swap, Txn, WriteError};
+use synod_io::sync::lock;
 use synod_sim::Dice;
 use synod_workload::registers::draw_write;
 use synod_workload::{Calls, History, Judged, Live, Outcome, Server, Workload};
 
-use crate::service::{LAST, Service};
-use crate::verdict::Verdict;
+use crate::service::{FINAL_CLIENT, Service};
+use crate::verdict::{Checked, Verdict, check_calls};
 
 mod replicas;
 mod watchers;
 
-use watchers::{Heard, Watchers};
+use watchers::{Received, Watchers};
 
 /// Client timeouts. They differ so that some clients give up while others are still served.
-const PATIENCE_MS: [u64; 3] = [500, 1_500, 5_000];
+const TIMEOUTS_MS: [u64; 3] = [500, 1_500, 5_000];
 
 /// Timeout of the client that does the final reads.
-const LAST_PATIENCE_MS: u64 = 10_000;
+const FINAL_TIMEOUT_MS: u64 = 10_000;
 
 /// The key-value workload of one round.
 pub(crate) struct Kv {
@@ -38,7 +40,7 @@ pub(crate) struct Kv {
     options: Options,
     watchers: Mutex<Option<Watchers>>,
     /// The events that the watchers received.
-    heard: Mutex<Vec<Heard>>,
+    received: Mutex<Vec<Received>>,
     /// Description of the first pair whose keys differed.
     torn: Mutex<Option<String>>,
 }
@@ -57,8 +59,8 @@ pub(crate) struct Client {
 impl Kv {
     /// Creates a workload on `keys` keys that start with `prefix`.
     pub(crate) fn new(prefix: String, keys: u64, options: Options) -> Self {
-        let (watchers, heard, torn) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Self { prefix, keys, options, watchers, heard, torn }
+        let (watchers, received, torn) = (Mutex::default(), Mutex::default(), Mutex::default());
+        Self { prefix, keys, options, watchers, received, torn }
     }
 
     fn key(&self, key: u64) -> Bytes {
@@ -89,7 +91,7 @@ impl Kv {
         };
         if !is_whole {
             let what = format!("the pair {name:?} holds {one:?} and {halves:?} at one revision");
-            self.torn.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(what);
+            lock(&self.torn).get_or_insert(what);
         }
         Ok(found(one))
     }
@@ -103,31 +105,31 @@ impl Workload for Kv {
     fn client(&self, number: u64) -> Client {
         let keys = (0..self.keys).map(|key| self.key(key));
         let left = match number {
-            LAST => keys.chain((0..self.pairs()).map(|pair| self.pair(pair))).collect(),
+            FINAL_CLIENT => keys.chain((0..self.pairs()).map(|pair| self.pair(pair))).collect(),
             _ => VecDeque::new(),
         };
         Client { number, count: 0, read: None, left }
     }
 
-    fn draw(&self, client: &mut Client, dice: &mut Dice) -> Input {
+    fn draw(&self, client: &mut Client, rng: &mut Dice) -> Input {
         let serial = (client.count << 10 | client.number) as usize;
         client.count += 1;
-        let key = self.key(dice.below(self.keys));
+        let key = self.key(rng.below(self.keys));
         // A compare-and-swap expects the value just read, and succeeds unless another client wrote
         // first.
         let read = client.read.take();
-        match dice.below(12) {
+        match rng.below(12) {
             0..3 => Input::Get { key },
-            3 => Input::Get { key: self.pair(dice.below(self.pairs())) },
+            3 => Input::Get { key: self.pair(rng.below(self.pairs())) },
             4 => {
                 let value = format!("[{serial}]").into();
-                Input::Put { key: self.pair(dice.below(self.pairs())), value }
+                Input::Put { key: self.pair(rng.below(self.pairs())), value }
             }
             5..7 if read.is_some() => {
-                let (key, expect) = read.expect("it was looked at");
+                let (key, expect) = read.expect("the guard has checked it");
                 Input::Cas { key, expect, value: format!("[{serial}]").into() }
             }
-            _ => draw_write(dice, key, (serial, 0), None),
+            _ => draw_write(rng, key, (serial, 0), None),
         }
     }
 
@@ -156,11 +158,11 @@ impl Judged for Kv {
     }
 
     fn examine(&self, history: &History<Self>) -> Result<(), String> {
-        match &*self.torn.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &*lock(&self.torn) {
             Some(torn) => Err(torn.clone()),
             None => {
-                let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
-                watchers::judge(&heard, history)
+                let received = lock(&self.received);
+                watchers::check(&received, history)
             }
         }
     }
@@ -171,13 +173,13 @@ impl Live for Kv {
 
     async fn connect(&self, servers: &[Server], client: u64) -> Result<Clerk, String> {
         let timeout_ms = match client {
-            LAST => LAST_PATIENCE_MS,
-            _ => PATIENCE_MS[client as usize % PATIENCE_MS.len()],
+            FINAL_CLIENT => FINAL_TIMEOUT_MS,
+            _ => TIMEOUTS_MS[client as usize % TIMEOUTS_MS.len()],
         };
         let options = Options { timeout_ms, ..self.options.clone() };
         let clerk = Clerk::connect(addresses(servers), options).await;
         let clerk = clerk.map_err(|error| error.to_string())?;
-        let anywhere = client != LAST && (client / 2).is_multiple_of(2);
+        let anywhere = client != FINAL_CLIENT && (client / 2).is_multiple_of(2);
         let reads = if anywhere { Reads::LinearizableAnywhere } else { Reads::Linearizable };
         Ok(clerk.with_reads(reads))
     }
@@ -218,7 +220,7 @@ impl Live for Kv {
 impl Service for Kv {
     async fn begin(&self, servers: &[Server]) -> Result<(), String> {
         let watchers = Watchers::start(&addresses(servers), &self.options, &self.prefix).await?;
-        *self.watchers.lock().unwrap_or_else(PoisonError::into_inner) = Some(watchers);
+        *lock(&self.watchers) = Some(watchers);
         Ok(())
     }
 
@@ -230,12 +232,20 @@ impl Service for Kv {
     ) -> Result<(), Verdict> {
         let seen = clerks.iter().map(|clerk| clerk.seen()).max().unwrap_or_default();
         replicas::agree(&addresses(servers), &self.options, &self.prefix, seen).await?;
-        let watchers = self.watchers.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let watchers = lock(&self.watchers).take();
         if let Some(watchers) = watchers {
-            let heard = watchers.end(seen, within).await?;
-            *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = heard;
+            let received = watchers.end(seen, within).await?;
+            *lock(&self.received) = received;
         }
         Ok(())
+    }
+
+    fn final_call(&self, client: &mut Client) -> Option<Input> {
+        self.last(client)
+    }
+
+    fn check(&self, calls: Calls<Self>, kept: &Path) -> Checked {
+        check_calls(self, calls, kept)
     }
 
     async fn clean(&self, clerk: &Clerk) {

@@ -4,18 +4,20 @@
 //! history. A call with an unknown outcome is recorded without a return.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use synod_check::Operation;
 use synod_engine::Random;
+use synod_io::sync::lock;
 use synod_sim::Dice;
 use synod_workload::{Calls, Outcome, Server};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use crate::error::{Error, Result};
-use crate::service::{LAST, Service};
+use crate::service::{FINAL_CLIENT, Service};
 use crate::timeline::{End, Timeline};
 
 #[cfg(test)]
@@ -23,7 +25,7 @@ mod tests;
 
 /// Settings of the client load.
 #[derive(Clone, Debug)]
-pub(crate) struct Habits {
+pub(crate) struct LoadConfig {
     pub(crate) clients: u64,
     /// Target rate of all clients together, in calls per second.
     pub(crate) rate: u64,
@@ -43,8 +45,10 @@ struct Shared<S: Service> {
     begin: Instant,
     timeline: Timeline,
     /// Maximum pause of a client after a call.
-    rest: Duration,
+    max_pause: Duration,
     stop: AtomicBool,
+    /// Set to end the calls in flight with an unknown outcome.
+    abandon: watch::Sender<bool>,
     calls: Mutex<Calls<S>>,
     /// Invocation time of the newest completed write, in nanoseconds.
     newest_write: watch::Sender<u64>,
@@ -55,40 +59,41 @@ impl<S: Service> Load<S> {
     pub(crate) async fn start(
         service: &Arc<S>,
         servers: Vec<Server>,
-        habits: &Habits,
+        config: &LoadConfig,
         timeline: &Timeline,
     ) -> Result<Self> {
         let mut connections = Vec::new();
-        for client in 0..habits.clients {
+        for client in 0..config.clients {
             let mut servers = servers.clone();
-            let first = client as usize % servers.len();
+            let first = client as usize % servers.len().max(1);
             servers.rotate_left(first);
             let connection = service.connect(&servers, client).await.map_err(Error::Unreachable)?;
             connections.push(Arc::new(connection));
         }
-        let rest = Duration::from_secs(2 * habits.clients) / habits.rate as u32;
+        let max_pause = Duration::from_secs(2 * config.clients) / config.rate as u32;
         let shared = Arc::new(Shared {
             service: service.clone(),
             begin: Instant::now(),
             timeline: timeline.clone(),
-            rest,
+            max_pause,
             stop: AtomicBool::new(false),
+            abandon: watch::channel(false).0,
             calls: Mutex::default(),
             newest_write: watch::channel(0).0,
         });
         timeline.open();
         let mut clients = JoinSet::new();
-        let mut chance = Random::new(habits.seed);
+        let mut seeds = Random::new(config.seed);
         for (number, connection) in (0..).zip(&connections) {
             let (shared, connection) = (shared.clone(), connection.clone());
-            let mut dice = Dice::new(chance.bits());
+            let mut rng = Dice::new(seeds.bits());
             clients.spawn(async move {
                 let mut client = shared.service.client(number);
                 while !shared.stop.load(Ordering::Relaxed) {
-                    let call = shared.service.draw(&mut client, &mut dice);
+                    let call = shared.service.draw(&mut client, &mut rng);
                     let outcome = shared.call(&connection, number, &call).await;
                     shared.service.ended(&mut client, &call, &outcome);
-                    tokio::time::sleep(dice.duration(Duration::ZERO, shared.rest)).await;
+                    tokio::time::sleep(rng.duration(Duration::ZERO, shared.max_pause)).await;
                 }
             });
         }
@@ -99,29 +104,39 @@ impl<S: Service> Load<S> {
     pub(crate) async fn next_write(&self) {
         let now = self.shared.now();
         let mut newest = self.shared.newest_write.subscribe();
-        newest.wait_for(|asked| *asked > now).await.expect("this value holds the sender");
+        newest.wait_for(|invoked| *invoked > now).await.expect("this value holds the sender");
     }
 
-    /// Waits until every client has ended its last call.
-    pub(crate) async fn stop(&mut self) {
+    /// Waits until every client has ended its last call. After `within`, abandons the calls in
+    /// flight and returns false.
+    pub(crate) async fn stop(&mut self, within: Duration) -> bool {
         self.shared.stop.store(true, Ordering::Relaxed);
+        let has_ended = timeout(within, self.join_clients()).await.is_ok();
+        if !has_ended {
+            self.shared.abandon.send_replace(true);
+            self.join_clients().await;
+        }
+        self.shared.timeline.close();
+        has_ended
+    }
+
+    async fn join_clients(&mut self) {
         while let Some(ended) = self.clients.join_next().await {
             ended.expect("a client does not panic");
         }
-        self.shared.timeline.close();
     }
 
     /// Runs one more client, which observes the final state.
     ///
     /// # Errors
     /// The reason, if that client cannot connect or one of its calls fails.
-    pub(crate) async fn see_all(&mut self) -> std::result::Result<(), String> {
+    pub(crate) async fn run_final_client(&mut self) -> std::result::Result<(), String> {
         let Shared { service, .. } = &*self.shared;
-        let connection = Arc::new(service.connect(&self.servers, LAST).await?);
+        let connection = Arc::new(service.connect(&self.servers, FINAL_CLIENT).await?);
         self.connections.push(connection.clone());
-        let mut client = service.client(LAST);
-        while let Some(call) = service.last(&mut client) {
-            let outcome = self.shared.call(&connection, LAST, &call).await;
+        let mut client = service.client(FINAL_CLIENT);
+        while let Some(call) = service.final_call(&mut client) {
+            let outcome = self.shared.call(&connection, FINAL_CLIENT, &call).await;
             service.ended(&mut client, &call, &outcome);
             if let Outcome::NotDone(why) | Outcome::Unknown(why) = outcome {
                 return Err(why);
@@ -145,7 +160,7 @@ impl<S: Service> Load<S> {
             let connection = Arc::into_inner(connection).expect("all clients have ended");
             service.close(connection).await;
         }
-        std::mem::take(&mut *self.shared.calls.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *lock(&self.shared.calls))
     }
 }
 
@@ -161,28 +176,32 @@ impl<S: Service> Shared<S> {
         client: u64,
         call: &S::Call,
     ) -> Outcome<S::Answer> {
-        let asked = self.now();
-        let outcome = self.service.call(connection, call).await;
+        let invoked = self.now();
+        let mut abandon = self.abandon.subscribe();
+        let outcome = tokio::select! {
+            outcome = self.service.call(connection, call) => outcome,
+            _ = abandon.wait_for(|is_set| *is_set) => Outcome::Unknown("abandoned".into()),
+        };
         let is_write = !self.service.is_read(call);
         let (end, recorded) = match &outcome {
             Outcome::NotDone(_) => (End::NotDone, None),
             Outcome::Unknown(_) => {
-                (End::Unknown, Some(Operation::unknown(client, asked, call.clone())))
+                (End::Unknown, Some(Operation::unknown(client, invoked, call.clone())))
             }
             Outcome::Done(answer) => {
                 if is_write {
-                    self.newest_write.send_modify(|newest| *newest = asked.max(*newest));
+                    self.newest_write.send_modify(|newest| *newest = invoked.max(*newest));
                 }
-                let time = asked..=self.now();
+                let time = invoked..=self.now();
                 let recorded = Operation::returned(client, time, call.clone(), answer.clone());
                 (End::Done, Some(recorded))
             }
         };
-        let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut calls = lock(&self.calls);
         calls.extend(recorded);
         drop(calls);
-        if client != LAST {
-            self.timeline.note(end, is_write, Duration::from_nanos(self.now() - asked));
+        if client != FINAL_CLIENT {
+            self.timeline.note(end, is_write, Duration::from_nanos(self.now() - invoked));
         }
         outcome
     }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use synod_engine::Random;
 use tokio::task::JoinSet;
 
+use super::service::Service;
 use super::target::Target;
 use super::verdict::Verdict;
 
@@ -23,7 +24,7 @@ mod processes;
 /// A kind of fault.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[allow(missing_docs, reason = "`ALL` says what each is")]
+#[allow(missing_docs, reason = "`ALL` describes each kind")]
 pub enum Kind {
     Kill,
     Stop,
@@ -35,48 +36,36 @@ pub enum Kind {
     Churn,
     Lead,
     Disk,
+    Bitflip,
+    Agent,
+    Task,
 }
 
 impl Kind {
     /// All kinds, with names and descriptions.
-    pub const ALL: [(Self, &'static str, &'static str); 10] = [
-        (Self::Kill, "kill", "kill -9, of one node, the leader or all, and started again"),
-        (Self::Stop, "stop", "Suspended (SIGSTOP), and woken up"),
+    pub const ALL: [(Self, &'static str, &'static str); 13] = [
+        (Self::Kill, "kill", "Kill processes with SIGKILL, and start them again"),
+        (Self::Stop, "stop", "Suspend a process with SIGSTOP, then continue it"),
         (
             Self::Partition,
             "partition",
-            "Links cut: halves, one node, one way, a bridge, a ring, a chain",
+            "Cut links between nodes: halves, one node, one direction, a bridge, a ring, a chain",
         ),
-        (Self::Slow, "slow", "Links that delay and throttle"),
-        (
-            Self::Torn,
-            "torn",
-            "kill -9, and the torn end of a write that was never synced in its log",
-        ),
+        (Self::Slow, "slow", "Delay and throttle links between nodes"),
+        (Self::Torn, "torn", "Kill a node, and append a torn write to its log"),
         (
             Self::Damage,
             "damage",
-            "kill -9, and a bit flipped in what was synced; repaired and taken in again",
+            "Kill a node, flip a bit in its synced log, then repair and replace the node",
         ),
-        (
-            Self::Restart,
-            "restart",
-            "All nodes stopped in order and started again, one after the other",
-        ),
-        (Self::Churn, "churn", "A node taken in, another let go, and leadership moved"),
-        (Self::Lead, "lead", "Leadership moved"),
-        (
-            Self::Disk,
-            "disk",
-            "A disk that is full, or stands still; needs leave to mount file systems, and is off by default",
-        ),
+        (Self::Restart, "restart", "Restart all nodes with SIGTERM, one after the other"),
+        (Self::Churn, "churn", "Add a node and remove another"),
+        (Self::Lead, "lead", "Transfer leadership, or move a guest to its backup"),
+        (Self::Disk, "disk", "Fill or freeze a node's disk; needs root, and is off by default"),
+        (Self::Bitflip, "bitflip", "Flip a bit in a chunk of the file system"),
+        (Self::Agent, "agent", "Kill or suspend an agent of the cluster manager"),
+        (Self::Task, "task", "Kill a task of the cluster manager"),
     ];
-
-    /// The kinds that are enabled by default.
-    #[must_use]
-    pub fn usual() -> Vec<Self> {
-        Self::ALL.iter().map(|(kind, ..)| *kind).filter(|kind| *kind != Self::Disk).collect()
-    }
 
     /// The name of this kind.
     #[must_use]
@@ -86,12 +75,12 @@ impl Kind {
 
     /// A description of this kind.
     #[must_use]
-    pub fn words(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         Self::ALL[self as usize].2
     }
 
     /// Mean pause between two faults of this kind.
-    fn gap(self) -> Duration {
+    pub(super) fn mean_gap(self) -> Duration {
         Duration::from_millis(match self {
             Self::Kill => 5_000,
             Self::Stop => 6_000,
@@ -103,6 +92,9 @@ impl Kind {
             Self::Churn => 15_000,
             Self::Lead => 10_000,
             Self::Disk => 10_000,
+            Self::Bitflip => 3_000,
+            Self::Agent => 4_000,
+            Self::Task => 5_000,
         })
     }
 
@@ -122,22 +114,27 @@ impl fmt::Display for Kind {
 pub(super) struct Nemesis(JoinSet<Result<(), Verdict>>);
 
 impl Nemesis {
-    /// Starts injecting faults of these kinds, until the target is set to calm.
-    pub(super) fn start(target: &Arc<Target>, kinds: &[Kind], seed: u64) -> Self {
-        target.set_calm(false);
+    /// Starts injecting faults of these kinds, until the target is set to healing.
+    pub(super) fn start<S: Service>(
+        service: &Arc<S>,
+        target: &Arc<Target>,
+        kinds: &[Kind],
+        seed: u64,
+    ) -> Self {
+        target.set_healing(false);
         let mut set = JoinSet::new();
         for kind in kinds {
             let random = Random::new(seed ^ (*kind as u64 + 1) << 32);
-            set.spawn(rage(target.clone(), *kind, random));
+            set.spawn(inject_repeatedly(service.clone(), target.clone(), *kind, random));
         }
         Self(set)
     }
 
     /// Waits until a fault task detects a failure. Never returns otherwise.
-    pub(super) async fn found(&mut self) -> Verdict {
+    pub(super) async fn failure(&mut self) -> Verdict {
         while let Some(ended) = self.0.join_next().await {
-            if let Err(found) = ended.expect("a fault does not panic") {
-                return found;
+            if let Err(failure) = ended.expect("a fault does not panic") {
+                return failure;
             }
         }
         std::future::pending().await
@@ -152,34 +149,57 @@ impl Nemesis {
     }
 }
 
-/// Injects faults of one kind repeatedly, until the target is set to calm.
-async fn rage(target: Arc<Target>, kind: Kind, mut random: Random) -> Result<(), Verdict> {
+/// Injects faults of one kind repeatedly, until the target is set to healing.
+async fn inject_repeatedly<S: Service>(
+    service: Arc<S>,
+    target: Arc<Target>,
+    kind: Kind,
+    mut random: Random,
+) -> Result<(), Verdict> {
+    let mean_gap = S::mean_gap(kind);
     loop {
-        let gap = random.duration(kind.gap() / 4, kind.gap() * 7 / 4);
-        target.hold(gap).await;
-        if target.is_calm() {
+        target.sleep_until_healing(random.duration(mean_gap / 4, mean_gap * 7 / 4)).await;
+        if target.is_healing() {
             return Ok(());
         }
-        match kind {
-            Kind::Kill => processes::kill(&target, &mut random).await?,
-            Kind::Stop => processes::stop(&target, &mut random).await,
-            Kind::Restart => processes::restart(&target, &mut random).await?,
-            Kind::Partition => links::partition(&target, &mut random).await,
-            Kind::Slow => links::slow(&target, &mut random).await,
-            Kind::Torn => disks::torn(&target, &mut random).await?,
-            Kind::Damage => disks::damage(&target, &mut random).await?,
-            Kind::Churn => members::churn(&target, &mut random).await?,
-            Kind::Lead => members::lead(&target, &mut random).await,
-            Kind::Disk => disks::suffer(&target, &mut random).await?,
-        }
+        service.inject(kind, &target, &mut random).await?;
     }
 }
 
+/// Injects one fault into the target's nodes, and heals it.
+pub(super) async fn inject_into_nodes(
+    kind: Kind,
+    target: &Target,
+    random: &mut Random,
+) -> Result<(), Verdict> {
+    match kind {
+        Kind::Kill => processes::kill(target, random).await?,
+        Kind::Stop => processes::stop(target, random).await,
+        Kind::Restart => processes::restart(target, random).await?,
+        Kind::Partition => links::partition(target, random).await,
+        Kind::Slow => links::slow(target, random).await,
+        Kind::Torn => disks::torn(target, random).await?,
+        Kind::Damage => disks::damage(target, random).await?,
+        Kind::Churn => members::churn(target, random).await?,
+        Kind::Lead => members::lead(target, random).await,
+        Kind::Disk => disks::fill_or_freeze(target, random).await?,
+        Kind::Bitflip | Kind::Agent | Kind::Task => {
+            unreachable!("the service that supports {kind} injects it")
+        }
+    }
+    Ok(())
+}
+
+/// Draws one of `items`.
+pub(super) fn choose<'a, T>(items: &'a [T], random: &mut Random) -> Option<&'a T> {
+    (!items.is_empty()).then(|| &items[random.below(items.len() as u64) as usize])
+}
+
 /// Draws a duration between the bounds, roughly uniform on a logarithmic scale.
-fn span(random: &mut Random, least_ms: u64, most_ms: u64) -> Duration {
-    let doublings = (most_ms / least_ms).ilog2();
-    let least_ms = least_ms << random.below(u64::from(doublings) + 1);
-    Duration::from_millis(random.between(least_ms, (2 * least_ms).min(most_ms)))
+pub(super) fn log_uniform(random: &mut Random, min_ms: u64, max_ms: u64) -> Duration {
+    let doublings = (max_ms / min_ms).ilog2();
+    let min_ms = min_ms << random.below(u64::from(doublings) + 1);
+    Duration::from_millis(random.between(min_ms, (2 * min_ms).min(max_ms)))
 }
 
 #[cfg(test)]
@@ -188,19 +208,20 @@ mod tests {
 
     #[test]
     fn a_kind_has_one_name() {
-        for (place, (kind, name, _)) in Kind::ALL.into_iter().enumerate() {
+        for (index, (kind, name, _)) in Kind::ALL.into_iter().enumerate() {
             let written = serde_json::to_value(kind).unwrap();
-            assert_eq!((kind as usize, written), (place, name.into()));
+            assert_eq!((kind as usize, written), (index, name.into()));
             assert_eq!(kind.to_string(), name);
         }
     }
 
     #[test]
-    fn spans_are_within_their_bounds_and_mostly_short() {
+    fn log_uniform_durations_are_within_their_bounds_and_mostly_short() {
         let mut random = Random::new(1);
-        let spans: Vec<_> = (0..1_000).map(|_| span(&mut random, 50, 8_000).as_millis()).collect();
-        assert!(spans.iter().all(|ms| (50..=8_000).contains(ms)));
-        assert!(spans.iter().filter(|ms| **ms < 800).count() > 400);
-        assert!(spans.iter().filter(|ms| **ms > 3_000).count() > 100);
+        let durations: Vec<_> =
+            (0..1_000).map(|_| log_uniform(&mut random, 50, 8_000).as_millis()).collect();
+        assert!(durations.iter().all(|ms| (50..=8_000).contains(ms)));
+        assert!(durations.iter().filter(|ms| **ms < 800).count() > 400);
+        assert!(durations.iter().filter(|ms| **ms > 3_000).count() > 100);
     }
 }

@@ -5,9 +5,10 @@
 //! counts as without data until it has rejoined and caught up.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use synod_engine::Random;
+use synod_io::sync::lock;
 
 /// The membership and reservations of the nodes. Clones share the state.
 #[derive(Clone, Debug)]
@@ -18,19 +19,19 @@ struct State {
     /// The members of the group.
     members: BTreeSet<u64>,
     /// The nodes reserved by a fault.
-    taken: BTreeSet<u64>,
+    reserved: BTreeSet<u64>,
     /// The nodes that have lost their data.
     without_data: BTreeSet<u64>,
     /// Maximum size of `without_data`.
-    may_lack: usize,
+    max_without_data: usize,
 }
 
 impl Nodes {
     pub(super) fn new(members: impl IntoIterator<Item = u64>) -> Self {
         let members: BTreeSet<u64> = members.into_iter().collect();
-        let may_lack = members.len().saturating_sub(1) / 2;
-        let (taken, without_data) = (BTreeSet::new(), BTreeSet::new());
-        Self(Arc::new(Mutex::new(State { members, taken, without_data, may_lack })))
+        let max_without_data = members.len().saturating_sub(1) / 2;
+        let (reserved, without_data) = (BTreeSet::new(), BTreeSet::new());
+        Self(Arc::new(Mutex::new(State { members, reserved, without_data, max_without_data })))
     }
 
     /// The members of the group.
@@ -49,46 +50,46 @@ impl Nodes {
     }
 
     /// Reserves this member, if it is free.
-    pub(super) fn take(&self, node: u64) -> Option<Taken> {
+    pub(super) fn reserve(&self, node: u64) -> Option<Reservation> {
         let mut nodes = self.lock();
-        let is_free = nodes.members.contains(&node) && nodes.taken.insert(node);
-        is_free.then(|| Taken { nodes: self.clone(), node, without_data: false })
+        let is_free = nodes.members.contains(&node) && nodes.reserved.insert(node);
+        is_free.then(|| Reservation { nodes: self.clone(), node, without_data: false })
     }
 
     /// Reserves a random free member.
-    pub(super) fn take_any(&self, random: &mut Random) -> Option<Taken> {
+    pub(super) fn reserve_any(&self, random: &mut Random) -> Option<Reservation> {
         let free: Vec<u64> = {
             let nodes = self.lock();
-            nodes.members.difference(&nodes.taken).copied().collect()
+            nodes.members.difference(&nodes.reserved).copied().collect()
         };
-        let place = (!free.is_empty()).then(|| random.below(free.len() as u64) as usize)?;
-        self.take(free[place])
+        let index = (!free.is_empty()).then(|| random.below(free.len() as u64) as usize)?;
+        self.reserve(free[index])
     }
 
     /// Reserves all free members.
-    pub(super) fn take_all(&self) -> Vec<Taken> {
-        self.members().into_iter().filter_map(|node| self.take(node)).collect()
+    pub(super) fn reserve_all(&self) -> Vec<Reservation> {
+        self.members().into_iter().filter_map(|node| self.reserve(node)).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 
 /// The reservation of a node. On drop, the node counts as free and as having its data.
 #[derive(Debug)]
-pub(super) struct Taken {
+pub(super) struct Reservation {
     nodes: Nodes,
     pub(super) node: u64,
     without_data: bool,
 }
 
-impl Taken {
+impl Reservation {
     /// Requests permission for this node to lose its data. If granted, it counts as without data
     /// until the reservation is dropped.
     pub(super) fn lose_data(&mut self) -> bool {
         let mut nodes = self.nodes.lock();
-        self.without_data = nodes.without_data.len() < nodes.may_lack;
+        self.without_data = nodes.without_data.len() < nodes.max_without_data;
         if self.without_data {
             nodes.without_data.insert(self.node);
         }
@@ -96,10 +97,10 @@ impl Taken {
     }
 }
 
-impl Drop for Taken {
+impl Drop for Reservation {
     fn drop(&mut self) {
         let mut nodes = self.nodes.lock();
-        nodes.taken.remove(&self.node);
+        nodes.reserved.remove(&self.node);
         nodes.without_data.remove(&self.node);
     }
 }
@@ -109,29 +110,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_in_one_pair_of_hands() {
+    fn a_node_is_reserved_by_one_fault_at_a_time() {
         let nodes = Nodes::new([1, 2, 3]);
-        let one = nodes.take(1).unwrap();
-        assert!(nodes.take(1).is_none() && nodes.take(4).is_none());
-        assert_eq!(nodes.take_all().iter().map(|taken| taken.node).collect::<Vec<_>>(), [2, 3]);
+        let one = nodes.reserve(1).unwrap();
+        assert!(nodes.reserve(1).is_none() && nodes.reserve(4).is_none());
+        assert_eq!(
+            nodes.reserve_all().iter().map(|reserved| reserved.node).collect::<Vec<_>>(),
+            [2, 3]
+        );
         drop(one);
-        assert_eq!(nodes.take_all().len(), 3);
+        assert_eq!(nodes.reserve_all().len(), 3);
     }
 
     #[test]
     fn only_a_minority_loses_its_data_at_a_time() {
-        for (count, most) in [(1, 0), (2, 0), (3, 1), (4, 1), (5, 2)] {
+        for (count, limit) in [(1, 0), (2, 0), (3, 1), (4, 1), (5, 2)] {
             let nodes = Nodes::new(1..=count);
-            let mut all = nodes.take_all();
+            let mut all = nodes.reserve_all();
             assert_eq!(
-                all.iter_mut().filter_map(|taken| taken.lose_data().then_some(())).count(),
-                most
+                all.iter_mut().filter_map(|reserved| reserved.lose_data().then_some(())).count(),
+                limit
             );
             drop(all);
-            let mut all = nodes.take_all();
+            let mut all = nodes.reserve_all();
             assert_eq!(
-                all.iter_mut().filter_map(|taken| taken.lose_data().then_some(())).count(),
-                most
+                all.iter_mut().filter_map(|reserved| reserved.lose_data().then_some(())).count(),
+                limit
             );
         }
     }

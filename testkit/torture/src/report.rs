@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_engines::EngineName;
+use synod_io::file::write_atomically;
 
 use super::nemesis::Kind;
 use super::round::Outcome;
 use super::timeline::Record;
 use super::verdict::Verdict;
 use crate::error::Result;
-use crate::service::Subject;
+use crate::subject::Subject;
+use crate::torture::Plan;
 
 mod chart;
 mod page;
@@ -31,7 +33,7 @@ pub struct Report {
     /// The service under test.
     #[serde(default)]
     pub service: Subject,
-    /// The replicated log in use. `None` for an external cluster.
+    /// The replicated log in use. `None` for an external cluster, and for a service without nodes.
     pub engine: Option<EngineName>,
     /// Number of founding members, or of attached servers.
     pub nodes: u64,
@@ -39,7 +41,7 @@ pub struct Report {
     pub seed: u64,
     /// The enabled kinds of faults.
     pub kinds: Vec<Kind>,
-    /// Kinds that were asked for and are not possible here, and why.
+    /// The requested kinds that are not possible here, each with the reason.
     pub skipped: BTreeMap<Kind, String>,
     /// Total running time, excluding the pauses between resumed runs.
     pub elapsed_ms: u64,
@@ -54,7 +56,7 @@ pub struct Report {
 /// Sums over all rounds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Totals {
-    /// Rounds.
+    /// Number of rounds.
     pub rounds: u64,
     /// Number of completed calls.
     pub done: u64,
@@ -69,25 +71,21 @@ pub struct Totals {
 }
 
 impl Report {
-    /// Creates an empty report. `engine` is `None` for an external cluster, and `synod` is the
-    /// program version.
-    pub(crate) fn new(
-        service: Subject,
-        (engine, nodes): (Option<EngineName>, u64),
-        seed: u64,
-        synod: String,
-    ) -> Self {
+    /// Creates the empty report of a new run.
+    pub(crate) fn new(plan: &Plan) -> Self {
+        let starts_nodes = plan.attached.is_empty() && plan.service.runs_on_nodes();
+        let founders = if starts_nodes { plan.nodes } else { 0 };
         Self {
             version: VERSION,
-            synod,
-            service,
-            engine,
-            nodes,
-            seed,
+            synod: plan.version.clone(),
+            service: plan.service,
+            engine: starts_nodes.then_some(plan.engine),
+            nodes: founders + plan.attached.len() as u64,
+            seed: plan.seed,
             kinds: Vec::new(),
             skipped: BTreeMap::new(),
             elapsed_ms: 0,
-            members: Vec::new(),
+            members: (1..=founders).collect(),
             rounds: Vec::new(),
             record: Record::default(),
         }
@@ -115,21 +113,35 @@ impl Report {
             serde_json::from_slice(&bytes).map_err(|error| cannot(error.to_string()))?;
         match report.version {
             VERSION => Ok(report),
-            other => Err(cannot(format!("its version is {other}, this reads {VERSION}")).into()),
+            other => Err(cannot(format!(
+                "its version is {other}, but this program reads version {VERSION}"
+            ))
+            .into()),
         }
     }
 
     /// Writes the JSON file and the HTML page to `dir`, each atomically.
     pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
         let text = serde_json::to_string(self)?;
-        replace(&file(dir), &text)?;
-        replace(&page(dir), &page::of(self))
+        write_atomically(&file(dir), text.as_bytes())?;
+        write_atomically(&page(dir), page::render(self).as_bytes())
+    }
+
+    /// Names the service and the nodes that it runs on.
+    #[must_use]
+    pub fn title(&self) -> String {
+        let (name, nodes) = (self.service.name(), self.nodes);
+        match self.engine {
+            Some(engine) => format!("{name} on {nodes} nodes, {engine}"),
+            None if self.service.runs_on_nodes() => format!("{name} on {nodes} external servers"),
+            None => name.to_owned(),
+        }
     }
 
     /// The worst verdict of all rounds.
     #[must_use]
     pub fn verdict(&self) -> &Verdict {
-        let bad = |round: &&Outcome| !round.verdict.goes_on();
+        let bad = |round: &&Outcome| !round.verdict.allows_next_round();
         let undecided = |round: &&Outcome| round.verdict != Verdict::Ok;
         let worst = self.rounds.iter().find(bad).or_else(|| self.rounds.iter().find(undecided));
         worst.map_or(&Verdict::Ok, |round| &round.verdict)
@@ -170,12 +182,6 @@ pub fn page(dir: &Path) -> PathBuf {
     dir.join("report.html")
 }
 
-fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let unfinished = path.with_extension("tmp");
-    std::fs::write(&unfinished, text)?;
-    std::fs::rename(&unfinished, path)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -188,7 +194,24 @@ mod tests {
     #[test]
     fn a_report_that_was_written_can_be_read_and_the_worst_round_decides() {
         let dir = tempfile::tempdir().unwrap();
-        let mut report = Report::new(Subject::Kv, (Some(EngineName::Zab), 5), 7, "test".into());
+        let mut report = Report::new(&Plan {
+            dir: dir.path().into(),
+            program: PathBuf::new(),
+            version: "test".into(),
+            resume: false,
+            service: Subject::Kv,
+            engine: EngineName::Zab,
+            nodes: 5,
+            attached: Vec::new(),
+            kinds: Vec::new(),
+            seed: 7,
+            time: Duration::ZERO,
+            round: Duration::ZERO,
+            bound: Duration::ZERO,
+            clients: 1,
+            rate: 1,
+            keys: 1,
+        });
         let no_slow = |kind| (kind == Kind::Slow).then(|| "too slow".to_owned());
         report.choose(&[Kind::Kill, Kind::Slow], no_slow);
         assert_eq!((&report.kinds[..], report.skipped.len()), (&[Kind::Kill][..], 1));

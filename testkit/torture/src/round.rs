@@ -5,24 +5,24 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use synod_check::Operation;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::load::{Habits, Load};
+use super::load::{Load, LoadConfig};
 use super::nemesis::{Kind, Nemesis};
 use super::target::Target;
-use super::verdict::{Verdict, judge};
+use super::verdict::{Checked, Verdict};
+use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::service::Service;
 
-/// Interval between checks for unexpected node exits.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// Interval between checks for failures.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The settings of a round.
 pub(super) struct Round<'a> {
     pub(super) number: u64,
-    pub(super) habits: Habits,
+    pub(super) config: LoadConfig,
     pub(super) kinds: &'a [Kind],
     /// Duration of the fault phase.
     pub(super) time: Duration,
@@ -63,66 +63,99 @@ impl Round<'_> {
         let from_ms = target.timeline.now().as_millis() as u64;
         let (service, servers) = (Arc::new(service), target.servers());
         service.begin(&servers).await.map_err(Error::NotWell)?;
-        let mut load = Load::start(&service, servers, &self.habits, &target.timeline).await?;
-        let mut nemesis = Nemesis::start(target, self.kinds, self.habits.seed);
-        let found = tokio::select! {
-            () = sleep(self.time) => None,
+        let mut load = Load::start(&service, servers, &self.config, &target.timeline).await?;
+        let mut nemesis = Nemesis::start(&service, target, self.kinds, self.config.seed);
+        let mut is_proven = false;
+        let failure = tokio::select! {
+            () = self.fault_phase(target, &load, &mut is_proven) => None,
             _ = stop.wait_for(|times| *times > 0) => None,
-            found = nemesis.found() => Some(found),
-            found = casualty(target) => Some(found),
+            failure = nemesis.failure() => Some(failure),
+            failure = early_failure(&*service, target) => Some(failure),
         };
-        let calm = Instant::now();
+        // An interrupted round need not prove anything if an earlier round has run.
+        is_proven |= self.number > 1 && *stop.borrow() > 0;
+        let healed = Instant::now();
         let calm_ms = target.timeline.now().as_millis() as u64;
-        target.set_calm(true);
-        let found = match found {
-            Some(found) => Some(found),
-            None => self.recover(target, &mut nemesis, &load).await.err(),
+        target.set_healing(true);
+        let failure = match failure {
+            Some(failure) => Some(failure),
+            None => self.recover(&*service, target, &mut nemesis, &load).await.err(),
         };
-        let recovery_ms = calm.elapsed().as_millis() as u64;
-        load.stop().await;
-        let found = match found {
-            Some(found) => Some(found),
-            None => self.inspect(&*service, target, &mut load).await.err(),
+        let recovery_ms = healed.elapsed().as_millis() as u64;
+        let has_stopped = load.stop(self.bound).await;
+        let failure = match failure.or_else(|| service.poll_failure()) {
+            None if has_stopped => self.inspect(&*service, target, &mut load).await.err(),
+            None => Some(Verdict::Stalled(format!("a call did not end within {:?}", self.bound))),
+            failure => failure,
         };
-        let history = service.history(load.finish().await);
-        let operations = history.len() as u64;
-        let is_unknown = |operation: &&Operation<_, _>| operation.returned.is_none();
-        let unknown = history.iter().filter(is_unknown).count() as u64;
-        let kept = self.kept.to_owned();
-        let judge = move || judge(&*service, &history, &kept);
-        let judged = tokio::task::spawn_blocking(judge).await.expect("a judge does not panic");
+        let (calls, kept) = (load.finish().await, self.kept.to_owned());
+        let checked = tokio::task::spawn_blocking(move || service.check(calls, &kept)).await;
+        let Checked { operations, unknown, verdict } = checked.expect("a checker does not panic");
         // A violation takes precedence over a later stall.
-        let verdict = match (judged, found) {
+        let verdict = match (verdict, failure) {
             (violation @ Verdict::Violation(_), _) => violation,
-            (_, Some(found)) => found,
-            (judged, None) => judged,
+            (_, Some(failure)) => failure,
+            (Verdict::Ok, None) if !is_proven => self.too_little(target, S::MIN_WRITES),
+            (verdict, None) => verdict,
         };
         let number = self.number;
         Ok(Outcome { number, from_ms, calm_ms, recovery_ms, operations, unknown, verdict })
     }
 
-    /// Waits, within the time limit, until all faults are healed and the cluster is healthy.
+    /// Waits for the length of the fault phase. Sets `is_proven` once enough writes have completed
+    /// under faults. Until then, extends the phase by up to the recovery time limit.
+    async fn fault_phase<S: Service>(&self, target: &Target, load: &Load<S>, is_proven: &mut bool) {
+        let writes = async {
+            while self.awaits_fault(target) {
+                sleep(POLL_INTERVAL).await;
+            }
+            for _ in 0..S::MIN_WRITES {
+                load.next_write().await;
+            }
+            *is_proven = true;
+        };
+        let _ = tokio::join!(sleep(self.time), timeout(self.time + self.bound, writes));
+    }
+
+    /// Whether the run has yet to inject its first fault. An external cluster needs none, because
+    /// its owner may inject faults.
+    fn awaits_fault(&self, target: &Target) -> bool {
+        target.attached.is_empty() && !target.timeline.has_faults()
+    }
+
+    /// The verdict of a round that showed no failure, but too little success.
+    fn too_little(&self, target: &Target, min_writes: u64) -> Verdict {
+        Verdict::Undecided(match self.awaits_fault(target) {
+            true => "no fault was injected, so the run proves nothing".into(),
+            false => format!(
+                "fewer than {min_writes} consecutive writes completed under faults, so the round \
+                 proves too little; use fewer --faults or more --round-seconds"
+            ),
+        })
+    }
+
+    /// Waits, within the time limit, until all faults are healed and the service is healthy.
     async fn recover<S: Service>(
         &self,
+        service: &S,
         target: &Target,
         nemesis: &mut Nemesis,
         load: &Load<S>,
     ) -> std::result::Result<(), Verdict> {
-        let mut missing = String::from("faults are still being mended");
-        let mending = async {
+        let mut unmet = String::from("a fault is still being healed");
+        let recovery = async {
             nemesis.ended().await?;
-            missing = "a write is awaited".into();
+            unmet = "no new write has completed".into();
             load.next_write().await;
-            target.well(&mut missing).await;
+            service.wait_until_healthy(target, &mut unmet).await;
             Ok(())
         };
         let ended = tokio::select! {
-            ended = timeout(self.bound, mending) => ended,
-            found = casualty(target) => Ok(Err(found)),
+            ended = timeout(self.bound, recovery) => ended,
+            failure = early_failure(service, target) => Ok(Err(failure)),
         };
         ended.unwrap_or_else(|_| {
-            let what = format!("{:?} after everything was mended: {missing}", self.bound);
-            Err(Verdict::Stalled(what))
+            Err(Verdict::Stalled(format!("{:?} after the faults ended: {unmet}", self.bound)))
         })
     }
 
@@ -133,19 +166,23 @@ impl Round<'_> {
         target: &Target,
         load: &mut Load<S>,
     ) -> std::result::Result<(), Verdict> {
-        let seen = timeout(self.bound, load.see_all()).await;
-        let seen = seen.unwrap_or_else(|_| Err(format!("that takes more than {:?}", self.bound)));
-        seen.map_err(|why| Verdict::Stalled(format!("nothing can be read any more: {why}")))?;
+        let read = timeout(self.bound, load.run_final_client()).await;
+        let read = read.unwrap_or_else(|_| Err(format!("they took more than {:?}", self.bound)));
+        read.map_err(|why| Verdict::Stalled(format!("the final reads failed: {why}")))?;
         service.inspect(&target.servers(), load.connections(), self.bound).await
     }
 }
 
-/// Waits until a node exits unexpectedly.
-async fn casualty(target: &Target) -> Verdict {
+/// Waits until a node exits unexpectedly, or the service reports a failure.
+async fn early_failure<S: Service>(service: &S, target: &Target) -> Verdict {
     loop {
-        if let Some(what) = target.cluster.as_ref().and_then(super::cluster::Cluster::casualty) {
-            return Verdict::Died(what);
+        let exit = target.cluster.as_ref().and_then(Cluster::unexpected_exit);
+        if let Some(failure) = exit.map(Verdict::Died).or_else(|| service.poll_failure()) {
+            return failure;
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,64 +1,75 @@
-//! The interface of a service under torture: a workload and a model, plus hooks for checks beyond
-//! the clients. A service that nodes serve as JSON only needs a variant in [`Subject`].
+//! The interface of a service under torture: a workload, its faults and its checks. A service that
+//! nodes serve as JSON implements it automatically, and only needs a variant in
+//! [`Subject`](crate::Subject).
 
 use std::future::{Future, ready};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use synod_engine::Random;
 use synod_workload::http::{Client, Health, Posted, health};
-use synod_workload::{Judged, Live, Server};
+use synod_workload::{Calls, Judged, Live, Server};
 use tokio::time::{Instant, sleep};
 
-use crate::verdict::Verdict;
+use crate::nemesis::{self, Kind};
+use crate::target::Target;
+use crate::verdict::{Checked, Verdict, check_calls};
 
 /// The number of the client that observes the final state.
-pub(crate) const LAST: u64 = u64::MAX;
+pub(crate) const FINAL_CLIENT: u64 = u64::MAX;
 
 /// Time limit for all nodes to report the same state once it has stopped changing.
-const AGREE: Duration = Duration::from_secs(10);
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Interval between status requests.
-const ASK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A service that can be tortured.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Subject {
-    /// The key-value store.
-    #[default]
-    Kv,
-    /// The work queue.
-    Queue,
-    /// The tunable store.
-    Store,
-}
+/// A service for the length of one round. The methods are in the order in which a round calls them.
+/// Their defaults suit a service that runs on the target's nodes.
+pub(crate) trait Service: Live {
+    /// Number of consecutive writes that must complete under faults for a round to pass.
+    const MIN_WRITES: u64 = 10;
 
-impl Subject {
-    /// All services, with the names that nodes host them under, and descriptions.
-    pub const ALL: [(Self, &'static str, &'static str); 3] = [
-        (Self::Kv, "kv", "The key-value store"),
-        (Self::Queue, "queue", "The work queue"),
-        (Self::Store, "store", "The tunable store"),
-    ];
-
-    /// The name that nodes host the service under.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        Self::ALL[self as usize].1
-    }
-}
-
-/// A service for the length of one round.
-pub(crate) trait Service: Live + Judged {
     /// Runs before the clients start, for example to start watchers.
     fn begin(&self, servers: &[Server]) -> impl Future<Output = Result<(), String>> + Send {
         let _ = servers;
         ready(Ok(()))
     }
 
-    /// Checks the servers' state within the given time. Runs after all faults are healed and all
-    /// clients have stopped.
+    /// Mean pause between two faults of this kind.
+    fn mean_gap(kind: Kind) -> Duration {
+        kind.mean_gap()
+    }
+
+    /// Injects one fault and heals it.
+    fn inject(
+        &self,
+        kind: Kind,
+        target: &Target,
+        random: &mut Random,
+    ) -> impl Future<Output = Result<(), Verdict>> + Send {
+        nemesis::inject_into_nodes(kind, target, random)
+    }
+
+    /// Returns a failure that ends the round early. Called several times per second.
+    fn poll_failure(&self) -> Option<Verdict> {
+        None
+    }
+
+    /// Waits for recovery after all faults are healed. Writes the unmet condition to `unmet`.
+    fn wait_until_healthy(
+        &self,
+        target: &Target,
+        unmet: &mut String,
+    ) -> impl Future<Output = ()> + Send {
+        target.wait_until_healthy(unmet)
+    }
+
+    /// The next call of the client that observes the final state, or `None` when it is done.
+    fn final_call(&self, client: &mut Self::Client) -> Option<Self::Call>;
+
+    /// Checks the servers' state within the given time. Runs after all clients have stopped.
     fn inspect(
         &self,
         servers: &[Server],
@@ -71,9 +82,16 @@ pub(crate) trait Service: Live + Judged {
         let _ = connection;
         ready(())
     }
+
+    /// Checks the calls of the round. Unless they pass, saves the evidence in the file `kept`.
+    fn check(&self, calls: Calls<Self>, kept: &Path) -> Checked;
 }
 
 impl<W: Posted + Judged> Service for W {
+    fn final_call(&self, client: &mut W::Client) -> Option<W::Call> {
+        self.last(client)
+    }
+
     /// Checks that all nodes are ready to serve the service and report the same state.
     async fn inspect(
         &self,
@@ -83,10 +101,10 @@ impl<W: Posted + Judged> Service for W {
     ) -> Result<(), Verdict> {
         let begin = Instant::now();
         loop {
-            let mut shown = Vec::new();
+            let mut states = Vec::new();
             for address in servers.iter().filter_map(|server| server.http.as_deref()) {
                 match health(address, W::SERVICE).await {
-                    Some(Health { is_ready: true, state, .. }) => shown.push((address, state)),
+                    Some(Health { is_ready: true, state, .. }) => states.push((address, state)),
                     _ if begin.elapsed() < within => break,
                     _ => {
                         let what = format!("{address} does not serve the {}", W::SERVICE);
@@ -94,15 +112,18 @@ impl<W: Posted + Judged> Service for W {
                     }
                 }
             }
-            let differ = shown.windows(2).find(|pair| pair[0].1 != pair[1].1);
-            match differ {
-                None if shown.len() == servers.len() => return Ok(()),
-                Some([(one, this), (other, that)]) if begin.elapsed() > AGREE => {
-                    let what = format!("{one} holds {this:?}, and {other} {that:?}");
+            match states.windows(2).find(|pair| pair[0].1 != pair[1].1) {
+                None if states.len() == servers.len() => return Ok(()),
+                Some([(one, this), (other, that)]) if begin.elapsed() > AGREEMENT_TIMEOUT => {
+                    let what = format!("{one} holds {this:?}, but {other} holds {that:?}");
                     return Err(Verdict::Violation(what));
                 }
-                _ => sleep(ASK_EVERY).await,
+                _ => sleep(POLL_INTERVAL).await,
             }
         }
+    }
+
+    fn check(&self, calls: Calls<Self>, kept: &Path) -> Checked {
+        check_calls(self, calls, kept)
     }
 }

@@ -1,6 +1,7 @@
 //! The torture workload for the tunable store. Reuses the clients, with W = 2, and the checker of
 //! its simulation.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,11 +14,11 @@ use synod_store_client::{Answer, Client, Error, Level, View};
 use synod_store_sim::{Asked, shown};
 use synod_workload::{Calls, History, Judged, Live, Outcome, Server, Workload};
 
-use crate::service::{LAST, Service};
-use crate::verdict::Verdict;
+use crate::service::{FINAL_CLIENT, Service};
+use crate::verdict::{Checked, Verdict, check_calls};
 
 /// Timeout for the store to settle before a round, and for the final reads.
-const PATIENCE: Duration = Duration::from_secs(60);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Number of calls after which a client moves to another key, so that later writes do not hide a
 /// loss.
@@ -54,11 +55,11 @@ impl Workload for Store {
         (client, 0)
     }
 
-    fn draw(&self, (client, calls): &mut Self::Client, dice: &mut Dice) -> Asked {
+    fn draw(&self, (client, calls): &mut Self::Client, rng: &mut Dice) -> Asked {
         *calls += 1;
-        let key = *calls / CALLS_PER_KEY + dice.below(self.keys);
+        let key = *calls / CALLS_PER_KEY + rng.below(self.keys);
         self.highest.fetch_max(key, Relaxed);
-        client.draw(key, dice)
+        client.draw(key, rng)
     }
 
     fn ended(&self, (client, _): &mut Self::Client, (_, input): &Asked, outcome: &Outcome<Answer>) {
@@ -76,7 +77,11 @@ impl Live for Store {
     type Connection = Client;
 
     async fn connect(&self, servers: &[Server], client: u64) -> Result<Client, String> {
-        Ok(if client == LAST { connect(servers).within(PATIENCE) } else { connect(servers) })
+        Ok(if client == FINAL_CLIENT {
+            connect(servers).within(SETTLE_TIMEOUT)
+        } else {
+            connect(servers)
+        })
     }
 
     async fn call(&self, client: &Client, (call, _): &Asked) -> Outcome<Answer> {
@@ -118,7 +123,7 @@ impl Judged for Store {
 
 impl Service for Store {
     async fn begin(&self, servers: &[Server]) -> Result<(), String> {
-        let store = connect(servers).within(PATIENCE);
+        let store = connect(servers).within(SETTLE_TIMEOUT);
         store.until(View::is_settled).await.map(drop).map_err(|error| error.to_string())
     }
 
@@ -129,9 +134,17 @@ impl Service for Store {
         _: &[Arc<Client>],
         within: Duration,
     ) -> Result<(), Verdict> {
-        let is_well = |view: &View| view.is_settled() && view.ring.nodes.len() == servers.len();
+        let is_healthy = |view: &View| view.is_settled() && view.ring.nodes.len() == servers.len();
         let store = connect(servers).within(within);
-        store.until(is_well).await.map(drop).map_err(|error| Verdict::Stalled(error.to_string()))
+        store.until(is_healthy).await.map(drop).map_err(|error| Verdict::Stalled(error.to_string()))
+    }
+
+    fn final_call(&self, client: &mut Self::Client) -> Option<Asked> {
+        self.last(client)
+    }
+
+    fn check(&self, calls: Calls<Self>, kept: &Path) -> Checked {
+        check_calls(self, calls, kept)
     }
 
     async fn clean(&self, store: &Client) {

@@ -10,17 +10,17 @@ use synod_engine::Random;
 use synod_workload::Server;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::cluster::Cluster;
-use super::nodes::{Nodes, Taken};
+use super::nodes::{Nodes, Reservation};
 use super::timeline::Timeline;
 
 /// Interval between status requests.
-pub(super) const ASK_EVERY: Duration = Duration::from_millis(50);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Timeout of a status request.
-const ANSWER_MS: u64 = 500;
+const STATUS_TIMEOUT_MS: u64 = 500;
 
 /// A cluster under torture.
 #[derive(Debug)]
@@ -34,27 +34,28 @@ pub(super) struct Target {
     pub(super) nodes: Nodes,
     pub(super) timeline: Timeline,
     /// True outside the fault phase: no fault may start, and active faults must heal.
-    calm: watch::Sender<bool>,
+    healing: watch::Sender<bool>,
 }
 
 impl Target {
     /// Targets a cluster of child processes.
-    pub(super) fn of(cluster: Cluster, members: Vec<u64>, timeline: Timeline) -> Self {
+    pub(super) fn local(cluster: Cluster, members: Vec<u64>, timeline: Timeline) -> Self {
         let (options, nodes) = (cluster.options(), Nodes::new(members));
-        let (cluster, attached, calm) = (Some(cluster), Vec::new(), watch::channel(true).0);
-        Self { cluster, attached, options, nodes, timeline, calm }
+        let (cluster, attached, healing) = (Some(cluster), Vec::new(), watch::channel(true).0);
+        Self { cluster, attached, options, nodes, timeline, healing }
     }
 
-    /// Targets the servers of an external cluster.
-    pub(super) fn at(attached: Vec<Server>, timeline: Timeline) -> Self {
-        let (options, nodes, calm) = (Options::default(), Nodes::new([]), watch::channel(true).0);
-        Self { cluster: None, attached, options, nodes, timeline, calm }
+    /// Targets the servers of an external cluster. A service without nodes has none.
+    pub(super) fn external(attached: Vec<Server>, timeline: Timeline) -> Self {
+        let (options, nodes, healing) =
+            (Options::default(), Nodes::new([]), watch::channel(true).0);
+        Self { cluster: None, attached, options, nodes, timeline, healing }
     }
 
     /// The node processes. Panics for an external cluster, where faults that need them are
     /// disabled.
     pub(super) fn cluster(&self) -> &Cluster {
-        self.cluster.as_ref().expect("faults that break processes are for our own")
+        self.cluster.as_ref().expect("this fault is enabled only for a local cluster")
     }
 
     /// The addresses of the current servers.
@@ -68,36 +69,40 @@ impl Target {
     }
 
     /// Ends (`true`) or starts (`false`) the fault phase.
-    pub(super) fn set_calm(&self, is_calm: bool) {
-        self.calm.send_replace(is_calm);
+    pub(super) fn set_healing(&self, is_healing: bool) {
+        self.healing.send_replace(is_healing);
     }
 
-    pub(super) fn is_calm(&self) -> bool {
-        *self.calm.borrow()
+    pub(super) fn is_healing(&self) -> bool {
+        *self.healing.borrow()
+    }
+
+    /// Waits until the fault phase ends.
+    pub(super) async fn healing(&self) {
+        self.healing.subscribe().wait_for(|is_healing| *is_healing).await.ok();
     }
 
     /// Sleeps for `time`, or until the fault phase ends.
-    pub(super) async fn hold(&self, time: Duration) {
-        let mut calm = self.calm.subscribe();
-        tokio::select! {
-            () = sleep(time) => {}
-            _ = calm.wait_for(|is_calm| *is_calm) => {}
-        }
+    pub(super) async fn sleep_until_healing(&self, time: Duration) {
+        timeout(time, self.healing()).await.ok();
     }
 
     /// Fetches the status of each reachable server, keyed by address.
     pub(super) async fn reports(&self) -> BTreeMap<String, NodeReport> {
-        let options =
-            Options { open_timeout_ms: ANSWER_MS, timeout_ms: ANSWER_MS, ..self.options.clone() };
-        let mut asked = JoinSet::new();
+        let options = Options {
+            open_timeout_ms: STATUS_TIMEOUT_MS,
+            timeout_ms: STATUS_TIMEOUT_MS,
+            ..self.options.clone()
+        };
+        let mut requests = JoinSet::new();
         for Server { client: address, .. } in self.servers() {
             let options = options.clone();
-            asked.spawn(async move {
+            requests.spawn(async move {
                 let report = status_of(&address, &options).await.ok();
                 report.map(|report| (address, report))
             });
         }
-        asked.join_all().await.into_iter().flatten().collect()
+        requests.join_all().await.into_iter().flatten().collect()
     }
 
     /// Returns the status of the leader with the newest epoch.
@@ -108,14 +113,14 @@ impl Target {
     }
 
     /// Reserves the leader one time in three, otherwise a random free node.
-    pub(super) async fn victim(&self, random: &mut Random) -> Option<Taken> {
+    pub(super) async fn victim(&self, random: &mut Random) -> Option<Reservation> {
         if random.below(3) == 0
             && let Some(leader) = self.leader().await
-            && let Some(taken) = self.nodes.take(leader.log.node.0)
+            && let Some(reserved) = self.nodes.reserve(leader.log.node.0)
         {
-            return Some(taken);
+            return Some(reserved);
         }
-        self.nodes.take_any(random)
+        self.nodes.reserve_any(random)
     }
 
     /// Waits until a node is ready.
@@ -124,14 +129,14 @@ impl Target {
         loop {
             match status_of(&address, &self.options).await {
                 Ok(report) if report.is_ready => return,
-                Ok(_) | Err(_) => sleep(ASK_EVERY).await,
+                Ok(_) | Err(_) => sleep(POLL_INTERVAL).await,
             }
         }
     }
 
     /// Waits until there is a leader and all nodes are ready and have applied the current commit
-    /// index. Writes the unmet condition to `missing`.
-    pub(super) async fn well(&self, missing: &mut String) {
+    /// index. Writes the unmet condition to `unmet`.
+    pub(super) async fn wait_until_healthy(&self, unmet: &mut String) {
         let count = self.servers().len();
         let mut wanted = None;
         loop {
@@ -141,17 +146,17 @@ impl Target {
             let behind = |report: &&NodeReport| {
                 !report.is_ready || wanted.is_none_or(|wanted| report.log.applied < wanted)
             };
-            *missing = match (leader, reports.values().find(behind)) {
+            *unmet = match (leader, reports.values().find(behind)) {
                 _ if reports.len() < count => {
                     format!("{} of {count} nodes answer", reports.len())
                 }
-                (None, _) => "no node leads".into(),
+                (None, _) => "there is no leader".into(),
                 (Some(leader), _) if wanted.is_none() => {
                     wanted = Some(leader.log.commit);
                     continue;
                 }
                 (Some(_), Some(report)) => format!(
-                    "node {} has applied {} of {}, and says that it is {}ready",
+                    "node {} has applied {} of {}, and is {}ready",
                     report.log.node.0,
                     report.log.applied.0,
                     wanted.map_or(0, |wanted| wanted.0),
@@ -159,7 +164,7 @@ impl Target {
                 ),
                 (Some(_), None) => return,
             };
-            sleep(ASK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

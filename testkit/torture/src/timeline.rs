@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::mem;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use synod_io::sync::lock;
 use tracing::info;
 
 use super::nemesis::Kind;
@@ -77,7 +78,7 @@ struct Shared {
     now: Second,
     latencies: Vec<u32>,
     /// Time of the last completed write. `None` while no clients run.
-    wrote_ms: Option<u64>,
+    last_write_ms: Option<u64>,
 }
 
 impl Timeline {
@@ -87,7 +88,7 @@ impl Timeline {
         Self { begin: Instant::now(), before, shared }
     }
 
-    /// The time that has passed.
+    /// The running time so far.
     #[must_use]
     pub fn now(&self) -> Duration {
         self.before + self.begin.elapsed()
@@ -97,13 +98,13 @@ impl Timeline {
     pub(super) fn note(&self, end: End, is_write: bool, latency: Duration) {
         let now_ms = self.now().as_millis() as u64;
         let mut shared = self.lock();
-        shared.turn(now_ms / 1_000);
+        shared.advance_to(now_ms / 1_000);
         match end {
             End::Done => {
                 shared.now.done += 1;
                 shared.latencies.push(latency.as_micros().try_into().unwrap_or(u32::MAX));
                 if is_write {
-                    shared.wrote(now_ms);
+                    shared.record_write(now_ms);
                 }
             }
             End::NotDone => shared.now.not_done += 1,
@@ -114,35 +115,40 @@ impl Timeline {
     /// Starts measuring gaps between writes.
     pub(super) fn open(&self) {
         let now_ms = self.now().as_millis() as u64;
-        self.lock().wrote_ms = Some(now_ms);
+        self.lock().last_write_ms = Some(now_ms);
     }
 
     /// Stops measuring gaps between writes, and closes the current second.
     pub(super) fn close(&self) {
         let now_ms = self.now().as_millis() as u64;
         let mut shared = self.lock();
-        shared.wrote(now_ms);
-        shared.wrote_ms = None;
-        shared.turn(now_ms / 1_000 + 1);
+        shared.record_write(now_ms);
+        shared.last_write_ms = None;
+        shared.advance_to(now_ms / 1_000 + 1);
     }
 
     /// Records the start of a fault. Dropping the result records its end.
-    pub(super) fn fault(&self, kind: Kind, what: String) -> UnderWay {
+    pub(super) fn fault(&self, kind: Kind, what: String) -> ActiveFault {
         let from_ms = self.now().as_millis() as u64;
         info!("{kind}: {what}");
         let mut shared = self.lock();
         shared.record.faults.push(Fault { kind, what, from_ms, until_ms: None });
-        UnderWay { timeline: self.clone(), place: shared.record.faults.len() - 1 }
+        ActiveFault { timeline: self.clone(), index: shared.record.faults.len() - 1 }
     }
 
     /// Returns the number of operations completed in the last recorded second, and the active
     /// faults.
     #[must_use]
-    pub fn glance(&self) -> (u32, Vec<Kind>) {
+    pub fn progress(&self) -> (u32, Vec<Kind>) {
         let shared = self.lock();
         let done = shared.record.seconds.last().map_or(0, |second| second.done);
         let faults = shared.record.faults.iter().filter(|fault| fault.until_ms.is_none());
         (done, faults.map(|fault| fault.kind).collect())
+    }
+
+    /// Whether any fault has been injected in this run.
+    pub(super) fn has_faults(&self) -> bool {
+        !self.lock().record.faults.is_empty()
     }
 
     /// Returns a copy of the record so far.
@@ -151,7 +157,7 @@ impl Timeline {
     }
 
     fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shared)
     }
 }
 
@@ -168,16 +174,16 @@ impl Record {
 }
 
 impl Shared {
-    /// Closes the second that is open if it is over.
-    fn turn(&mut self, second: u64) {
+    /// Closes the current second, unless it is `second`.
+    fn advance_to(&mut self, second: u64) {
         if self.now.at != second {
             let ended = mem::replace(&mut self.now, Second { at: second, ..Second::default() });
             let mut latencies = mem::take(&mut self.latencies);
             if ended.done + ended.not_done + ended.unknown > 0 {
                 latencies.sort_unstable();
                 let at = |share: f64| {
-                    let place = (latencies.len() as f64 * share) as usize;
-                    latencies.get(place.min(latencies.len().saturating_sub(1))).copied()
+                    let index = (latencies.len() as f64 * share) as usize;
+                    latencies.get(index.min(latencies.len().saturating_sub(1))).copied()
                 };
                 let [p50_us, p99_us, max_us] =
                     [0.5, 0.99, 1.0].map(|share| at(share).unwrap_or_default());
@@ -186,8 +192,8 @@ impl Shared {
         }
     }
 
-    fn wrote(&mut self, now_ms: u64) {
-        if let Some(from_ms) = self.wrote_ms.replace(now_ms) {
+    fn record_write(&mut self, now_ms: u64) {
+        if let Some(from_ms) = self.last_write_ms.replace(now_ms) {
             let ms = now_ms - from_ms;
             if ms > self.record.longest_gap.ms {
                 self.record.longest_gap = Gap { from_ms, ms };
@@ -198,23 +204,23 @@ impl Shared {
 
 /// A fault that has not ended.
 #[derive(Debug)]
-pub(super) struct UnderWay {
+pub(super) struct ActiveFault {
     timeline: Timeline,
-    place: usize,
+    index: usize,
 }
 
-impl UnderWay {
+impl ActiveFault {
     /// Appends to the fault's description.
-    pub(super) fn add(&self, words: &str) {
-        self.timeline.lock().record.faults[self.place].what.push_str(words);
+    pub(super) fn add(&self, text: &str) {
+        self.timeline.lock().record.faults[self.index].what.push_str(text);
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for ActiveFault {
     fn drop(&mut self) {
         let now_ms = self.timeline.now().as_millis() as u64;
         let mut shared = self.timeline.lock();
-        let fault = &mut shared.record.faults[self.place];
+        let fault = &mut shared.record.faults[self.index];
         fault.until_ms = Some(now_ms);
         info!("{} is over: {}", fault.kind, fault.what);
     }
@@ -225,22 +231,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_is_what_ended_in_it() {
+    fn a_second_summarizes_the_calls_that_ended_in_it() {
         let mut shared = Shared::default();
         shared.now.done = 4;
         shared.latencies = vec![40, 10, 30, 20];
-        shared.turn(1);
-        shared.turn(3);
+        shared.advance_to(1);
+        shared.advance_to(3);
         let second = Second { done: 4, p50_us: 30, p99_us: 40, max_us: 40, ..Second::default() };
-        assert_eq!(shared.record.seconds, [second], "seconds without an end are left out");
+        assert_eq!(shared.record.seconds, [second], "seconds without calls are omitted");
     }
 
     #[test]
-    fn the_longest_gap_is_between_two_writes_of_one_stretch() {
-        let mut shared = Shared { wrote_ms: Some(100), ..Shared::default() };
-        [150, 400, 410].into_iter().for_each(|now_ms| shared.wrote(now_ms));
-        shared.wrote_ms = None;
-        shared.wrote(9_000);
+    fn the_longest_gap_is_between_two_writes_of_one_round() {
+        let mut shared = Shared { last_write_ms: Some(100), ..Shared::default() };
+        [150, 400, 410].into_iter().for_each(|now_ms| shared.record_write(now_ms));
+        shared.last_write_ms = None;
+        shared.record_write(9_000);
         assert_eq!(shared.record.longest_gap, Gap { from_ms: 150, ms: 250 });
     }
 }

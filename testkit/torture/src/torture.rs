@@ -5,34 +5,42 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_engines::EngineName;
-use synod_workload::Server;
-use synod_workload::queue::Tasks;
+use synod_io::clock;
+use synod_io::process::Signal;
+use synod_workload::{Server, queue};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, cannot_use};
 use crate::error::{Error, Result};
+use crate::fs::Fs;
+use crate::job::Jobs;
 use crate::kv::Kv;
-use crate::load::Habits;
+use crate::load::LoadConfig;
 use crate::nemesis::Kind;
+use crate::program::Program;
 use crate::report::Report;
 use crate::round::{Outcome, Round};
-use crate::service::Subject;
 use crate::store::Store;
-use crate::target::{ASK_EVERY, Target};
+use crate::subject::Subject;
+use crate::target::{POLL_INTERVAL, Target};
+use crate::tasks::Tasks;
 use crate::timeline::Timeline;
+use crate::vm::{self, Vm};
 
 /// Time limit for the cluster to become healthy before the first round.
-const FIRST: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout of the queue's workers. Longer than a leader election takes.
-const SILENCE: Duration = Duration::from_secs(5);
+const WORKER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The settings of a torture run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The directory for the nodes' data and the report.
     pub dir: PathBuf,
+    /// The `synod` executable under test, as an absolute path.
+    pub program: PathBuf,
     /// The program version, for the report.
     pub version: String,
     /// Whether to resume the run in `dir`.
@@ -59,13 +67,14 @@ pub struct Plan {
     pub clients: u64,
     /// Target rate of all clients together, in calls per second.
     pub rate: u64,
-    /// Number of keys that a round uses, for the stores.
+    /// Number of keys or files that the clients use at a time.
     pub keys: u64,
 }
 
 /// A torture run in progress.
 pub struct Torture {
     plan: Plan,
+    program: Program,
     report: Report,
     target: Arc<Target>,
 }
@@ -74,54 +83,44 @@ impl Torture {
     /// Creates or reopens the cluster, starts the nodes, and waits until they are healthy.
     ///
     /// # Errors
-    /// If setup fails, or the cluster is not healthy within a minute. No fault has been injected
-    /// then.
+    /// If the service does not support the plan, setup fails, or the cluster is not healthy within
+    /// a minute. No fault has been injected then.
     pub async fn begin(plan: Plan) -> Result<Self> {
-        let is_own = plan.attached.is_empty();
-        let new = |engine, nodes| {
-            Report::new(plan.service, (engine, nodes), plan.seed, plan.version.clone())
-        };
-        let (mut report, cluster, no_disks) = match (plan.resume, is_own) {
-            (true, _) => {
-                let report = Report::read(&plan.dir)?;
-                let cluster = is_own.then(|| Cluster::open(&plan.dir)).transpose()?;
-                (report, cluster, None)
-            }
-            (false, true) => {
-                let wants_disks = plan.kinds.contains(&Kind::Disk);
-                let (cluster, no_disks) = Cluster::make(
-                    &plan.dir,
-                    plan.service.name(),
-                    plan.engine,
-                    plan.nodes,
-                    wants_disks,
-                )?;
-                let mut report = new(Some(plan.engine), plan.nodes);
-                report.members = (1..=plan.nodes).collect();
-                (report, Some(cluster), no_disks)
-            }
-            (false, false) => {
-                std::fs::create_dir_all(&plan.dir).map_err(|error| {
-                    let what = format!("{}: {error}", plan.dir.display());
-                    synod_cluster::Error::new(synod_cluster::Kind::Data, what)
-                })?;
-                (new(None, plan.attached.len() as u64), None, None)
+        let mut report = if plan.resume { Report::read(&plan.dir)? } else { Report::new(&plan) };
+        check_support(&plan, report.service).await?;
+        let program = prepare_dir(&plan)?;
+        let has_cluster = plan.attached.is_empty() && report.service.runs_on_nodes();
+        let (cluster, no_disks) = match (has_cluster, plan.resume) {
+            (false, _) => (None, None),
+            (true, true) => (Some(Cluster::open(&program)?), None),
+            (true, false) => {
+                let (name, wants_disks) = (plan.service.name(), plan.kinds.contains(&Kind::Disk));
+                let made = Cluster::make(&program, name, plan.engine, plan.nodes, wants_disks)?;
+                (Some(made.0), made.1)
             }
         };
+        let node_count = report.nodes;
         report.choose(&plan.kinds, |kind| match &cluster {
-            None if kind.needs_processes() => Some("the processes are not ours".into()),
+            None if !plan.attached.is_empty() && kind.needs_processes() => {
+                Some("the cluster is external".into())
+            }
             Some(cluster) if kind == Kind::Disk && !cluster.has_disks() => Some(
                 no_disks.clone().unwrap_or_else(|| "the nodes have no disks of their own".into()),
             ),
+            Some(_) if kind == Kind::Bitflip && node_count == 1 => {
+                Some("a single node holds the only copy".into())
+            }
             None | Some(_) => None,
         });
         let timeline = Timeline::resume(report.record.clone(), report.elapsed());
         let target = match cluster {
-            Some(cluster) => Target::of(cluster, report.members.clone(), timeline),
-            None => Target::at(plan.attached.clone(), timeline),
+            Some(cluster) => Target::local(cluster, report.members.clone(), timeline),
+            None => Target::external(plan.attached.clone(), timeline),
         };
-        let torture = Self { plan, report, target: Arc::new(target) };
-        torture.start().await?;
+        let torture = Self { plan, program, report, target: Arc::new(target) };
+        if torture.report.service.runs_on_nodes() {
+            torture.start().await?;
+        }
         Ok(torture)
     }
 
@@ -139,8 +138,8 @@ impl Torture {
 
     /// Whether another round should run: time remains and no round has failed.
     #[must_use]
-    pub fn goes_on(&self) -> bool {
-        self.report.elapsed() < self.plan.time && self.report.verdict().goes_on()
+    pub fn has_next_round(&self) -> bool {
+        self.report.elapsed() < self.plan.time && self.report.verdict().allows_next_round()
     }
 
     /// Runs the next round and writes the report. The round is shortened by a `stop` request or if
@@ -156,26 +155,32 @@ impl Torture {
         let left = self.plan.time.saturating_sub(self.report.elapsed());
         let round = Round {
             number,
-            habits: Habits { clients, rate, seed },
+            config: LoadConfig { clients, rate, seed },
             kinds: &self.report.kinds,
             time: self.plan.round.min(left),
             bound: self.plan.bound,
             kept: &kept,
         };
+        // The time makes the name unique across runs on one external cluster.
+        let name = format!("torture-{:x}-{number}", clock::now_ms());
+        let (target, program) = (&self.target, &self.program);
+        let new_dir = |name| program.in_new_dir(name).map_err(cannot_use(&program.dir));
         let outcome = match self.report.service {
             Subject::Kv => {
-                let prefix = format!("torture-{:x}-{number}/", moment());
-                let store = Kv::new(prefix, keys, self.target.options.clone());
-                round.run(store, &self.target, stop).await?
+                let store = Kv::new(format!("{name}/"), keys, target.options.clone());
+                round.run(store, target, stop).await?
             }
-            Subject::Store => {
-                let store = Store::new(format!("torture-{:x}-{number}/", moment()), keys);
-                round.run(store, &self.target, stop).await?
-            }
+            Subject::Store => round.run(Store::new(format!("{name}/"), keys), target, stop).await?,
             Subject::Queue => {
-                let tasks = Tasks::new(moment(), SILENCE, SILENCE);
-                round.run(tasks, &self.target, stop).await?
+                let queue = queue::Tasks::new(clock::now_ms(), WORKER_TIMEOUT, WORKER_TIMEOUT);
+                round.run(queue, target, stop).await?
             }
+            Subject::Fs => round.run(Fs::new(&name, keys), target, stop).await?,
+            Subject::Tasks => {
+                round.run(Tasks::new(name, &new_dir("tasks")?.dir), target, stop).await?
+            }
+            Subject::Job => round.run(Jobs::new(new_dir("job")?), target, stop).await?,
+            Subject::Vm => round.run(Vm::new(new_dir("vm")?), target, stop).await?,
         };
         self.report.rounds.push(outcome);
         self.report.record = self.target.timeline.record();
@@ -200,10 +205,10 @@ impl Torture {
     /// Starts the nodes and waits until they are healthy. Takes the membership from the leader,
     /// because the report of a killed run may be out of date.
     async fn start(&self) -> Result<()> {
-        let mut missing = String::new();
-        let well = async {
+        let mut unmet = String::new();
+        let healthy = async {
             let Some(cluster) = &self.target.cluster else {
-                self.target.well(&mut missing).await;
+                self.target.wait_until_healthy(&mut unmet).await;
                 return Ok(());
             };
             for node in &self.report.members {
@@ -213,7 +218,7 @@ impl Torture {
                 if let Some(leader) = self.target.leader().await {
                     break leader.log.members;
                 }
-                tokio::time::sleep(ASK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             };
             let members: Vec<u64> = members.iter().map(|member| member.node.0).collect();
             for node in members.iter().filter(|node| !self.report.members.contains(node)) {
@@ -222,22 +227,51 @@ impl Torture {
             }
             for node in self.report.members.iter().filter(|node| !members.contains(node)) {
                 self.target.nodes.dismiss(*node);
-                cluster.end(*node, rustix::process::Signal::KILL).await;
+                cluster.end(*node, Signal::KILL).await;
             }
-            self.target.well(&mut missing).await;
+            self.target.wait_until_healthy(&mut unmet).await;
             Ok(())
         };
-        timeout(FIRST, well).await.unwrap_or_else(|_| {
-            let what =
-                format!("the cluster is not well after {FIRST:?}: {missing}; nothing was broken");
+        timeout(START_TIMEOUT, healthy).await.unwrap_or_else(|_| {
+            let what = format!(
+                "the cluster is not healthy after {START_TIMEOUT:?}: {unmet}; no fault was injected"
+            );
             Err(Error::NotWell(what))
         })
     }
 }
 
-/// The current Unix time in milliseconds, used as a round id that is unique across runs on a
-/// cluster.
-fn moment() -> u64 {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    since.unwrap_or_default().as_millis() as u64
+/// Refuses a plan that `service` or this build does not support.
+async fn check_support(plan: &Plan, service: Subject) -> Result<()> {
+    let name = service.name();
+    let refusal =
+        if let Some(kind) = plan.kinds.iter().find(|kind| !service.faults().contains(kind)) {
+            let supported: Vec<&str> = service.faults().iter().map(|kind| kind.name()).collect();
+            format!("torture {name} has no fault `{kind}`; its faults are {}", supported.join(", "))
+        } else if !plan.attached.is_empty() && !service.can_attach() {
+            format!("torture {name} does not support --attach")
+        } else if service == Subject::Vm
+            && let Err(why) = vm::check_engine(&plan.program).await
+        {
+            format!("torture vm cannot run: {why}")
+        } else {
+            return Ok(());
+        };
+    Err(synod_cluster::Error::new(synod_cluster::Kind::Usage, refusal).into())
+}
+
+/// Creates the directory of the run. A new run that starts processes needs an empty one.
+fn prepare_dir(plan: &Plan) -> Result<Program> {
+    let (dir, cannot) = (&plan.dir, cannot_use(&plan.dir));
+    std::fs::create_dir_all(dir).map_err(&cannot)?;
+    let must_be_empty = !plan.resume && plan.attached.is_empty();
+    if must_be_empty && std::fs::read_dir(dir).map_err(&cannot)?.next().is_some() {
+        let what = format!(
+            "{} is not empty; nothing was changed; continue that run with --resume, or choose \
+             another directory with --dir",
+            dir.display()
+        );
+        return Err(synod_cluster::Error::new(synod_cluster::Kind::Data, what).into());
+    }
+    Ok(Program { executable: plan.program.clone(), dir: dir.canonicalize().map_err(&cannot)? })
 }

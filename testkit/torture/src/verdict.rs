@@ -1,27 +1,27 @@
 //! Checks the history of a round and produces a verdict.
 
+use std::fmt::Display;
 use std::fs::File;
-use std::io::BufWriter;
+use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use synod_check::{DEFAULT_MAX_STEPS, check, draw, file};
-use synod_workload::{History, Judged};
+use synod_check::{DEFAULT_MAX_STEPS, Operation, check, draw, file};
+use synod_workload::{Calls, History, Judged};
 
 /// The verdict of a round, or of a whole run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "verdict", content = "told", rename_all = "snake_case")]
 pub enum Verdict {
-    /// The history is legal, watchers received it, all nodes ended with the same state, and writes
-    /// resumed.
+    /// The service recovered, and all checks passed.
     Ok,
     /// A response or a node's state is impossible for a correct service.
     Violation(String),
-    /// The checker gave up. This does not count as success.
+    /// The checker gave up, or too few calls succeeded. This does not count as success.
     Undecided(String),
-    /// The cluster did not recover in time after the faults were healed.
+    /// The service did not recover in time after the faults were healed.
     Stalled(String),
-    /// A node exited unexpectedly.
+    /// A process exited unexpectedly.
     Died(String),
 }
 
@@ -40,25 +40,64 @@ impl Verdict {
 
     /// The details of the verdict. Empty for `Ok`.
     #[must_use]
-    pub fn told(&self) -> &str {
+    pub fn details(&self) -> &str {
         match self {
             Self::Ok => "",
-            Self::Violation(told)
-            | Self::Undecided(told)
-            | Self::Stalled(told)
-            | Self::Died(told) => told,
+            Self::Violation(details)
+            | Self::Undecided(details)
+            | Self::Stalled(details)
+            | Self::Died(details) => details,
         }
     }
 
-    /// Whether rounds after this one make sense.
-    pub(super) fn goes_on(&self) -> bool {
+    /// Whether the run continues after a round with this verdict.
+    pub(super) fn allows_next_round(&self) -> bool {
         matches!(self, Self::Ok | Self::Undecided(_))
     }
 }
 
+/// The result of checking the history of a round.
+pub(crate) struct Checked {
+    /// Number of operations checked.
+    pub(crate) operations: u64,
+    /// Number of checked operations with an unknown outcome.
+    pub(crate) unknown: u64,
+    pub(crate) verdict: Verdict,
+}
+
+impl Checked {
+    pub(crate) fn new<I, O>(history: &[Operation<I, O>], verdict: Verdict) -> Self {
+        let unknown = history.iter().filter(|operation| operation.returned.is_none()).count();
+        Self { operations: history.len() as u64, unknown: unknown as u64, verdict }
+    }
+}
+
+/// Converts the result of a service's own checker. Saves the evidence of a violation in `kept`, one
+/// JSON value per line.
+pub(crate) fn keep_violation<T: Serialize>(
+    result: Result<(), impl Display>,
+    evidence: &[T],
+    kept: &Path,
+) -> Verdict {
+    let Err(details) = result else { return Verdict::Ok };
+    let saved = create(kept).and_then(|mut out| {
+        for item in evidence {
+            writeln!(out, "{}", serde_json::to_string(item)?)?;
+        }
+        out.flush()
+    });
+    Verdict::Violation(format!("{details}\n{}", describe_saved(saved, kept)))
+}
+
+/// Checks calls against the sequential model of their service.
+pub(crate) fn check_calls<S: Judged>(service: &S, calls: Calls<S>, kept: &Path) -> Checked {
+    let history = service.history(calls);
+    Checked::new(&history, check_history(service, &history, kept))
+}
+
 /// Checks the history. Unless it passes, saves it to `kept`, with a drawing if it is not
 /// linearizable.
-pub(crate) fn judge<S: Judged>(service: &S, history: &History<S>, kept: &Path) -> Verdict {
+pub(crate) fn check_history<S: Judged>(service: &S, history: &History<S>, kept: &Path) -> Verdict {
     let examined = || service.examine(history).map_err(Verdict::Violation);
     let (verdict, drawing) = match check(&S::Model::default(), history, DEFAULT_MAX_STEPS) {
         synod_check::Verdict::Ok => match examined() {
@@ -66,8 +105,8 @@ pub(crate) fn judge<S: Judged>(service: &S, history: &History<S>, kept: &Path) -
             Err(violation) => (violation, None),
         },
         synod_check::Verdict::Illegal(found) => {
-            let told = found.explain(history).to_string();
-            (Verdict::Violation(told), Some(draw(&found, history)))
+            let details = found.explain(history).to_string();
+            (Verdict::Violation(details), Some(draw(&found, history)))
         }
         verdict @ synod_check::Verdict::Unknown { .. } => {
             let undecided = Verdict::Undecided(verdict.to_string());
@@ -78,23 +117,31 @@ pub(crate) fn judge<S: Judged>(service: &S, history: &History<S>, kept: &Path) -
         Some(drawing) => std::fs::write(kept.with_extension("svg"), drawing),
         None => Ok(()),
     });
-    let words = match saved {
-        Ok(()) => format!("the history is in {}", kept.display()),
-        Err(error) => format!("the history could not be kept in {}: {error}", kept.display()),
-    };
+    let location = describe_saved(saved, kept);
     match verdict {
-        Verdict::Violation(told) => Verdict::Violation(format!("{told}\n{words}")),
-        Verdict::Undecided(told) => Verdict::Undecided(format!("{told}\n{words}")),
+        Verdict::Violation(details) => Verdict::Violation(format!("{details}\n{location}")),
+        Verdict::Undecided(details) => Verdict::Undecided(format!("{details}\n{location}")),
         Verdict::Ok | Verdict::Stalled(_) | Verdict::Died(_) => verdict,
     }
 }
 
-/// Writes a history where `synod check` can read it.
-fn save<S: Judged>(service: &S, history: &History<S>, path: &Path) -> std::io::Result<()> {
+fn describe_saved(saved: io::Result<()>, kept: &Path) -> String {
+    match saved {
+        Ok(()) => format!("the history is in {}", kept.display()),
+        Err(error) => format!("the history could not be saved in {}: {error}", kept.display()),
+    }
+}
+
+fn create(path: &Path) -> io::Result<BufWriter<File>> {
     if let Some(dir) = path.parent() {
         std::fs::create_dir_all(dir)?;
     }
-    let out = BufWriter::new(File::create(path)?);
+    File::create(path).map(BufWriter::new)
+}
+
+/// Writes a history in the format that `synod check` reads.
+fn save<S: Judged>(service: &S, history: &History<S>, path: &Path) -> io::Result<()> {
+    let out = create(path)?;
     let mut writer = match service.name() {
         None => file::Writer::new(out)?,
         Some(model) => file::Writer::of_model(out, model)?,
@@ -107,7 +154,6 @@ fn save<S: Judged>(service: &S, history: &History<S>, path: &Path) -> std::io::R
 
 #[cfg(test)]
 mod tests {
-    use synod_check::Operation;
     use synod_check::registers::{Input, Output};
     use synod_clerk::Options;
 
@@ -132,12 +178,12 @@ mod tests {
         let kept = dir.path().join("violations/round-7.jsonl");
         let store = Kv::new(String::new(), 1, Options::default());
         let sound = vec![put(10, "[1]"), put(20, "[2]"), get(30, "[2]", 20)];
-        assert_eq!(judge(&store, &sound, &kept), Verdict::Ok);
+        assert_eq!(check_history(&store, &sound, &kept), Verdict::Ok);
         assert!(!kept.exists());
 
         let lost = vec![put(10, "[1]"), put(20, "[2]"), get(30, "[1]", 10)];
-        assert_eq!(judge(&store, &lost, &kept).word(), "violation");
-        let read = std::io::BufReader::new(File::open(&kept).unwrap());
+        assert_eq!(check_history(&store, &lost, &kept).word(), "violation");
+        let read = io::BufReader::new(File::open(&kept).unwrap());
         assert_eq!(file::read::<Input, Output>(read).unwrap(), lost);
         assert!(std::fs::read_to_string(kept.with_extension("svg")).unwrap().contains("<svg"));
     }

@@ -1,5 +1,5 @@
-//! `synod torture`: repeatedly injects faults into a cluster of real processes, and checks what its
-//! clients saw.
+//! `synod torture`: repeatedly injects faults into the real processes of a service, and checks what
+//! its clients saw.
 
 use std::fs::File;
 use std::io::IsTerminal;
@@ -12,12 +12,13 @@ use indicatif::ProgressBar;
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{table, tell};
-use synod_cli::{block_on, say};
+use synod_cli::{block_on, note, say};
 use synod_cluster::config::Cluster;
+use synod_io::duration;
 use synod_torture::{
     Error, Kind, Outcome, Plan, Report, Subject, Timeline, Torture, Verdict, file, page,
 };
-use synod_trace::{diary, span};
+use synod_trace::diary;
 use synod_workload::Server;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -27,54 +28,57 @@ use crate::engines::EngineName;
 use crate::tools::{named, server};
 
 /// Interval between redraws of the progress line.
-const DRAW_EVERY: Duration = Duration::from_millis(250);
+const DRAW_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A rate at which clients make practically no pause between calls.
+const UNLIMITED_RATE: u64 = 100_000;
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct TortureArgs {
     /// The service to test
     #[arg(value_parser = named(&Subject::ALL), default_value = Subject::Kv.name(), conflicts_with = "resume")]
     service: Subject,
-    /// The replicated log beneath it
-    #[arg(long, value_enum, default_value_t, conflicts_with_all = ["attach", "resume"])]
-    engine: EngineName,
-    /// Number of nodes
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=9), conflicts_with_all = ["attach", "resume"])]
-    nodes: u64,
-    /// Servers of a cluster that runs, its cluster.toml or `host:port,host:port`: clients call them and are judged, and
-    /// the only fault is that leadership moves
+    /// The replicated log of the nodes [default: raft]
+    #[arg(long, value_enum, conflicts_with_all = ["attach", "resume"])]
+    engine: Option<EngineName>,
+    /// Number of nodes [default: 3]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9), conflicts_with_all = ["attach", "resume"])]
+    nodes: Option<u64>,
+    /// Use a running cluster, given by its cluster.toml or as `host:port,host:port`. The only fault is then leadership
+    /// transfer
     #[arg(long, value_name = "FILE|ADDRESSES", value_delimiter = ',')]
     attach: Vec<String>,
     /// The directory for the nodes' data and the report
     #[arg(long, default_value = "synod-torture")]
     dir: PathBuf,
-    /// Go on with what was ended in --dir, until --duration is reached in all
+    /// Continue the run in --dir until its total time reaches --duration
     #[arg(long)]
     resume: bool,
     /// The total duration: 90s, 10m, 2h, 1h30m
-    #[arg(long, default_value = "5m", value_parser = span::parse)]
+    #[arg(long, default_value = "5m", value_parser = duration::parse)]
     duration: Duration,
     /// Duration of the faults in each round, before repair and checking, in seconds
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     round_seconds: u64,
-    /// Time in which the cluster must recover after a round, in seconds
+    /// Time in which the service must recover after a round, in seconds
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     recovery_seconds: u64,
     /// Seed for the schedule of faults and the requests of clients
     #[arg(long, default_value_t = 0, conflicts_with = "resume")]
     seed: u64,
-    /// The faults to inject [default: all but disk]
+    /// The faults to inject [default: all that the service supports, except disk]
     #[arg(long, value_parser = named(&Kind::ALL), value_delimiter = ',', value_name = "FAULTS")]
     faults: Vec<Kind>,
-    /// Number of clients, each with one call in flight
-    #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u64).range(1..=1_000))]
-    clients: u64,
-    /// Target number of calls per second over all clients
-    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=100_000))]
-    rate: u64,
-    /// Number of keys per round, for the store
-    #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=10_000))]
-    keys: u64,
-    /// Print one JSON object per round and one in the end, for programs
+    /// Number of clients, each with one call in flight [default: 12; tasks and vm: 4; job: 2]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000))]
+    clients: Option<u64>,
+    /// Target number of calls per second over all clients; not for job [default: 300; fs: 100; tasks: 5]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    rate: Option<u64>,
+    /// Number of keys or files in use at a time, for kv, store and fs [default: 40]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    keys: Option<u64>,
+    /// Print one JSON object per round and one at the end
     #[arg(long)]
     json: bool,
 }
@@ -84,30 +88,30 @@ pub(crate) fn run(args: &TortureArgs) -> Result<Exit> {
 }
 
 async fn torture(args: &TortureArgs) -> Result<Exit> {
-    let stop = asked_to_stop()?;
+    let stop = count_stop_signals()?;
     let mut torture = Torture::begin(plan(args)?).await.map_err(failure)?;
     start_logging(&args.dir)?;
-    tell_begin(args, torture.report());
+    print_start(args, torture.report());
     let bar = match !args.json && std::io::stderr().is_terminal() {
         true => ProgressBar::new_spinner(),
         false => ProgressBar::hidden(),
     };
-    while torture.goes_on() && *stop.borrow() == 0 {
+    while torture.has_next_round() && *stop.borrow() == 0 {
         let drawing = tokio::spawn(draw(bar.clone(), torture.timeline().clone(), args.duration));
         let mut twice = stop.clone();
         let outcome = tokio::select! {
             outcome = torture.round(stop.clone()) => outcome.map_err(failure)?,
             _ = twice.wait_for(|times| *times > 1) => {
-                let what = "ended in the middle of a round, which is not judged";
+                let what = "interrupted in the middle of a round, which was not checked";
                 return Err(Failure::new(Exit::NotDone, what));
             }
         };
         drawing.abort();
-        bar.suspend(|| tell_round(args, outcome));
+        bar.suspend(|| print_round(args, outcome));
     }
     bar.finish_and_clear();
     let report = torture.end().await;
-    tell_end(args, &report);
+    print_summary(args, &report);
     Ok(exit(report.verdict()))
 }
 
@@ -130,11 +134,38 @@ fn failure(error: Error) -> Failure {
     }
 }
 
+/// Refuses the flags that `service` does not use. The library checks --faults and --attach.
+fn check_flags(args: &TortureArgs, service: Subject) -> Result<()> {
+    let unsupported = [
+        ("--engine", args.engine.is_some() && !service.runs_on_nodes()),
+        ("--nodes", args.nodes.is_some() && !service.runs_on_nodes()),
+        ("--rate", args.rate.is_some() && service.default_rate().is_none()),
+        ("--keys", args.keys.is_some() && !service.has_keys()),
+    ];
+    let Some((flag, _)) = unsupported.into_iter().find(|(_, is_given)| *is_given) else {
+        return Ok(());
+    };
+    // Earlier releases accepted this combination, so scripts may contain it.
+    if service == Subject::Queue {
+        note!("warning: {flag} has no effect on torture queue");
+        return Ok(());
+    }
+    Err(Failure::usage(format!("torture {} does not support {flag}", service.name())))
+}
+
 fn plan(args: &TortureArgs) -> Result<Plan> {
+    let service = match args.resume {
+        true => Report::read(&args.dir).map_err(failure)?.service,
+        false => args.service,
+    };
+    check_flags(args, service)?;
     let kinds = match args.faults.is_empty() {
-        true => Kind::usual(),
+        true => service.default_faults(),
         false => args.faults.clone(),
     };
+    let program = std::env::current_exe().map_err(|error| {
+        Failure::new(Exit::Fatal, format!("cannot find the path of this program: {error}"))
+    })?;
     let attached = match &args.attach[..] {
         [file] if Path::new(file).exists() => {
             Cluster::read(Path::new(file))?.nodes.iter().map(server).collect()
@@ -146,24 +177,25 @@ fn plan(args: &TortureArgs) -> Result<Plan> {
     };
     Ok(Plan {
         dir: args.dir.clone(),
+        program,
         version: VERSION.into(),
         resume: args.resume,
-        service: args.service,
-        engine: args.engine,
-        nodes: args.nodes,
+        service,
+        engine: args.engine.unwrap_or_default(),
+        nodes: args.nodes.unwrap_or(3),
         attached,
         kinds,
         seed: args.seed,
         time: args.duration,
         round: Duration::from_secs(args.round_seconds),
         bound: Duration::from_secs(args.recovery_seconds),
-        clients: args.clients,
-        rate: args.rate,
-        keys: args.keys,
+        clients: args.clients.unwrap_or(service.default_clients()),
+        rate: args.rate.or(service.default_rate()).unwrap_or(UNLIMITED_RATE),
+        keys: args.keys.unwrap_or(40),
     })
 }
 
-/// Faults are written down beside the logs of the nodes, with the time: `synod log` puts them together.
+/// Logs the faults to a file beside the logs of the nodes. `synod log` merges them.
 fn start_logging(dir: &Path) -> Result<()> {
     let path = diary(dir);
     let file = File::options().append(true).create(true).open(&path).map_err(|error| {
@@ -173,54 +205,49 @@ fn start_logging(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Counts how often SIGINT or SIGTERM came. Once: end the round, judge and report. Twice: end at once.
-fn asked_to_stop() -> Result<watch::Receiver<u32>> {
+/// Counts SIGINT and SIGTERM. The first ends the round with its checks, the second ends the run at once.
+fn count_stop_signals() -> Result<watch::Receiver<u32>> {
     let cannot = |error| Failure::new(Exit::Fatal, format!("cannot listen for signals: {error}"));
     let mut terminate = signal(SignalKind::terminate()).map_err(cannot)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(cannot)?;
-    let (tell, told) = watch::channel(0);
+    let (sender, count) = watch::channel(0);
     tokio::spawn(async move {
         loop {
             tokio::select! {
                 _ = terminate.recv() => {}
                 _ = interrupt.recv() => {}
             }
-            tell.send_modify(|times| *times += 1);
+            sender.send_modify(|times| *times += 1);
         }
     });
-    Ok(told)
+    Ok(count)
 }
 
 /// Draws the progress line until it is aborted.
 async fn draw(bar: ProgressBar, timeline: Timeline, time: Duration) {
     loop {
-        let (done, faults) = timeline.glance();
+        let (done, faults) = timeline.progress();
         let faults: Vec<String> = faults.iter().map(ToString::to_string).collect();
         bar.set_message(format!(
-            "{} of {}, {done} operations a second; {}",
-            span::show(timeline.now()),
-            span::show(time),
+            "{} of {}, {done} operations per second; {}",
+            duration::format(timeline.now()),
+            duration::format(time),
             faults.join(", ")
         ));
         bar.tick();
-        tokio::time::sleep(DRAW_EVERY).await;
+        tokio::time::sleep(DRAW_INTERVAL).await;
     }
 }
 
-fn tell_begin(args: &TortureArgs, report: &Report) {
+fn print_start(args: &TortureArgs, report: &Report) {
     if args.json {
         return;
     }
-    let what = match &report.engine {
-        Some(engine) => format!("{} on {} nodes, {engine}", report.service.name(), report.nodes),
-        None => {
-            format!("{} of {} servers that run elsewhere", report.service.name(), report.nodes)
-        }
-    };
     let kinds: Vec<String> = report.kinds.iter().map(ToString::to_string).collect();
     say!(
-        "{what}, for {}, seed {}; faults: {}",
-        span::show(args.duration),
+        "{}, for {}, seed {}; faults: {}",
+        report.title(),
+        duration::format(args.duration),
         report.seed,
         kinds.join(", ")
     );
@@ -229,36 +256,36 @@ fn tell_begin(args: &TortureArgs, report: &Report) {
     }
 }
 
-fn tell_round(args: &TortureArgs, round: &Outcome) {
+fn print_round(args: &TortureArgs, round: &Outcome) {
     if args.json {
-        let mut told = json!(round);
-        told["event"] = json!("round");
-        tell(&told);
+        let mut event = json!(round);
+        event["event"] = json!("round");
+        tell(&event);
         return;
     }
     let Outcome { number, recovery_ms, operations, unknown, verdict, .. } = round;
     say!(
-        "round {number}: {operations} operations, {unknown} of unknown fate, well after {:.1} s: {}",
+        "round {number}: {operations} operations, {unknown} with unknown outcome, recovered after {:.1} s: {}",
         *recovery_ms as f64 / 1_000.0,
         verdict.word()
     );
 }
 
-fn tell_end(args: &TortureArgs, report: &Report) {
+fn print_summary(args: &TortureArgs, report: &Report) {
     let (totals, verdict, gap) = (report.totals(), report.verdict(), report.record.longest_gap);
     if args.json {
-        let mut told: Value = json!(totals);
-        told["event"] = json!("end");
-        told["verdict"] = json!(verdict.word());
-        told["told"] = json!(verdict.told());
-        told["elapsed_ms"] = json!(report.elapsed_ms);
-        told["longest_gap_ms"] = json!(gap.ms);
-        told["faults"] = json!(report.record.counts());
-        told["report"] = json!(file(&args.dir));
-        tell(&told);
+        let mut event: Value = json!(totals);
+        event["event"] = json!("end");
+        event["verdict"] = json!(verdict.word());
+        event["told"] = json!(verdict.details());
+        event["elapsed_ms"] = json!(report.elapsed_ms);
+        event["longest_gap_ms"] = json!(gap.ms);
+        event["faults"] = json!(report.record.counts());
+        event["report"] = json!(file(&args.dir));
+        tell(&event);
         return;
     }
-    let mut rows = table(&["fault", "how often"]);
+    let mut rows = table(&["fault", "count"]);
     for (kind, count) in report.record.counts() {
         rows.add_row([kind.to_string(), count.to_string()]);
     }
@@ -279,11 +306,11 @@ fn tell_end(args: &TortureArgs, report: &Report) {
     say!(
         "{style}{}{style:#} after {} in {} rounds; the report is {}",
         verdict.word(),
-        span::show(report.elapsed()),
+        duration::format(report.elapsed()),
         totals.rounds,
         page(&args.dir).display()
     );
-    if !verdict.told().is_empty() {
-        say!("{}", verdict.told());
+    if !verdict.details().is_empty() {
+        say!("{}", verdict.details());
     }
 }

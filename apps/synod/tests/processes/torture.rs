@@ -1,4 +1,4 @@
-//! `synod torture`: a sound cluster survives it, and what is not sound is found.
+//! `synod torture`: correct services pass it, and data loss and stalls are found.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use synod_workload::http::health;
 
 use crate::cluster::{Cluster, Ran, run, synod, until};
 
-/// Runs a torture in `dir`; how it ended, and what it says in the end.
+/// Runs a torture in `dir`; returns its result and its final JSON object.
 fn torture(dir: &Path, arguments: &[&str]) -> (Ran, Value) {
     let mut command = synod(dir);
     command.args(["torture", "--json", "--dir", "torture"]).args(arguments);
@@ -19,7 +19,7 @@ fn torture(dir: &Path, arguments: &[&str]) -> (Ran, Value) {
 }
 
 fn last_line(ran: &Ran) -> Value {
-    let line = ran.out.lines().last().unwrap_or_else(|| panic!("it says nothing: {ran:?}"));
+    let line = ran.out.lines().last().unwrap_or_else(|| panic!("the output is empty: {ran:?}"));
     serde_json::from_str(line).unwrap()
 }
 
@@ -66,8 +66,8 @@ async fn lose_a_majority(service: &str, cluster: &mut Cluster, written: impl Asy
     let end = last_line(&ran);
     assert_eq!((ran.code, &end["verdict"]), (Some(9), &"violation".into()), "{ran:?}");
     let kept = cluster.path("torture/kept/round-1.jsonl").display().to_string();
-    assert!(end["told"].as_str().is_some_and(|told| told.contains(&kept)), "{end}");
-    assert_eq!(cluster.synod(&["check", &kept]).code, Some(9), "the history says so too");
+    assert!(end["told"].as_str().is_some_and(|details| details.contains(&kept)), "{end}");
+    assert_eq!(cluster.synod(&["check", &kept]).code, Some(9), "the saved history is illegal too");
 }
 
 #[tokio::test]
@@ -85,7 +85,8 @@ async fn a_majority_that_loses_its_data_is_found() {
 async fn a_majority_that_loses_its_tasks_is_found() {
     let mut cluster = Cluster::start_with(3, "services = [\"kv\", \"queue\"]").await;
     let address = cluster.https[0].clone();
-    let written = async || health(&address, "queue").await.is_some_and(|it| it.applied > 500);
+    let written =
+        async || health(&address, "queue").await.is_some_and(|health| health.applied > 500);
     lose_a_majority("queue", &mut cluster, written).await;
 }
 
@@ -107,8 +108,57 @@ fn survives(service: &str) {
     assert!(end["done"].as_u64() > Some(100), "{end}");
 }
 
+/// Runs one short round. The round extends itself until a fault was injected and enough writes have
+/// completed, so the result does not depend on the speed of the machine.
+fn survives_briefly(service: &str, arguments: &str) {
+    let dir = tempfile::tempdir().unwrap();
+    let arguments = format!("{service} --duration 3s --recovery-seconds 120 {arguments}");
+    let (ran, end) = torture(dir.path(), &Vec::from_iter(arguments.split(' ')));
+    assert_eq!((ran.code, &end["verdict"]), (Some(0), &"ok".into()), "{ran:?}");
+    assert!(end["done"].as_u64() > Some(2), "{end}");
+    assert!(end["faults"].as_object().is_some_and(|faults| !faults.is_empty()), "{end}");
+}
+
+#[test]
+fn the_file_system_survives_torture() {
+    survives_briefly("fs", "--faults kill,bitflip --clients 4 --rate 40 --keys 4 --seed 1");
+}
+
+#[test]
+fn the_cluster_manager_survives_torture() {
+    survives_briefly("tasks", "--faults kill,agent,task --clients 2 --seed 1");
+}
+
+#[test]
+fn jobs_survive_torture() {
+    survives_briefly("job", "--faults kill --clients 1 --seed 1");
+}
+
+#[test]
+fn unsupported_flags_and_faults_are_refused_by_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let refusals = [
+        ("job --engine zab", "--engine"),
+        ("job --rate 5", "--rate"),
+        ("job --faults kill,partition", "`partition`"),
+        ("vm --nodes 5", "--nodes"),
+        ("vm --faults torn", "`torn`"),
+        ("tasks --keys 5", "--keys"),
+        ("tasks --attach 127.0.0.1:0", "--attach"),
+        ("tasks --faults churn", "`churn`"),
+        ("fs --faults agent", "`agent`"),
+        ("kv --faults bitflip", "`bitflip`"),
+    ];
+    let without_engine = (!cfg!(feature = "vm")).then_some(("vm", "--features vm"));
+    for (arguments, named) in refusals.into_iter().chain(without_engine) {
+        let ran = run(synod(dir.path()).arg("torture").args(arguments.split(' ')));
+        assert!(ran.code == Some(2) && ran.err.contains(named), "{arguments}: {ran:?}");
+        assert!(!dir.path().join("synod-torture").exists(), "{arguments}");
+    }
+}
+
 #[tokio::test]
-async fn a_cluster_that_stands_still_is_found() {
+async fn a_stalled_cluster_is_found() {
     let mut cluster = Cluster::start(3).await;
     let dir = cluster.path("torture").display().to_string();
     let servers = cluster.clients.join(",");

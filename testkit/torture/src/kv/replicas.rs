@@ -1,6 +1,5 @@
 //! Queries each server directly and checks that all replicas are equal.
 
-use std::fmt::Write;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,10 +10,10 @@ use super::after;
 use crate::verdict::Verdict;
 
 /// Interval between queries to a server that has not caught up.
-const ASK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Timeout for one server to return its contents.
-const SHOW: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Checks that all servers hold the same entries under `prefix`, at revision `seen` or later.
 pub(super) async fn agree(
@@ -25,12 +24,12 @@ pub(super) async fn agree(
 ) -> Result<(), Verdict> {
     let mut first: Option<(&String, Vec<String>)> = None;
     for address in servers {
-        let held = hold(address, options, prefix, seen).await?;
+        let entries = read_entries(address, options, prefix, seen).await?;
         match &first {
-            None => first = Some((address, held)),
-            Some((other, same)) if *same != held => {
-                let what = difference(same, &held);
-                let what = format!("{other} and {address} hold different things: {what}");
+            None => first = Some((address, entries)),
+            Some((other, same)) if *same != entries => {
+                let what = difference(same, &entries);
+                let what = format!("{other} and {address} hold different entries: {what}");
                 return Err(Verdict::Violation(what));
             }
             Some(_) => {}
@@ -40,7 +39,7 @@ pub(super) async fn agree(
 }
 
 /// Fetches a server's entries under `prefix`, as lines of key, value and revision.
-async fn hold(
+async fn read_entries(
     address: &str,
     options: &Options,
     prefix: &str,
@@ -48,17 +47,17 @@ async fn hold(
 ) -> Result<Vec<String>, Verdict> {
     let (start, end) = (Bytes::copy_from_slice(prefix.as_bytes()), after(prefix.as_bytes()));
     let query = Query::Range { start, end: Some(end), limit: u64::MAX };
-    let asking = async {
+    let read = async {
         loop {
             match look(address, &query, seen, options).await {
                 Ok(Some(Answer::Range { entries, .. })) => return entries,
                 // The server is not ready or has not reached the revision.
-                Ok(_) | Err(_) => sleep(ASK_EVERY).await,
+                Ok(_) | Err(_) => sleep(POLL_INTERVAL).await,
             }
         }
     };
-    let entries = timeout(SHOW, asking).await.map_err(|_| {
-        Verdict::Stalled(format!("{address} does not come to revision {seen} in {SHOW:?}"))
+    let entries = timeout(READ_TIMEOUT, read).await.map_err(|_| {
+        Verdict::Stalled(format!("{address} did not reach revision {seen} within {READ_TIMEOUT:?}"))
     })?;
     let line = |(key, entry): &(Bytes, Entry)| {
         format!("{key:?} = {:?} at revision {}", entry.value, entry.mod_revision)
@@ -68,13 +67,10 @@ async fn hold(
 
 /// Describes the first three lines that are unique to each side.
 fn difference(these: &[String], those: &[String]) -> String {
-    let mut words = String::new();
     let only = |a: &[String], b: &[String]| {
         a.iter().filter(|line| !b.contains(line)).take(3).cloned().collect::<Vec<_>>().join(", ")
     };
-    write!(words, "only the first {}; only the second {}", only(these, those), only(those, these))
-        .expect("text takes text");
-    words
+    format!("only the first {}; only the second {}", only(these, those), only(those, these))
 }
 
 #[cfg(test)]
@@ -85,7 +81,7 @@ mod tests {
     fn a_difference_names_what_only_one_holds() {
         let lines =
             |lines: &[&str]| lines.iter().map(|line| (*line).to_owned()).collect::<Vec<_>>();
-        let said = difference(&lines(&["a", "b"]), &lines(&["b", "c", "d", "e", "f"]));
-        assert_eq!(said, "only the first a; only the second c, d, e");
+        let message = difference(&lines(&["a", "b"]), &lines(&["b", "c", "d", "e", "f"]));
+        assert_eq!(message, "only the first a; only the second c, d, e");
     }
 }

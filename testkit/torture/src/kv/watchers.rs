@@ -20,17 +20,17 @@ type Recorded = Operation<Input, Output>;
 
 /// The running watchers.
 pub(super) struct Watchers {
-    watching: JoinSet<Result<Heard, WatchError>>,
+    watching: JoinSet<Result<Received, WatchError>>,
     /// The revision at which the watchers may stop, once known.
     until: watch::Sender<Option<u64>>,
 }
 
 /// The events that one watcher received.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Heard {
+pub(super) struct Received {
     /// The first revision that the watch covers.
     pub(super) from: u64,
-    pub(super) told: Vec<Told>,
+    pub(super) batches: Vec<Told>,
 }
 
 impl Watchers {
@@ -42,39 +42,43 @@ impl Watchers {
     ) -> Result<Self, String> {
         let until = watch::channel(None).0;
         let mut watching = JoinSet::new();
-        for place in 0..addresses.len() {
+        for index in 0..addresses.len() {
             let mut addresses = addresses.to_vec();
-            addresses.rotate_left(place);
+            addresses.rotate_left(index);
             let clerk = Clerk::connect(addresses, options.clone()).await;
             let clerk = clerk.map_err(|error| error.to_string())?;
-            let wish = WatchOptions::prefix(prefix.to_owned()).with_prev();
-            let watch = clerk.watch(wish).await;
+            let watch_options = WatchOptions::prefix(prefix.to_owned()).with_prev();
+            let watch = clerk.watch(watch_options).await;
             let (watcher, from) =
                 watch.map_err(|error| format!("a watch could not begin: {error}"))?;
-            watching.spawn(listen((clerk, watcher), from, until.subscribe()));
+            watching.spawn(listen(clerk, watcher, from, until.subscribe()));
         }
         Ok(Self { watching, until })
     }
 
     /// Waits until each watcher has reached revision `until`, and returns its events. Omits
     /// watchers that ended because their next revision was compacted.
-    pub(super) async fn end(mut self, until: u64, bound: Duration) -> Result<Vec<Heard>, Verdict> {
+    pub(super) async fn end(
+        mut self,
+        until: u64,
+        bound: Duration,
+    ) -> Result<Vec<Received>, Verdict> {
         self.until.send_replace(Some(until));
         let mut all = Vec::new();
         let listening = async {
             while let Some(ended) = self.watching.join_next().await {
                 match ended.expect("a watcher does not panic") {
-                    Ok(heard) => all.push(heard),
+                    Ok(received) => all.push(received),
                     Err(WatchError::Compacted { .. }) => {}
                     Err(error) => {
-                        return Err(Verdict::Stalled(format!("a watcher was let go: {error}")));
+                        return Err(Verdict::Stalled(format!("a watch ended: {error}")));
                     }
                 }
             }
             Ok(())
         };
         timeout(bound, listening).await.unwrap_or_else(|_| {
-            let what = format!("a watcher is not told up to revision {until} in {bound:?}");
+            let what = format!("a watcher did not reach revision {until} within {bound:?}");
             Err(Verdict::Stalled(what))
         })?;
         Ok(all)
@@ -83,21 +87,22 @@ impl Watchers {
 
 /// Collects events up to the revision `until`. Keeps the clerk alive meanwhile.
 async fn listen(
-    (_clerk, mut watcher): (Clerk, Watcher),
+    _clerk: Clerk,
+    mut watcher: Watcher,
     from: u64,
     mut until: watch::Receiver<Option<u64>>,
-) -> Result<Heard, WatchError> {
-    let mut told: Vec<Told> = Vec::new();
+) -> Result<Received, WatchError> {
+    let mut batches: Vec<Told> = Vec::new();
     loop {
-        let through = told.last().map_or(0, |last| last.through);
+        let through = batches.last().map_or(0, |last| last.through);
         if until.borrow().is_some_and(|until| through >= until) {
-            return Ok(Heard { from, told });
+            return Ok(Received { from, batches });
         }
         tokio::select! {
             batch = watcher.next_batch() => {
                 let batch = batch?;
-                let events = batch.events.iter().map(judged).collect();
-                told.push(Told { through: batch.through, events });
+                let events = batch.events.iter().map(to_checker_event).collect();
+                batches.push(Told { through: batch.through, events });
             }
             changed = until.changed() => if changed.is_err() {
                 return Err(WatchError::Closed);
@@ -106,7 +111,7 @@ async fn listen(
     }
 }
 
-fn judged(event: &synod_clerk::Event) -> Event {
+fn to_checker_event(event: &synod_clerk::Event) -> Event {
     Event {
         revision: event.revision(),
         key: event.key().clone(),
@@ -118,17 +123,17 @@ fn judged(event: &synod_clerk::Event) -> Event {
 
 /// Checks that all watchers received the same events, including every completed write of `history`.
 /// The first watcher's events are the reference.
-pub(super) fn judge(all: &[Heard], history: &[Recorded]) -> Result<(), String> {
+pub(super) fn check(all: &[Received], history: &[Recorded]) -> Result<(), String> {
     let Some(first) = all.first() else { return Ok(()) };
-    let happened: Vec<Event> = first.told.iter().flat_map(|told| &told.events).cloned().collect();
-    for Heard { from, told } in all {
-        let told = told.clone();
-        let watched = Watched { from: *from, wants: &|_| true, prev: true, told };
-        check_watch(&happened, &watched)
-            .map_err(|broken| format!("of two watchers one was told something else: {broken}"))?;
+    let reference: Vec<Event> =
+        first.batches.iter().flat_map(|batch| &batch.events).cloned().collect();
+    for Received { from, batches } in all {
+        let watched = Watched { from: *from, wants: &|_| true, prev: true, told: batches.clone() };
+        check_watch(&reference, &watched)
+            .map_err(|broken| format!("two watchers received different events: {broken}"))?;
     }
-    let by_place: BTreeMap<(u64, &Bytes), &Option<Bytes>> =
-        happened.iter().map(|event| ((event.revision, &event.key), &event.value)).collect();
+    let by_revision_and_key: BTreeMap<(u64, &Bytes), &Option<Bytes>> =
+        reference.iter().map(|event| ((event.revision, &event.key), &event.value)).collect();
     for operation in history {
         let Some(Output::Written { revision: Some(revision) }) = operation.output() else {
             continue;
@@ -136,15 +141,19 @@ pub(super) fn judge(all: &[Heard], history: &[Recorded]) -> Result<(), String> {
         let key = operation.input.key();
         // The history records a write to a pair under the common prefix of its keys.
         let half = Bytes::from([key, &b"a"[..]].concat());
-        let told = by_place.get(&(*revision, key)).or_else(|| by_place.get(&(*revision, &half)));
-        let is_told = told.is_some_and(|told| match &operation.input {
-            Input::Put { value, .. } | Input::Cas { value, .. } => told.as_ref() == Some(value),
-            Input::Delete { .. } => told.is_none(),
-            Input::Append { value, .. } => told.as_ref().is_some_and(|told| told.ends_with(value)),
+        let stored = by_revision_and_key
+            .get(&(*revision, key))
+            .or_else(|| by_revision_and_key.get(&(*revision, &half)));
+        let was_received = stored.is_some_and(|stored| match &operation.input {
+            Input::Put { value, .. } | Input::Cas { value, .. } => stored.as_ref() == Some(value),
+            Input::Delete { .. } => stored.is_none(),
+            Input::Append { value, .. } => {
+                stored.as_ref().is_some_and(|stored| stored.ends_with(value))
+            }
             Input::Get { .. } => false,
         });
-        if !is_told {
-            return Err(format!("no watcher was told of this as it was done: {operation}"));
+        if !was_received {
+            return Err(format!("no watcher received the event of this write: {operation}"));
         }
     }
     Ok(())
@@ -160,10 +169,12 @@ mod tests {
         Event { revision, key: "k".into(), value: Some(value.into()), prev, is_create }
     }
 
-    fn heard(events: &[Event]) -> Heard {
-        let told = events.iter().cloned();
-        let told = told.map(|event| Told { through: event.revision, events: vec![event] });
-        Heard { from: 1, told: told.collect() }
+    fn received(events: &[Event]) -> Received {
+        let batches = events
+            .iter()
+            .cloned()
+            .map(|event| Told { through: event.revision, events: vec![event] });
+        Received { from: 1, batches: batches.collect() }
     }
 
     fn put(revision: u64, value: &'static str) -> Recorded {
@@ -172,16 +183,16 @@ mod tests {
     }
 
     #[test]
-    fn a_watcher_that_is_told_less_or_nobody_is_told_of_what_was_done_is_found() {
+    fn an_event_that_one_watcher_or_all_watchers_miss_is_found() {
         let (one, two, three) = (event(1, "old"), event(2, "old"), event(3, "new"));
         let all = [one.clone(), two, three.clone()];
         let history = [put(1, "old"), put(3, "new")];
-        assert_eq!(judge(&[heard(&all), heard(&all)], &history), Ok(()));
-        assert_eq!(judge(&[], &history), Ok(()));
-        let told = judge(&[heard(&all), heard(&[one, three])], &history).unwrap_err();
-        assert!(told.contains("told something else"), "{told}");
-        let told = judge(&[heard(&all)], &[put(4, "lost")]).unwrap_err();
-        assert!(told.contains("no watcher was told"), "{told}");
-        assert!(judge(&[heard(&all)], &[put(3, "other")]).is_err());
+        assert_eq!(check(&[received(&all), received(&all)], &history), Ok(()));
+        assert_eq!(check(&[], &history), Ok(()));
+        let error = check(&[received(&all), received(&[one, three])], &history).unwrap_err();
+        assert!(error.contains("different events"), "{error}");
+        let error = check(&[received(&all)], &[put(4, "lost")]).unwrap_err();
+        assert!(error.contains("no watcher received"), "{error}");
+        assert!(check(&[received(&all)], &[put(3, "other")]).is_err());
     }
 }

@@ -13,24 +13,24 @@ use hyper_util::rt::TokioIo;
 use serde_json::{Value, from_value, json};
 use synod_check::recorded::Recording;
 use synod_consensus::{Epoch, Index, StateMachine};
-use synod_queue::{Answer as Said, Command, Query, Queue, Response};
+use synod_queue::{Answer as WorkerAnswer, Command, Query, Queue, Response};
 use synod_workload::queue::Tasks;
 use synod_workload::{Judged, MODELS};
 use tokio::net::TcpListener;
 
 use super::*;
 use crate::timeline::Record;
-use crate::verdict::{Verdict, judge};
+use crate::verdict::{Verdict, check_history};
 
-const SILENCE: Duration = Duration::from_millis(300);
+const WORKER_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A bug injected into the mock node.
 #[derive(Clone, Copy, PartialEq)]
 enum Fault {
     /// Acknowledges a task but does not store it.
-    Forgets,
+    LosesTask,
     /// Offers tasks again before their workers time out.
-    IsImpatient,
+    ExpiresEarly,
 }
 
 struct Node {
@@ -39,7 +39,7 @@ struct Node {
     commands: u64,
     pushes: u64,
     /// The time of the last contact with the worker of each attempt.
-    heard: BTreeMap<u64, Instant>,
+    last_contact: BTreeMap<u64, Instant>,
 }
 
 impl Node {
@@ -48,21 +48,25 @@ impl Node {
         self.queue.apply(Index(self.commands), &command.encode())
     }
 
-    fn answer(&mut self, path: &str, asked: Value) -> Value {
-        let patience = if self.fault == Some(Fault::IsImpatient) { SILENCE / 100 } else { SILENCE };
-        let silent = self.heard.extract_if(.., |_, heard| heard.elapsed() > patience);
+    fn answer(&mut self, path: &str, request: Value) -> Value {
+        let expiry = if self.fault == Some(Fault::ExpiresEarly) {
+            WORKER_TIMEOUT / 100
+        } else {
+            WORKER_TIMEOUT
+        };
+        let silent = self.last_contact.extract_if(.., |_, time| time.elapsed() > expiry);
         for (attempt, _) in silent.collect::<Vec<_>>() {
             self.apply(&Command::Expire(Epoch::default(), attempt));
         }
         let command = match path {
-            "/queue/push" => Command::Push(from_value(asked).unwrap()),
-            "/queue/take" => Command::Take(from_value(asked).unwrap()),
-            "/queue/done" => Command::Done(from_value(asked).unwrap()),
+            "/queue/push" => Command::Push(from_value(request).unwrap()),
+            "/queue/take" => Command::Take(from_value(request).unwrap()),
+            "/queue/done" => Command::Done(from_value(request).unwrap()),
             "/queue/size" => return json!(self.queue.read(&Query::Size)),
             "/queue/working" => {
-                let heard = self.heard.get_mut(&asked["attempt"].as_u64().unwrap());
-                let heard = heard.map(|heard| *heard = Instant::now());
-                return json!(heard.map_or(Said::Stop, |()| Said::GoOn));
+                let time = self.last_contact.get_mut(&request["attempt"].as_u64().unwrap());
+                let time = time.map(|time| *time = Instant::now());
+                return json!(time.map_or(WorkerAnswer::Stop, |()| WorkerAnswer::GoOn));
             }
             "/status" => {
                 let queue = json!({ "ready": true, "term": 1, "applied": 1, "waiting": self.queue.waiting() });
@@ -73,17 +77,17 @@ impl Node {
         self.pushes += u64::from(matches!(command, Command::Push(_)));
         if matches!(command, Command::Push(_))
             && self.pushes == 50
-            && self.fault == Some(Fault::Forgets)
+            && self.fault == Some(Fault::LosesTask)
         {
             return json!(Response::Pushed(50));
         }
         let response = self.apply(&command);
         match (&command, &response) {
             (_, Response::Offered(offer)) => {
-                self.heard.insert(offer.attempt, Instant::now());
+                self.last_contact.insert(offer.attempt, Instant::now());
             }
             (Command::Done(done), _) => {
-                self.heard.remove(&done.attempt);
+                self.last_contact.remove(&done.attempt);
             }
             _ => {}
         }
@@ -103,9 +107,9 @@ async fn serve(node: Arc<Mutex<Node>>) -> Server {
                 let node = node.clone();
                 async move {
                     let path = request.uri().path().to_owned();
-                    let body = request.into_body().collect().await.unwrap().to_bytes();
-                    let asked = serde_json::from_slice(&body).unwrap_or_default();
-                    let answer = node.lock().unwrap().answer(&path, asked).to_string();
+                    let bytes = request.into_body().collect().await.unwrap().to_bytes();
+                    let body = serde_json::from_slice(&bytes).unwrap_or_default();
+                    let answer = node.lock().unwrap().answer(&path, body).to_string();
                     Ok::<_, Infallible>(Answer::new(Full::new(Bytes::from(answer))))
                 }
             });
@@ -117,25 +121,25 @@ async fn serve(node: Arc<Mutex<Node>>) -> Server {
 
 /// Runs clients against a mock node. Returns the round's verdict, and the verdict of `synod check`
 /// on the saved history.
-async fn judged(fault: Option<Fault>) -> (Verdict, Option<synod_check::Verdict>) {
-    let (queue, heard) = (Queue::default(), BTreeMap::new());
-    let node = Arc::new(Mutex::new(Node { fault, queue, commands: 0, pushes: 0, heard }));
+async fn run_clients(fault: Option<Fault>) -> (Verdict, Option<synod_check::Verdict>) {
+    let (queue, last_contact) = (Queue::default(), BTreeMap::new());
+    let node = Arc::new(Mutex::new(Node { fault, queue, commands: 0, pushes: 0, last_contact }));
     let servers = vec![serve(node.clone()).await];
-    let tasks = Arc::new(Tasks::new(1, SILENCE, SILENCE));
-    let habits = Habits { clients: 4, rate: 800, seed: 7 };
+    let tasks = Arc::new(Tasks::new(1, WORKER_TIMEOUT, WORKER_TIMEOUT));
+    let config = LoadConfig { clients: 4, rate: 800, seed: 7 };
     let timeline = Timeline::resume(Record::default(), Duration::ZERO);
-    let mut load = Load::start(&tasks, servers.clone(), &habits, &timeline).await.unwrap();
+    let mut load = Load::start(&tasks, servers.clone(), &config, &timeline).await.unwrap();
     while node.lock().unwrap().pushes < 100 {
         load.next_write().await;
     }
-    load.stop().await;
-    load.see_all().await.unwrap();
+    assert!(load.stop(Duration::from_secs(60)).await);
+    load.run_final_client().await.unwrap();
     tasks.inspect(&servers, load.connections(), Duration::from_secs(1)).await.unwrap();
     let history = tasks.history(load.finish().await);
     assert!(history.len() > 300, "{}", history.len());
     let dir = tempfile::tempdir().unwrap();
     let kept = dir.path().join("history.jsonl");
-    let verdict = judge(&*tasks, &history, &kept);
+    let verdict = check_history(&*tasks, &history, &kept);
     let again = File::open(kept).ok().map(|kept| {
         let recording = Recording::read_among(kept, None, None, MODELS).unwrap();
         recording.judge(recording.usual(), 1_000_000, &mut |_| ()).verdict
@@ -144,14 +148,14 @@ async fn judged(fault: Option<Fault>) -> (Verdict, Option<synod_check::Verdict>)
 }
 
 #[tokio::test]
-async fn a_queue_that_keeps_its_promises_is_well() {
-    assert_eq!(judged(None).await, (Verdict::Ok, None));
+async fn a_queue_that_keeps_its_guarantees_passes() {
+    assert_eq!(run_clients(None).await, (Verdict::Ok, None));
 }
 
 #[tokio::test]
 async fn a_lost_task_and_one_given_to_two_workers_are_found() {
-    for fault in [Fault::Forgets, Fault::IsImpatient] {
-        let (verdict, again) = judged(Some(fault)).await;
+    for fault in [Fault::LosesTask, Fault::ExpiresEarly] {
+        let (verdict, again) = run_clients(Some(fault)).await;
         assert_eq!(verdict.word(), "violation", "{verdict:?}");
         assert!(matches!(again, Some(synod_check::Verdict::Illegal(_))), "{again:?}");
     }

@@ -6,109 +6,104 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-use rustix::process::Signal;
 use synod_engine::Random;
+use synod_io::process::Signal;
 use synod_wal::{Log, Survey};
 use tokio::time::timeout;
 
-use super::members::{insist, serves};
+use super::members::{change_members, wait_until_serving};
 use super::processes::start;
-use super::{Kind, span};
+use super::{Kind, log_uniform};
 use crate::target::Target;
 use crate::verdict::Verdict;
 
 /// Time limit for a node to detect that its log is damaged.
-const PATIENCE: Duration = Duration::from_secs(30);
+const NODE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The exit code of `synod` for damaged data.
-const DAMAGED: i32 = 6;
+const DAMAGED_EXIT_CODE: i32 = 6;
 
 /// Maximum size of a torn tail.
-const MOST_TORN_BYTES: u64 = 100_000;
+const MAX_TORN_BYTES: u64 = 100_000;
 
 /// Kills a node and writes a torn tail after its last batch, as an unsynced write could leave.
 pub(super) async fn torn(target: &Target, random: &mut Random) -> Result<(), Verdict> {
-    let Some(taken) = target.victim(random).await else { return Ok(()) };
-    let node = taken.node;
-    let under_way = target.timeline.fault(Kind::Torn, format!("node {node}"));
+    let Some(reserved) = target.victim(random).await else { return Ok(()) };
+    let node = reserved.node;
+    let fault = target.timeline.fault(Kind::Torn, format!("node {node}"));
     target.cluster().end(node, Signal::KILL).await;
     if let Some(survey) = survey(target, node)? {
-        let words = tear(&survey, random).map_err(|error| unbroken(node, &error))?;
-        under_way.add(&words);
+        let description = tear(&survey, random).map_err(|error| injection_failed(node, &error))?;
+        fault.add(&description);
     }
-    target.hold(span(random, 20, 1_000)).await;
+    target.sleep_until_healing(log_uniform(random, 20, 1_000)).await;
     start(target, node)
 }
 
 /// Kills a node and flips a bit in a batch that is known to be synced. The node must refuse to
 /// start. After being repaired and rejoining, it must catch up.
 pub(super) async fn damage(target: &Target, random: &mut Random) -> Result<(), Verdict> {
-    let Some(mut taken) = target.victim(random).await else { return Ok(()) };
-    if !taken.lose_data() {
+    let Some(mut reserved) = target.victim(random).await else { return Ok(()) };
+    if !reserved.lose_data() {
         return Ok(());
     }
-    let node = taken.node;
-    let under_way = target.timeline.fault(Kind::Damage, format!("node {node}"));
+    let node = reserved.node;
+    let fault = target.timeline.fault(Kind::Damage, format!("node {node}"));
     target.cluster().end(node, Signal::KILL).await;
     let survey = survey(target, node)?.filter(|survey| !survey.proven.is_empty());
     let Some(survey) = survey else {
-        under_way.add(" has nothing that a mark proves");
+        fault.add(", whose log has no batch that is known to be synced");
         return start(target, node);
     };
-    let place = flip(&survey, random).map_err(|error| unbroken(node, &error))?;
-    under_way.add(&format!(", {place}"));
+    let location = flip(&survey, random).map_err(|error| injection_failed(node, &error))?;
+    fault.add(&format!(", {location}"));
     start(target, node)?;
-    target.cluster().let_end(node);
-    match timeout(PATIENCE, target.cluster().ended(node)).await {
-        Ok(Some(status)) if status.code() == Some(DAMAGED) => {}
-        Ok(Some(status)) => return Err(Verdict::Died(target.cluster().obituary(node, status))),
-        Ok(None) => unreachable!("a node in our hands was started"),
+    target.cluster().expect_exit(node);
+    match timeout(NODE_TIMEOUT, target.cluster().ended(node)).await {
+        Ok(Some(status)) if status.code() == Some(DAMAGED_EXIT_CODE) => {}
+        Ok(Some(status)) => {
+            return Err(Verdict::Died(target.cluster().describe_exit(node, status)));
+        }
+        Ok(None) => unreachable!("the node was just started"),
         Err(_) => {
-            let what = format!("node {node} runs with a log that is damaged: {place}");
+            let what = format!("node {node} runs with a damaged log: {location}");
             return Err(Verdict::Violation(what));
         }
     }
     let dir = target.cluster().data(node).display().to_string();
     let repaired = target.cluster().synod(&["repair", &dir]).await;
-    match repaired {
-        Ok(output) if output.status.success() => {}
-        Ok(output) => {
-            let said = String::from_utf8_lossy(&output.stderr).into_owned();
-            return Err(Verdict::Died(format!("node {node} could not be repaired: {said}")));
-        }
-        Err(error) => return Err(unbroken(node, &error)),
-    }
+    repaired.map_err(|why| Verdict::Died(format!("node {node} could not be repaired: {why}")))?;
     start(target, node)?;
-    serves(target, node).await;
+    wait_until_serving(target, node).await;
     let address = target.cluster().client(node).to_owned();
-    insist(target, &["replace", &node.to_string(), &address]).await;
+    change_members(target, &["replace", &node.to_string(), &address]).await;
     target.ready(node).await;
-    forget(target, node);
+    remove_damaged_data(target, node);
     Ok(())
 }
 
 /// Fills or freezes the disk of a node for a while.
-pub(super) async fn suffer(target: &Target, random: &mut Random) -> Result<(), Verdict> {
-    let Some(taken) = target.victim(random).await else { return Ok(()) };
-    let node = taken.node;
+pub(super) async fn fill_or_freeze(target: &Target, random: &mut Random) -> Result<(), Verdict> {
+    let Some(reserved) = target.victim(random).await else { return Ok(()) };
+    let node = reserved.node;
     let Some(disk) = target.cluster().disk(node) else { return Ok(()) };
-    let stuck = |why: String| Verdict::Died(format!("the disk of node {node}: {why}"));
+    let failed = |why: String| Verdict::Died(format!("the disk of node {node}: {why}"));
     if random.below(2) == 0 {
-        let _under_way = target.timeline.fault(Kind::Disk, format!("node {node}, full"));
-        disk.fill().map_err(|error| stuck(error.to_string()))?;
-        target.hold(span(random, 500, 8_000)).await;
+        let _fault = target.timeline.fault(Kind::Disk, format!("node {node}, full"));
+        disk.fill().map_err(|error| failed(error.to_string()))?;
+        target.sleep_until_healing(log_uniform(random, 500, 8_000)).await;
         disk.free();
     } else {
-        let _under_way = target.timeline.fault(Kind::Disk, format!("node {node}, stands still"));
-        disk.freeze().map_err(stuck)?;
-        target.hold(span(random, 100, 15_000)).await;
-        disk.thaw().map_err(stuck)?;
+        let _fault = target.timeline.fault(Kind::Disk, format!("node {node}, frozen"));
+        disk.freeze().map_err(failed)?;
+        target.sleep_until_healing(log_uniform(random, 100, 15_000)).await;
+        disk.thaw().map_err(failed)?;
     }
     Ok(())
 }
 
 /// Removes the data that `synod repair` moved aside, because long runs repair often.
-fn forget(target: &Target, node: u64) {
+fn remove_damaged_data(target: &Target, node: u64) {
     for number in 1..=9 {
         // At most one of these directories exists.
         std::fs::remove_dir_all(target.cluster().data(node).join(format!("damaged-{number}"))).ok();
@@ -122,19 +117,19 @@ fn survey(target: &Target, node: u64) -> Result<Option<Survey>, Verdict> {
     })
 }
 
-fn unbroken(node: u64, error: &io::Error) -> Verdict {
-    Verdict::Died(format!("the log of node {node} could not be broken: {error}"))
+fn injection_failed(node: u64, error: &io::Error) -> Verdict {
+    Verdict::Died(format!("the log of node {node} could not be modified: {error}"))
 }
 
 /// Writes a torn tail: random bytes, or a copy of an earlier batch.
 fn tear(survey: &Survey, random: &mut Random) -> io::Result<String> {
     let file = File::options().read(true).write(true).open(&survey.file)?;
-    let room = file.metadata()?.len().saturating_sub(survey.end).min(MOST_TORN_BYTES);
+    let room = file.metadata()?.len().saturating_sub(survey.end).min(MAX_TORN_BYTES);
     if room == 0 {
         return Ok(", whose segment is full".into());
     }
-    let whose = random.below(survey.proven.len() as u64 + 1) as usize;
-    let bytes = match survey.proven.get(whose) {
+    let batch_index = random.below(survey.proven.len() as u64 + 1) as usize;
+    let bytes = match survey.proven.get(batch_index) {
         Some(batch) => {
             let mut bytes = vec![0; (batch.end - batch.start).min(room) as usize];
             file.read_exact_at(&mut bytes, batch.start)?;
@@ -143,8 +138,8 @@ fn tear(survey: &Survey, random: &mut Random) -> io::Result<String> {
         None => (0..random.between(1, room)).map(|_| random.bits() as u8).collect(),
     };
     file.write_all_at(&bytes, survey.end)?;
-    let kind = if whose < survey.proven.len() { "of an earlier batch" } else { "without meaning" };
-    Ok(format!(", {} bytes {kind} behind its end", bytes.len()))
+    let kind = if batch_index < survey.proven.len() { "of an earlier batch" } else { "of noise" };
+    Ok(format!(", {} bytes {kind} after the end of its log", bytes.len()))
 }
 
 /// Flips a bit in a synced batch and describes its location.

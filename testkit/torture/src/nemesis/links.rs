@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use synod_engine::Random;
 
-use super::{Kind, span};
+use super::{Kind, log_uniform};
 use crate::target::Target;
 use synod_network::{Fate, Pace, Way};
 
@@ -14,24 +14,25 @@ pub(super) async fn partition(target: &Target, random: &mut Random) {
     let Some((what, ways)) = shape(&nodes, random) else { return };
     let fate = [Fate::Hangs, Fate::Vanishes, Fate::Breaks][random.below(3) as usize];
     let what = match fate {
-        Fate::Hangs => format!("{what}: bytes wait"),
-        Fate::Vanishes => format!("{what}: bytes vanish"),
+        Fate::Hangs => format!("{what}: data is held back"),
+        Fate::Vanishes => format!("{what}: data is dropped"),
         Fate::Breaks => format!("{what}: connections break"),
-        Fate::Passes => unreachable!("that is no cut"),
+        Fate::Passes => unreachable!("this fate is never drawn"),
     };
-    let _under_way = target.timeline.fault(Kind::Partition, what);
+    let _fault = target.timeline.fault(Kind::Partition, what);
     target.cluster().network().cut(ways, fate);
-    target.hold(span(random, 100, 8_000)).await;
+    target.sleep_until_healing(log_uniform(random, 100, 8_000)).await;
     target.cluster().network().heal();
 }
 
 /// Slows links down for a while.
 pub(super) async fn slow(target: &Target, random: &mut Random) {
     let nodes = shuffled(target, random).await;
-    let all = every_way(&nodes);
-    let pace = Pace { delay: span(random, 2, 400), bytes_per_second: 20_000 << random.below(8) };
+    let all = all_links(&nodes);
+    let pace =
+        Pace { delay: log_uniform(random, 2, 400), bytes_per_second: 20_000 << random.below(8) };
     let one = nodes[0] as usize;
-    let (whose, ways): (String, Vec<Way>) = match random.below(3) {
+    let (scope, ways): (String, Vec<Way>) = match random.below(3) {
         0 => ("all links".into(), all),
         1 => (
             format!("to and from node {one}"),
@@ -40,29 +41,29 @@ pub(super) async fn slow(target: &Target, random: &mut Random) {
         _ => (format!("from node {one}"), all.into_iter().filter(|(a, _)| *a == one).collect()),
     };
     let Pace { delay, bytes_per_second } = pace;
-    let what = format!("{whose}: {delay:?}, {} kB/s", bytes_per_second / 1_000);
-    let _under_way = target.timeline.fault(Kind::Slow, what);
+    let what = format!("{scope}: {delay:?}, {} kB/s", bytes_per_second / 1_000);
+    let _fault = target.timeline.fault(Kind::Slow, what);
     target.cluster().network().slow(ways, pace);
-    target.hold(span(random, 500, 10_000)).await;
+    target.sleep_until_healing(log_uniform(random, 500, 10_000)).await;
     target.cluster().network().hurry();
 }
 
 /// The members in a random order; the leader first, one time in three.
 async fn shuffled(target: &Target, random: &mut Random) -> Vec<u64> {
     let mut nodes = target.nodes.members();
-    for place in (1..nodes.len()).rev() {
-        nodes.swap(place, random.below(place as u64 + 1) as usize);
+    for index in (1..nodes.len()).rev() {
+        nodes.swap(index, random.below(index as u64 + 1) as usize);
     }
     if random.below(3) == 0
         && let Some(leader) = target.leader().await
-        && let Some(place) = nodes.iter().position(|node| *node == leader.log.node.0)
+        && let Some(index) = nodes.iter().position(|node| *node == leader.log.node.0)
     {
-        nodes.swap(0, place);
+        nodes.swap(0, index);
     }
     nodes
 }
 
-fn every_way(nodes: &[u64]) -> Vec<Way> {
+fn all_links(nodes: &[u64]) -> Vec<Way> {
     let pairs = nodes.iter().flat_map(|a| nodes.iter().map(|b| (*a as usize, *b as usize)));
     pairs.filter(|(a, b)| a != b).collect()
 }
@@ -70,7 +71,7 @@ fn every_way(nodes: &[u64]) -> Vec<Way> {
 /// Draws a partition shape. Returns its description and the links to cut, or `None` for fewer than
 /// two nodes.
 fn shape(nodes: &[u64], random: &mut Random) -> Option<(String, Vec<Way>)> {
-    let all = every_way(nodes);
+    let all = all_links(nodes);
     let (count, one) = (nodes.len(), *nodes.first()? as usize);
     let two = *nodes.get(1)? as usize;
     let linked = |links: &[(u64, u64)]| {
@@ -89,11 +90,11 @@ fn shape(nodes: &[u64], random: &mut Random) -> Option<(String, Vec<Way>)> {
             (format!("{} apart from the others", list(side)), ways)
         }
         2 => (
-            format!("node {one} is not heard"),
+            format!("node {one} cannot send"),
             all.into_iter().filter(|(a, _)| *a == one).collect(),
         ),
         3 => (
-            format!("node {one} hears nobody"),
+            format!("node {one} cannot receive"),
             all.into_iter().filter(|(_, b)| *b == one).collect(),
         ),
         4 => (format!("from node {one} to node {two}"), vec![(one, two)]),
@@ -120,7 +121,7 @@ fn list(nodes: &[u64]) -> String {
     let mut list = String::new();
     for node in nodes {
         let comma = if list.is_empty() { "" } else { ", " };
-        write!(list, "{comma}{node}").expect("text takes text");
+        write!(list, "{comma}{node}").expect("writing to a string cannot fail");
     }
     list
 }
@@ -133,14 +134,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_shape_cuts_something_and_none_cuts_all_where_there_are_three() {
+    fn every_shape_cuts_something_and_none_cuts_all_links_of_three_or_more_nodes() {
         let mut shapes = BTreeSet::new();
         for count in 2..=5 {
             let nodes: Vec<u64> = (1..=count).collect();
             let mut random = Random::new(count);
             for _ in 0..200 {
                 let (what, ways) = shape(&nodes, &mut random).unwrap();
-                let all = every_way(&nodes).len();
+                let all = all_links(&nodes).len();
                 assert!(count == 2 || (1..all).contains(&ways.len()), "{what}: {ways:?}");
                 assert!(ways.iter().all(|(a, b)| a != b), "{what}");
                 shapes.insert(what.split(' ').take(2).collect::<Vec<_>>().join(" "));
@@ -160,13 +161,13 @@ mod tests {
     }
 
     #[test]
-    fn who_is_alone_has_no_links() {
+    fn a_single_node_has_no_links() {
         assert!(shape(&[1], &mut Random::new(1)).is_none());
     }
 
     #[test]
     fn delays_are_short_against_a_round() {
         let mut random = Random::new(1);
-        assert!((0..100).all(|_| span(&mut random, 2, 400) <= Duration::from_millis(400)));
+        assert!((0..100).all(|_| log_uniform(&mut random, 2, 400) <= Duration::from_millis(400)));
     }
 }

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use rustix::process::Signal;
 use synod_clerk::{operate, status_of};
 use synod_cluster::config::Node;
 use synod_consensus::Seat;
 use synod_engine::{NodeId, Random};
+use synod_io::process::Signal;
 use tokio::time::sleep;
 
 use super::Kind;
 use super::processes::start;
-use crate::target::{ASK_EVERY, Target};
+use crate::target::{POLL_INTERVAL, Target};
 use crate::verdict::Verdict;
 
 /// Timeout of one attempt at a membership change, in milliseconds.
@@ -27,20 +27,21 @@ pub(super) async fn churn(target: &Target, random: &mut Random) -> Result<(), Ve
     let members = target.nodes.members();
     let Some(new) = cluster.nodes().find(|node| !members.contains(node)) else { return Ok(()) };
     let Some(old) = target.victim(random).await else { return Ok(()) };
-    let _under_way = target.timeline.fault(Kind::Churn, format!("node {new} for {}", old.node));
+    let _fault =
+        target.timeline.fault(Kind::Churn, format!("node {new} replaces node {}", old.node));
     empty(target, new).map_err(Verdict::Died)?;
     start(target, new)?;
-    serves(target, new).await;
+    wait_until_serving(target, new).await;
     let address = cluster.client(new).to_owned();
-    insist(target, &["add", &address]).await;
+    change_members(target, &["add", &address]).await;
     target.nodes.admit(new);
-    let held = target.nodes.take(new);
+    let reserved = target.nodes.reserve(new);
     if random.below(2) == 0 {
         // The transfer may fail, or another node may become leader.
         cluster.synod(&["members", "lead", &new.to_string()]).await.ok();
     }
-    drop(held);
-    insist(target, &["remove", &old.node.to_string()]).await;
+    drop(reserved);
+    change_members(target, &["remove", &old.node.to_string()]).await;
     target.nodes.dismiss(old.node);
     cluster.end(old.node, Signal::KILL).await;
     Ok(())
@@ -57,7 +58,7 @@ pub(super) async fn lead(target: &Target, random: &mut Random) {
     }
     let to = others[random.below(others.len() as u64) as usize];
     let what = format!("from node {} to node {}", leader.log.node.0, to.0);
-    let _under_way = target.timeline.fault(Kind::Lead, what);
+    let _fault = target.timeline.fault(Kind::Lead, what);
     let transfer = synod_clerk::Operation::Transfer(Some(to));
     // The transfer may be refused or fail.
     operate(&leader.contact.client_address, &transfer, &target.options).await.ok();
@@ -79,21 +80,18 @@ fn empty(target: &Target, node: u64) -> Result<(), String> {
 }
 
 /// Waits until a node answers status requests. The node need not be a member.
-pub(super) async fn serves(target: &Target, node: u64) {
+pub(super) async fn wait_until_serving(target: &Target, node: u64) {
     let address = target.cluster().client(node).to_owned();
     while status_of(&address, &target.options).await.is_err() {
-        sleep(ASK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Retries a `synod members` command until it succeeds. Success may have to wait until the faults
 /// end. The recovery time limit applies from then on.
-pub(super) async fn insist(target: &Target, change: &[&str]) {
-    let words = [&["members", "--timeout-ms", ATTEMPT_MS], change].concat();
-    loop {
-        match target.cluster().synod(&words).await {
-            Ok(output) if output.status.success() => return,
-            Ok(_) | Err(_) => sleep(PAUSE).await,
-        }
+pub(super) async fn change_members(target: &Target, change: &[&str]) {
+    let arguments = [&["members", "--timeout-ms", ATTEMPT_MS], change].concat();
+    while target.cluster().synod(&arguments).await.is_err() {
+        sleep(PAUSE).await;
     }
 }

@@ -3,9 +3,9 @@
 use std::fmt::{self, Write};
 use std::time::Duration;
 
-use synod_trace::span;
+use synod_io::duration;
+use synod_io::html::Escaped;
 
-use super::page::Escaped;
 use crate::nemesis::Kind;
 use crate::timeline::{Record, Second};
 
@@ -22,7 +22,7 @@ const POINTS: u64 = 900;
 /// Draws the charts of a run that lasted `elapsed_ms`.
 pub(super) fn charts(record: &Record, elapsed_ms: u64) -> String {
     let mut chart = Chart { svg: String::new(), elapsed_ms: elapsed_ms.max(1_000) };
-    chart.draw(record).expect("text takes text");
+    chart.draw(record).expect("writing to a string cannot fail");
     chart.svg
 }
 
@@ -41,8 +41,8 @@ impl Chart {
             "<svg viewBox=\"0 0 {width} {height}\" \
              font-family=\"sans-serif\" font-size=\"11\">"
         )?;
-        let together = (self.elapsed_ms / 1_000).div_ceil(POINTS).max(1);
-        let points = points(&record.seconds, together);
+        let group_size = (self.elapsed_ms / 1_000).div_ceil(POINTS).max(1);
+        let points = points(&record.seconds, group_size);
         self.throughput(&points)?;
         self.latency(&points)?;
         self.faults(record, &kinds)?;
@@ -55,7 +55,7 @@ impl Chart {
         let most = most.unwrap_or(0).max(1);
         let bottom = GAP + HEIGHT;
         let y = |count: u32| bottom - HEIGHT * f64::from(count) / f64::from(most);
-        self.heading(GAP, "operations a second: done (blue), not done or unknown (red)")?;
+        self.heading(GAP, "operations per second: done (blue), not done or unknown (red)")?;
         self.axis(bottom, &[(bottom, "0"), (y(most), &most.to_string())])?;
         self.line("#2b6cb0", points.iter().map(|point| (point.at, y(point.done))))?;
         self.line("#c53030", points.iter().map(|point| (point.at, y(failed(point)))))
@@ -70,7 +70,10 @@ impl Chart {
             let decades = (f64::from(us.max(1)) / 100.0).log10().clamp(0.0, DECADES);
             bottom - HEIGHT * decades / DECADES
         };
-        self.heading(top, "latency of what was done: p50 (green), p99 (orange), longest (grey)")?;
+        self.heading(
+            top,
+            "latency of completed operations: p50 (green), p99 (orange), longest (grey)",
+        )?;
         let ticks = [(100, "0.1 ms"), (1_000, "1 ms"), (10_000, "10 ms"), (100_000, "0.1 s")];
         let ticks = ticks.into_iter().chain([(1_000_000, "1 s"), (10_000_000, "10 s")]);
         let ticks: Vec<_> = ticks.map(|(us, name)| (y(us), name)).collect();
@@ -83,7 +86,7 @@ impl Chart {
 
     fn faults(&mut self, record: &Record, kinds: &[Kind]) -> fmt::Result {
         let top = 3.0 * GAP + 2.0 * HEIGHT;
-        self.heading(top, "faults under way")?;
+        self.heading(top, "active faults")?;
         for (lane, kind) in kinds.iter().enumerate() {
             let y = top + lane as f64 * LANE;
             let (x, below) = (LEFT - 6.0, y + 12.0);
@@ -105,7 +108,7 @@ impl Chart {
         let below = top + kinds.len() as f64 * LANE + 14.0;
         for part in 0..=10 {
             let ms = self.elapsed_ms * part / 10;
-            let (x, name) = (self.x(ms), span::show(Duration::from_millis(ms)));
+            let (x, name) = (self.x(ms), duration::format(Duration::from_millis(ms)));
             writeln!(
                 self.svg,
                 "<text x=\"{x:.1}\" y=\"{below}\" text-anchor=\"middle\" fill=\"#555\">{name}</text>"
@@ -118,9 +121,9 @@ impl Chart {
         LEFT + WIDTH * ms as f64 / self.elapsed_ms as f64
     }
 
-    fn heading(&mut self, top: f64, words: &str) -> fmt::Result {
+    fn heading(&mut self, top: f64, text: &str) -> fmt::Result {
         let y = top - 8.0;
-        writeln!(self.svg, "<text x=\"{LEFT}\" y=\"{y}\" font-weight=\"bold\">{words}</text>")
+        writeln!(self.svg, "<text x=\"{LEFT}\" y=\"{y}\" font-weight=\"bold\">{text}</text>")
     }
 
     fn axis(&mut self, bottom: f64, ticks: &[(f64, &str)]) -> fmt::Result {
@@ -150,11 +153,11 @@ impl Chart {
     }
 }
 
-/// Merges every `together` seconds into one point, with the mean counts and the worst latencies.
-fn points(seconds: &[Second], together: u64) -> Vec<Second> {
+/// Merges every `group_size` seconds into one point, with the mean counts and the worst latencies.
+fn points(seconds: &[Second], group_size: u64) -> Vec<Second> {
     let mut points: Vec<Second> = Vec::new();
     for second in seconds {
-        let at = second.at / together * together;
+        let at = second.at / group_size * group_size;
         match points.last_mut().filter(|point| point.at == at) {
             Some(point) => {
                 point.done += second.done;
@@ -169,7 +172,7 @@ fn points(seconds: &[Second], together: u64) -> Vec<Second> {
     }
     for point in &mut points {
         for count in [&mut point.done, &mut point.not_done, &mut point.unknown] {
-            *count = count.div_ceil(together as u32);
+            *count = count.div_ceil(group_size as u32);
         }
     }
     points

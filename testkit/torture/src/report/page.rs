@@ -1,10 +1,10 @@
 //! Renders a report as a self-contained HTML page with charts.
 
-use std::fmt::{self, Display, Write};
+use std::fmt::{self, Write};
 use std::time::Duration;
 
-use synod_engines::EngineName;
-use synod_trace::span;
+use synod_io::duration;
+use synod_io::html::Escaped;
 
 use super::Report;
 use super::chart::charts;
@@ -15,17 +15,15 @@ const STYLE: &str = "body{font:14px/1.5 sans-serif;max-width:1100px;margin:2em a
     border-bottom:1px solid #ddd}.ok{color:#176b2c}.bad{color:#a11}\
     pre{background:#f6f6f6;padding:1em;overflow:auto}svg{display:block;margin:1em 0}";
 
-/// The page of a report.
-pub(super) fn of(report: &Report) -> String {
+/// Renders the page of a report.
+pub(super) fn render(report: &Report) -> String {
     let mut html = String::new();
-    write_page(&mut html, report).expect("text takes text");
+    write_page(&mut html, report).expect("writing to a string cannot fail");
     html
 }
 
 fn write_page(html: &mut String, report: &Report) -> fmt::Result {
-    let engine = report.engine.map_or("attached", EngineName::name);
-    let title =
-        format!("synod torture {}: {engine}, {} nodes", report.service.name(), report.nodes);
+    let title = format!("synod torture {}", report.title());
     let (verdict, totals) = (report.verdict(), report.totals());
     let class = if *verdict == Verdict::Ok { "ok" } else { "bad" };
     writeln!(
@@ -33,13 +31,13 @@ fn write_page(html: &mut String, report: &Report) -> fmt::Result {
         "<!doctype html><meta charset=\"utf-8\"><title>{title}</title><style>{STYLE}</style>\n\
          <h1>{title}</h1>\n<p><b class=\"{class}\">{}</b> after {} in {} rounds; seed {}, synod {}.</p>",
         verdict.word(),
-        span::show(report.elapsed()),
+        duration::format(report.elapsed()),
         totals.rounds,
         report.seed,
         Escaped(&report.synod),
     )?;
-    if !verdict.told().is_empty() {
-        writeln!(html, "<pre>{}</pre>", Escaped(verdict.told()))?;
+    if !verdict.details().is_empty() {
+        writeln!(html, "<pre>{}</pre>", Escaped(verdict.details()))?;
     }
     let gap = report.record.longest_gap;
     let gap = format!("{}, from {} on", seconds(gap.ms), at(gap.from_ms));
@@ -48,22 +46,22 @@ fn write_page(html: &mut String, report: &Report) -> fmt::Result {
         &["", "in all rounds"],
         [
             ["operations done".to_owned(), totals.done.to_string()],
-            ["surely not done".to_owned(), totals.not_done.to_string()],
-            ["of unknown fate".to_owned(), totals.unknown.to_string()],
-            ["judged".to_owned(), totals.judged.to_string()],
+            ["without effect".to_owned(), totals.not_done.to_string()],
+            ["with unknown outcome".to_owned(), totals.unknown.to_string()],
+            ["checked".to_owned(), totals.judged.to_string()],
             ["longest time without a completed write".to_owned(), gap],
             ["slowest recovery".to_owned(), seconds(totals.slowest_recovery_ms)],
         ],
     )?;
     html.push_str(&charts(&report.record, report.elapsed_ms));
     let counts = report.record.counts();
-    let loose = report.kinds.iter().map(|kind| {
+    let enabled = report.kinds.iter().map(|kind| {
         let count = counts.get(kind).copied().unwrap_or_default();
-        [kind.to_string(), count.to_string(), kind.words().to_owned()]
+        [kind.to_string(), count.to_string(), kind.description().to_owned()]
     });
     let skipped =
         report.skipped.iter().map(|(kind, why)| [kind.to_string(), "skipped".into(), why.clone()]);
-    table(html, &["fault", "how often", "what it is"], loose.chain(skipped))?;
+    table(html, &["fault", "count", "description"], enabled.chain(skipped))?;
     let rounds = report.rounds.iter().map(|round| {
         [
             round.number.to_string(),
@@ -74,7 +72,7 @@ fn write_page(html: &mut String, report: &Report) -> fmt::Result {
             round.verdict.word().to_owned(),
         ]
     });
-    table(html, &["round", "begin", "recovery", "judged", "unknown", "verdict"], rounds)
+    table(html, &["round", "start", "recovery", "checked", "unknown", "verdict"], rounds)
 }
 
 fn table<const N: usize>(
@@ -96,20 +94,5 @@ fn seconds(ms: u64) -> String {
 }
 
 fn at(ms: u64) -> String {
-    span::show(Duration::from_millis(ms))
-}
-
-/// Text that is escaped for HTML when displayed.
-pub(super) struct Escaped<'a>(pub(super) &'a str);
-
-impl Display for Escaped<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.chars().try_for_each(|it| match it {
-            '<' => f.write_str("&lt;"),
-            '>' => f.write_str("&gt;"),
-            '&' => f.write_str("&amp;"),
-            '"' => f.write_str("&quot;"),
-            other => f.write_char(other),
-        })
-    }
+    duration::format(Duration::from_millis(ms))
 }

@@ -1,0 +1,96 @@
+//! Generates the input of a job, and compares the job's result with a sequential computation.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::fs;
+use std::path::Path;
+
+use serde_json::Value;
+use synod_engine::Random;
+
+const RECORDS: u64 = 2_000;
+const KEYS: u64 = 100;
+
+/// The correct result of a job.
+pub(super) struct Expected {
+    /// The sorted lines of the output: each key with the number and the sum of its values.
+    lines: Vec<String>,
+}
+
+impl Expected {
+    /// Returns an input, with a key and a number on each line, and its correct result.
+    pub(super) fn generate(seed: u64) -> (String, Self) {
+        let (mut random, mut input) = (Random::new(seed), String::new());
+        let mut totals: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
+        for _ in 0..RECORDS {
+            let (key, value) = (random.below(KEYS), random.below(100_000));
+            writeln!(input, "k{key} {value}").expect("writing to a string cannot fail");
+            let (count, sum) = totals.entry(key).or_default();
+            (*count, *sum) = (*count + 1, *sum + value);
+        }
+        let lines = totals.iter().map(|(key, (count, sum))| format!("k{key} {count} {sum}"));
+        let mut lines: Vec<String> = lines.collect();
+        lines.sort();
+        (input, Self { lines })
+    }
+
+    /// Checks that the files in `dir` together hold exactly the expected lines.
+    pub(super) fn check_output(&self, dir: &Path) -> Result<(), String> {
+        let unreadable = |error| format!("the output cannot be read: {error}");
+        let mut lines = Vec::new();
+        for entry in fs::read_dir(dir).map_err(unreadable)? {
+            let text = entry.and_then(|entry| fs::read_to_string(entry.path()));
+            lines.extend(text.map_err(unreadable)?.lines().map(str::to_owned));
+        }
+        lines.sort();
+        let mut indexes = 0..lines.len().max(self.lines.len());
+        let Some(index) = indexes.find(|index| lines.get(*index) != self.lines.get(*index)) else {
+            return Ok(());
+        };
+        let [actual, expected] =
+            [&lines, &self.lines].map(|lines| lines.get(index).map_or("nothing", String::as_str));
+        Err(format!("the sorted output has `{actual}` where `{expected}` is correct"))
+    }
+
+    /// Checks that the job is done, and that its counter counts each record once.
+    pub(super) fn check_status(&self, status: &Value) -> Result<(), String> {
+        let (state, counted) = (&status["state"], &status["counters"]["torture,records"]);
+        if state == "done" && counted == RECORDS {
+            return Ok(());
+        }
+        Err(format!("its state is {state}, and it has counted {counted} of {RECORDS} records"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn missing_repeated_and_wrong_lines_are_found() {
+        let (dir, (_, expected)) = (tempfile::tempdir().unwrap(), Expected::generate(1));
+        let (first, second) = expected.lines.split_at(40);
+        fs::write(dir.path().join("mr-out-1"), first.join("\n")).unwrap();
+        let check = |lines: &[String]| {
+            fs::write(dir.path().join("mr-out-0"), lines.join("\n")).unwrap();
+            expected.check_output(dir.path())
+        };
+        assert_eq!(check(second), Ok(()));
+        assert!(check(&second[..second.len() - 1]).unwrap_err().contains("has `nothing`"));
+        assert!(check(&expected.lines[39..]).is_err());
+        assert!(check(&Expected::generate(2).1.lines[40..]).is_err());
+        assert!(expected.check_output(&dir.path().join("missing")).is_err());
+    }
+
+    #[test]
+    fn a_task_that_is_counted_twice_is_found() {
+        let check = |state: &str, counted: u64| {
+            let status = json!({ "state": state, "counters": { "torture,records": counted } });
+            Expected::generate(1).1.check_status(&status).is_ok()
+        };
+        assert!(check("done", RECORDS));
+        assert!(!check("done", RECORDS + 200) && !check("interrupted", RECORDS));
+    }
+}
