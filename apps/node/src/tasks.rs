@@ -49,6 +49,9 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
     let config = Config::read(&dir)?;
     let empty = Replicated::new(config.policy(), Sound);
     let reserve_bytes = Some(base.reserve.kept_bytes());
+    let mut seed = base.seed::<_, Oneshot<_>, Duty>(service, empty);
+    let duties = seed.connect_duties::<_, Oneshot<Replicated>, Duty>();
+    let duties = duties.expect("the seed was just made with these duties");
     base.front(move |node, file| {
         // A node that joins hosts every service, though its cluster may have no tasks.
         let Some(address) = &file.me().http else { return Ok(Front::default()) };
@@ -56,10 +59,11 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
         let addresses = || {
             file.nodes.iter().filter_map(|member| Some((NodeId(member.id), member.http.clone()?)))
         };
-        let (shown, lifecycle) = synod_mesos::open_with_lifecycle(
+        let (shown, lifecycle) = synod_mesos::start(
             id,
             addresses().collect(),
             master.clone(),
+            duties,
             dir.clone(),
         );
         let agent_config = Seat {
@@ -84,7 +88,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
         let shown = Hosted::new(shown).with_lifecycle(lifecycle);
         Ok(Front { shown: Some(shown), stop: Some(Box::pin(stop)) })
     });
-    Ok(vec![base.seed::<_, Oneshot<_>, Duty>(service, empty)])
+    Ok(vec![seed])
 }
 
 /// Runs the agent once the cluster is known to have the service. A node must not run programs

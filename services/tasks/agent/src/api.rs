@@ -2,8 +2,7 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use axum::Router;
 use axum::body::Body;
@@ -14,18 +13,17 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use bytes::Bytes;
 use futures_util::stream::unfold;
-use hyper::server::conn::http1;
-use hyper_util::rt::TokioIo;
-use hyper_util::service::TowerToHyperService;
 use serde_json::{Value, json};
+use synod_io::random;
+use synod_io::sync::lock;
 use synod_tasks::agent::{Agent, ExecutorCall, Input};
 use synod_tasks::{Container, Json, Link, Refusal, Task, ToExecutor};
+use synod_tasks_client::now_ms;
 use synod_tasks_client::read::{self, Field};
 use synod_tasks_client::recordio::record;
 use synod_tasks_client::write::{self, id, merged, sparse, typed};
-use synod_tasks_client::{now_ms, random};
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 
 pub(crate) const ROUTE: &str = "/api/v1/executor";
 const MAX_CONNECTIONS: usize = 4_096;
@@ -60,33 +58,19 @@ impl Drop for Stream {
 impl Api {
     pub(crate) fn start(listener: TcpListener, inputs: mpsc::Sender<Input>) -> Arc<Self> {
         let api = Arc::new(Self { inputs, waiting: Mutex::default() });
-        let routes = TowerToHyperService::new(
-            Router::new().route(ROUTE, post(call)).with_state(api.clone()),
-        );
-        let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-        tokio::spawn(async move {
-            while let Ok(place) = places.clone().acquire_owned().await {
-                let Ok((stream, _)) = listener.accept().await else {
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                    continue;
-                };
-                stream.set_nodelay(true).ok();
-                // Without a limit on idling: pymesos keeps its connection, and does not survive its end.
-                let connection =
-                    http1::Builder::new().serve_connection(TokioIo::new(stream), routes.clone());
-                tokio::spawn(async move { (connection.await.is_ok(), place) });
-            }
-        });
+        let routes = Router::new().route(ROUTE, post(call)).with_state(api.clone());
+        // There is no idle timeout: pymesos keeps its connection open, and fails if it is closed.
+        tokio::spawn(synod_net::http::serve(listener, MAX_CONNECTIONS, None, routes));
         api
     }
 
     fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiting)
     }
 
     pub(crate) fn reply(&self, link: Link, result: Result<(), Refusal>) {
         // The requester may have disconnected.
-        self.waiting().replies.remove(&link.0).map(|it| it.send(result));
+        self.waiting().replies.remove(&link.0).map(|reply| reply.send(result));
     }
 
     pub(crate) fn close(&self, link: Link) {
@@ -109,9 +93,12 @@ async fn call(
     body: Bytes,
 ) -> Result<Response, (StatusCode, String)> {
     if headers.contains_key(ORIGIN) {
-        return Err((StatusCode::FORBIDDEN, "a browser asks, which may not".into()));
+        return Err((StatusCode::FORBIDDEN, "requests from browsers are not allowed".into()));
     }
-    if !headers.get(CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/json")) {
+    if !headers
+        .get(CONTENT_TYPE)
+        .is_some_and(|value| value.as_bytes().starts_with(b"application/json"))
+    {
         return Err((
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             "'Content-Type' must be application/json".into(),
@@ -120,12 +107,12 @@ async fn call(
     let bad = |why: String| (StatusCode::BAD_REQUEST, why);
     let body: Value = serde_json::from_slice(&body).map_err(|error| bad(error.to_string()))?;
     let body = Field("call", &body);
-    let who =
+    let executor_key =
         (body.at("framework_id").id().map_err(bad)?, body.at("executor_id").id().map_err(bad)?);
     let Some(call) = read_call(body).map_err(bad)? else {
         return Ok(StatusCode::ACCEPTED.into_response());
     };
-    let (link, (reply, replied)) = (Link(random()), oneshot::channel());
+    let (link, (reply, replied)) = (Link(random::u64()), oneshot::channel());
     let stream = matches!(call, ExecutorCall::Subscribe(..)).then(|| {
         let (sender, events) = mpsc::channel(MAX_UNSENT);
         api.waiting().streams.insert(link.0, sender);
@@ -134,7 +121,7 @@ async fn call(
     let stops = || (StatusCode::SERVICE_UNAVAILABLE, "the agent stops".into());
     let room = api.inputs.reserve().await.map_err(|_| stops())?;
     api.waiting().replies.insert(link.0, reply);
-    room.send(Input::Executor(link, who, call));
+    room.send(Input::Executor(link, executor_key, call));
     replied.await.map_err(|_| stops())?.map_err(|refusal| match refusal {
         Refusal::Conflict(why) => (StatusCode::SERVICE_UNAVAILABLE, why),
         other => bad(other.to_string()),
@@ -150,10 +137,10 @@ async fn call(
 fn read_call(call: Field<'_>) -> read::Result<Option<ExecutorCall>> {
     Ok(Some(match call.at("type").text()? {
         "SUBSCRIBE" => ExecutorCall::Subscribe(
-            call.at("subscribe").at("unacknowledged_tasks").each(|it| it.at("task_id").id())?,
+            call.at("subscribe").at("unacknowledged_tasks").each(|task| task.at("task_id").id())?,
             call.at("subscribe")
                 .at("unacknowledged_updates")
-                .each(|it| it.at("status").status(now_ms()))?,
+                .each(|update| update.at("status").status(now_ms()))?,
         ),
         "UPDATE" => {
             let (task, status) = call.at("update").at("status").status(now_ms())?;
@@ -166,10 +153,10 @@ fn read_call(call: Field<'_>) -> read::Result<Option<ExecutorCall>> {
 }
 
 fn write_event(event: &ToExecutor, agent: &Agent) -> Value {
-    let executor = |it: &Container| {
+    let executor = |container: &Container| {
         merged(
-            &it.executor.json,
-            json!({ "executor_id": id(&it.executor.id), "framework_id": id(&it.framework) }),
+            &container.executor.json,
+            json!({ "executor_id": id(&container.executor.id), "framework_id": id(&container.framework) }),
         )
     };
     let task = |(task, json): &(Arc<Task>, Json)| {
@@ -197,7 +184,7 @@ fn write_event(event: &ToExecutor, agent: &Agent) -> Value {
             ("LAUNCH", json!({ "task": tasks.first().map(task) }))
         }
         ToExecutor::Kill { task, grace_ms } => {
-            let policy = grace_ms.map(|it| json!({ "grace_period": write::nanoseconds(it) }));
+            let policy = grace_ms.map(|ms| json!({ "grace_period": write::nanoseconds(ms) }));
             ("KILL", sparse(json!({ "task_id": id(task), "kill_policy": policy })))
         }
         ToExecutor::Acknowledged { task, uuid } => {

@@ -33,21 +33,21 @@ impl Parent {
     fn open(path: PathBuf) -> io::Result<Self> {
         let controllers = fs::read_to_string(path.join("cgroup.controllers")).ok();
         let has = |controller: &str, file: &str| match &controllers {
-            Some(all) => all.split_whitespace().any(|it| it == controller),
+            Some(all) => all.split_whitespace().any(|name| name == controller),
             None => path.join(file).exists(),
         };
         let (has_memory, has_cpu) =
             (has("memory", "memory.limit_in_bytes"), has("cpu", "cpu.cfs_quota_us"));
         if !has_memory && !has_cpu || access(&path, Access::WRITE_OK).is_err() {
             let what = format!(
-                "{} is no cgroup with memory or cpu that the agent may write",
+                "{} is not a writable cgroup with a memory or cpu controller",
                 path.display()
             );
             return Err(io::Error::other(what));
         }
         if controllers.is_some() {
             let wanted = [("+memory", has_memory), ("+cpu", has_cpu)]
-                .map(|(it, has)| if has { it } else { "" });
+                .map(|(name, has)| if has { name } else { "" });
             fs::write(path.join("cgroup.subtree_control"), wanted.join(" ").trim())?;
         }
         Ok(Self { path, is_v2: controllers.is_some(), has_memory, has_cpu })
@@ -63,18 +63,18 @@ impl Cgroups {
     }
 
     pub(crate) fn has_memory(&self) -> bool {
-        self.0.iter().any(|it| it.has_memory)
+        self.0.iter().any(|root| root.has_memory)
     }
 
     /// Describes the enforced limits, for display.
     pub(crate) fn describe(&self) -> String {
         let memory = if self.has_memory() { "mem (cgroup)" } else { "mem of commands (rlimit)" };
-        let cpu = if self.0.iter().any(|it| it.has_cpu) { "cpus (cgroup)" } else { "not cpus" };
+        let cpu = if self.0.iter().any(|root| root.has_cpu) { "cpus (cgroup)" } else { "not cpus" };
         format!("disk, {memory}, {cpu}")
     }
 
     fn of(&self, id: ContainerId) -> impl Iterator<Item = (&Parent, PathBuf)> {
-        self.0.iter().map(move |it| (it, it.path.join(id.to_string())))
+        self.0.iter().map(move |root| (root, root.path.join(id.to_string())))
     }
 
     /// Makes the groups of a container, or changes their limits.
@@ -108,9 +108,9 @@ impl Cgroups {
     pub(crate) fn members(&self, id: ContainerId) -> Vec<i32> {
         let texts: Vec<_> = self
             .of(id)
-            .filter_map(|(_, it)| fs::read_to_string(it.join("cgroup.procs")).ok())
+            .filter_map(|(_, dir)| fs::read_to_string(dir.join("cgroup.procs")).ok())
             .collect();
-        texts.iter().flat_map(|text| text.lines().filter_map(|it| it.parse().ok())).collect()
+        texts.iter().flat_map(|text| text.lines().filter_map(|pid| pid.parse().ok())).collect()
     }
 
     /// Whether the kernel's OOM killer has killed a process of the container.
@@ -118,7 +118,7 @@ impl Cgroups {
         self.of(id).filter(|(parent, _)| parent.has_memory).any(|(parent, path)| {
             let file = if parent.is_v2 { "memory.events" } else { "memory.oom_control" };
             let text = fs::read_to_string(path.join(file)).unwrap_or_default();
-            text.lines().filter_map(|it| it.strip_prefix("oom_kill ")).any(|count| count != "0")
+            text.lines().filter_map(|line| line.strip_prefix("oom_kill ")).any(|count| count != "0")
         })
     }
 

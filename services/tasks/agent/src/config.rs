@@ -10,7 +10,7 @@ use synod_engine::{Incarnation, NodeId};
 use synod_runtime::{DiskReserve, FreeSpace};
 use synod_tasks::{AgentInfo, NODE_ATTRIBUTES, Policy, Resource, check_name, node_attributes};
 
-use crate::{Seat, sandbox};
+use crate::{Placement, sandbox};
 
 const FILE: &str = "tasks.toml";
 const MAX_FILE_BYTES: usize = 64 << 10;
@@ -66,7 +66,9 @@ impl Config {
     pub fn read(dir: &Path) -> Result<Self, String> {
         let bounded = |file: File| io::read_to_string(file.take(MAX_FILE_BYTES as u64 + 1));
         let config = match File::open(dir.join(FILE)).and_then(bounded) {
-            Ok(text) if text.len() > MAX_FILE_BYTES => Err("it is longer than 64 KiB".into()),
+            Ok(text) if text.len() > MAX_FILE_BYTES => {
+                Err("the description is longer than 64 KiB".into())
+            }
             Ok(text) => toml::from_str(&text).map_err(|error| error.to_string()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(error.to_string()),
@@ -99,7 +101,8 @@ impl Config {
         if let Some(key) = NODE_ATTRIBUTES.iter().find(|key| agent.attributes.contains_key(**key)) {
             return Err(format!("the attribute {key} is set by the node"));
         }
-        if let Some((name, _)) = agent.resources.iter().find(|(_, it)| !(0.0..=1e12).contains(*it))
+        if let Some((name, _)) =
+            agent.resources.iter().find(|(_, amount)| !(0.0..=1e12).contains(*amount))
         {
             return Err(format!("{name} must be from 0 to 1e12"));
         }
@@ -122,17 +125,17 @@ impl Config {
     }
 
     /// The agent's reserve. `reserve_bytes` can raise that of a node, but not lower it.
-    pub(crate) fn reserve(&self, seat: &Seat) -> DiskReserve {
-        let kept_bytes = self.agent.reserve_bytes.max(seat.reserve_bytes);
+    pub(crate) fn reserve(&self, placement: &Placement) -> DiskReserve {
+        let kept_bytes = self.agent.reserve_bytes.max(placement.reserve_bytes);
         DiskReserve::new(FreeSpace::default(), kept_bytes.unwrap_or(RESERVE_BYTES))
     }
 
     /// The agent's description: configured values, or else those detected on the machine.
-    pub(crate) fn info(&self, seat: &Seat, isolation: &str) -> io::Result<AgentInfo> {
+    pub(crate) fn info(&self, placement: &Placement, isolation: &str) -> io::Result<AgentInfo> {
         let memory = fs::read_to_string("/proc/meminfo")?;
         let memory_kib =
-            memory.split_whitespace().nth(1).and_then(|it| it.parse::<u64>().ok()).unwrap_or(0);
-        let disk_bytes = sandbox::disk_size(&seat.home())?;
+            memory.split_whitespace().nth(1).and_then(|word| word.parse::<u64>().ok()).unwrap_or(0);
+        let disk_bytes = sandbox::disk_size(&placement.home())?;
         // As in Mesos, some memory and disk are left to the system.
         let spare = |mib: u64, kept: u64| 1_000 * (mib - kept.min(mib / 2));
         let mut scalars = BTreeMap::from([
@@ -144,23 +147,23 @@ impl Config {
             self.agent
                 .resources
                 .iter()
-                .map(|(name, it)| (name.as_str(), (it * 1e3).round() as u64)),
+                .map(|(name, amount)| (name.as_str(), (amount * 1e3).round() as u64)),
         );
         // The nodes of `synod up` share a machine.
         let own =
             |node: u64| (31_000 + 100 * (node % 10) as u16, 31_099 + 100 * (node % 10) as u16);
-        let is_local = seat.host.as_deref() == Some("127.0.0.1");
+        let is_local = placement.host.as_deref() == Some("127.0.0.1");
         let (first, last) = self
             .agent
             .ports
-            .or(seat.node.filter(|_| is_local).map(own))
+            .or(placement.node.filter(|_| is_local).map(own))
             .unwrap_or((31_000, 32_000));
-        let hostname = match self.agent.hostname.as_ref().or(seat.host.as_ref()) {
+        let hostname = match self.agent.hostname.as_ref().or(placement.host.as_ref()) {
             Some(name) => name.clone(),
             None => fs::read_to_string("/proc/sys/kernel/hostname")?.trim().to_owned(),
         };
-        let scalars = scalars.into_iter().map(|(name, it)| Resource::scalar(name, it));
-        let of_node = seat.node.zip(seat.incarnation);
+        let scalars = scalars.into_iter().map(|(name, amount)| Resource::scalar(name, amount));
+        let of_node = placement.node.zip(placement.incarnation);
         let of_node = of_node
             .map(|(node, incarnation)| node_attributes(NodeId(node), Incarnation(incarnation)));
         Ok(AgentInfo {
@@ -170,7 +173,7 @@ impl Config {
                 .agent
                 .attributes
                 .iter()
-                .map(|(key, it)| (key.as_str().into(), it.as_str().into()))
+                .map(|(key, value)| (key.as_str().into(), value.as_str().into()))
                 .chain(of_node.into_iter().flatten())
                 .collect(),
             isolation: isolation.into(),

@@ -32,9 +32,9 @@ use crate::sandbox;
 /// Environment variables that containers inherit from the agent.
 const INHERITED: [&str; 6] = ["PATH", "HOME", "USER", "LANG", "TZ", "TMPDIR"];
 /// Polling interval for a container that is not a child of this process.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval between measurements of the sandbox.
-const MEASURE: Duration = Duration::from_secs(2);
+const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// State shared by all containers of an agent.
 pub(crate) struct Machine {
@@ -49,7 +49,7 @@ pub(crate) struct Machine {
 /// The resources that a container may use; `None` once it must be destroyed.
 pub(crate) type Allowance = watch::Receiver<Option<Resources>>;
 
-pub(crate) struct Life {
+pub(crate) struct Monitor {
     pub(crate) machine: Arc<Machine>,
     pub(crate) agent: AgentId,
     pub(crate) container: Arc<Container>,
@@ -59,8 +59,8 @@ pub(crate) struct Life {
     pub(crate) inputs: mpsc::Sender<Input>,
 }
 
-impl Life {
-    pub(crate) async fn live(self, allowance: Allowance) {
+impl Monitor {
+    pub(crate) async fn run(self, allowance: Allowance) {
         let (id, home) = (self.container.id, &self.machine.home);
         let (status, cause) = match sandbox::process(home, id) {
             Some(process) if process.is_of_this_boot() => {
@@ -80,7 +80,7 @@ impl Life {
                 }
             }
             Some(_) | None => {
-                (-1, Some(("REASON_AGENT_RESTARTED", "its machine was started anew".into())))
+                (-1, Some(("REASON_AGENT_RESTARTED", "its machine was rebooted".into())))
             }
         };
         self.machine.cgroups.remove(id);
@@ -96,6 +96,7 @@ impl Life {
         fs::create_dir_all(&sandbox)?;
         let log =
             |name| File::options().create(true).append(true).mode(0o600).open(sandbox.join(name));
+        // Not a `synod_io` child: the container must outlive this process, and starts its own session.
         let mut child = Command::new(program)
             .args(["tasks", "executor"])
             .current_dir(&sandbox)
@@ -117,7 +118,7 @@ impl Life {
             .stderr(log("stderr")?)
             .spawn()?;
         let process = child.id().and_then(|pid| Process::of(pid as i32));
-        let process = process.ok_or_else(|| io::Error::other("it ended at once"))?;
+        let process = process.ok_or_else(|| io::Error::other("the process exited immediately"))?;
         cgroups.limit(*id, resources)?;
         cgroups.enter(*id, process.pid)?;
         fs::write(sandbox::pid_file(home, *id), serde_json::to_vec(&process)?)?;
@@ -130,7 +131,7 @@ impl Life {
         child
             .stdin
             .take()
-            .expect("it is piped")
+            .expect("standard input is piped")
             .write_all(format!("{command}\n").as_bytes())
             .await?;
         Ok((process, child))
@@ -151,7 +152,7 @@ impl Life {
                 Some(child) => drop(child.wait().await),
                 None => {
                     while process.is_alive() {
-                        sleep(LOOK).await;
+                        sleep(POLL_INTERVAL).await;
                     }
                 }
             }
@@ -181,7 +182,7 @@ impl Life {
             left.into_iter().for_each(|pid| process::signal(pid, Signal::KILL));
             std::thread::sleep(Duration::from_millis(20));
         };
-        spawn_blocking(empty).await.expect("it does not panic");
+        spawn_blocking(empty).await.expect("killing processes does not panic");
         match &mut child {
             Some(child) => (child.wait().await.map_or(-1, ExitStatus::into_raw), cause),
             None => (-1, cause),
@@ -192,8 +193,8 @@ impl Life {
     async fn measure(&self, allowance: Allowance) {
         let Machine { home, sandbox_bytes, cgroups, reserve, .. } = &*self.machine;
         loop {
-            sleep(MEASURE).await;
-            let disk = allowance.borrow().as_ref().map_or(0, |it| it.scalar("disk"));
+            sleep(MEASURE_INTERVAL).await;
+            let disk = allowance.borrow().as_ref().map_or(0, |resources| resources.scalar("disk"));
             let max_bytes = if disk > 0 {
                 (disk.div_ceil(1_000)).saturating_mul(1 << 20)
             } else {

@@ -10,11 +10,13 @@ use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use synod_engine::Sound;
+use synod_io::file::{write_atomically, write_durably};
+use synod_io::random;
 use synod_tasks::agent::{Agent, Effect, ExecutorCall, Input};
 use synod_tasks::{ContainerId, Resources, State, Text, ToMaster};
 use synod_tasks_client::http::Masters;
 use synod_tasks_client::link::{self, Down, Reader, Up, Writer};
-use synod_tasks_client::{now_ms, random};
+use synod_tasks_client::now_ms;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -22,15 +24,15 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::api::Api;
 use crate::cgroups::Cgroups;
-use crate::container::{Life, Machine, out_of_memory};
+use crate::container::{Machine, Monitor, out_of_memory};
 use crate::journal::Journal;
-use crate::{Config, Seat, logs, process, sandbox};
+use crate::{Config, Placement, logs, process, sandbox};
 
 /// Maximum wait of a stopping agent for its executors. They get their grace period plus one second.
 pub(crate) const STOP: Duration = Duration::from_secs(7);
 const TICK: Duration = Duration::from_millis(200);
 /// Interval between rounds of disk maintenance.
-const CHORES: Duration = Duration::from_secs(2);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_INPUTS: usize = 256;
 /// Maximum messages queued for the master. Beyond it the link is closed, and the next registration
 /// carries the full state.
@@ -39,7 +41,7 @@ const MAX_UNSENT: usize = 16_384;
 const MAX_UNSENT_MESSAGES: usize = 64;
 
 /// An event on the link to the master, with the link's number.
-enum Arrival {
+enum LinkEvent {
     Opened(u64, mpsc::Sender<Up>),
     Message(u64, Down),
     Closed(u64),
@@ -53,67 +55,68 @@ struct Driver {
     inputs: mpsc::Sender<Input>,
     link: Option<(u64, mpsc::Sender<Up>)>,
     /// The reason for the last disconnect, kept so that it is not logged repeatedly.
-    complaint: Option<Text>,
+    last_disconnect: Option<Text>,
     containers: BTreeMap<ContainerId, watch::Sender<Option<Resources>>>,
     is_of_another_boot: bool,
     collecting: Option<JoinHandle<()>>,
 }
 
-/// Runs the agent that its [`Supervisor`](crate::Supervisor) started for `seat`, until `stop`
+/// Runs the agent that its [`Supervisor`](crate::Supervisor) started for `placement`, until `stop`
 /// completes.
 ///
 /// # Errors
 /// If the settings or the directory are unusable, or the disk fails.
-pub async fn serve(seat: Seat, stop: impl Future<Output = ()>) -> io::Result<()> {
-    let (config, home) = (Config::read(&seat.dir).map_err(io::Error::other)?, seat.home());
+pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::Result<()> {
+    let (config, home) =
+        (Config::read(&placement.dir).map_err(io::Error::other)?, placement.home());
     let listener = std::net::TcpListener::from(io::stdin().as_fd().try_clone_to_owned()?);
     listener.set_nonblocking(true)?;
-    allow_files()?;
+    raise_file_limit()?;
     let cgroups = Cgroups::open(config.agent.cgroups.as_deref())?;
     let (journal, records) = Journal::open(&home)?;
     fs::create_dir_all(home.join("pids"))?;
-    if let Some(umask) = seat.umask {
+    if let Some(umask) = placement.umask {
         rustix::process::umask(rustix::fs::Mode::from_raw_mode(umask as _));
     }
-    let info = Arc::new(config.info(&seat, &cgroups.describe())?);
-    let agent = Agent::new(Sound, info.clone(), records, random(), now_ms());
+    let info = Arc::new(config.info(&placement, &cgroups.describe())?);
+    let agent = Agent::new(Sound, info.clone(), records, random::u64(), now_ms());
     tracing::info!(agent = %agent.id(), pid = std::process::id(), resources = %info.resources, enforces = &*info.isolation, "the agent runs");
     let (port, sandbox_bytes) = (listener.local_addr()?.port(), config.agent.sandbox_bytes);
-    let ((inputs, mut inbox), (arrivals, mut arrived)) =
+    let ((inputs, mut inbox), (events, mut link_events)) =
         (mpsc::channel(MAX_INPUTS), mpsc::channel(MAX_INPUTS));
     let mut driver = Driver {
         api: Api::start(TcpListener::from_std(listener)?, inputs.clone()),
         is_of_another_boot: fs::read_to_string(home.join("boot"))
-            .is_ok_and(|it| it != process::boot()),
+            .is_ok_and(|saved| saved != process::boot()),
         machine: Arc::new(Machine {
             home,
             program: std::env::current_exe()?,
             port,
             cgroups,
             sandbox_bytes,
-            reserve: config.reserve(&seat),
+            reserve: config.reserve(&placement),
         }),
         agent,
         journal,
         inputs,
         link: None,
-        complaint: None,
+        last_disconnect: None,
         containers: BTreeMap::new(),
         collecting: None,
     };
     driver.recover(&mut inbox).await?;
-    tokio::spawn(stay_linked(KnownMasters::load(&seat), arrivals));
-    let (mut ticks, mut chores, mut stop) =
-        (interval(TICK), interval(CHORES), std::pin::pin!(stop));
+    tokio::spawn(keep_connected(KnownMasters::load(&placement), events));
+    let (mut ticks, mut maintenance, mut stop) =
+        (interval(TICK), interval(MAINTENANCE_INTERVAL), std::pin::pin!(stop));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    chores.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    maintenance.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stop_by = None;
     while stop_by.is_none_or(|by| !driver.agent.is_idle() && Instant::now() < by) {
         tokio::select! {
             Some(input) = inbox.recv() => driver.step(input),
-            Some(arrival) = arrived.recv() => driver.arrive(arrival)?,
+            Some(event) = link_events.recv() => driver.handle_link_event(event)?,
             _ = ticks.tick() => driver.step(Input::Tick),
-            _ = chores.tick(), if stop_by.is_none() => driver.look_after_disk(),
+            _ = maintenance.tick(), if stop_by.is_none() => driver.maintain_disk(),
             () = &mut stop, if stop_by.is_none() => match config.agent.keep_tasks {
                 Some(true) => break,
                 Some(false) | None => {
@@ -123,8 +126,9 @@ pub async fn serve(seat: Seat, stop: impl Future<Output = ()>) -> io::Result<()>
             },
         }
         // All queued inputs share one sync.
-        std::iter::from_fn(|| arrived.try_recv().ok()).try_for_each(|it| driver.arrive(it))?;
-        std::iter::from_fn(|| inbox.try_recv().ok()).for_each(|it| driver.step(it));
+        std::iter::from_fn(|| link_events.try_recv().ok())
+            .try_for_each(|event| driver.handle_link_event(event))?;
+        std::iter::from_fn(|| inbox.try_recv().ok()).for_each(|input| driver.step(input));
         driver.flush()?;
     }
     // Gives the last reports time to be sent. Unsent ones are in the journal.
@@ -133,9 +137,9 @@ pub async fn serve(seat: Seat, stop: impl Future<Output = ()>) -> io::Result<()>
 }
 
 /// Raises the limit of open files. Each executor needs several, and the usual limit is 1,024.
-fn allow_files() -> io::Result<()> {
+fn raise_file_limit() -> io::Result<()> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let current = current.map(|it| it.max(8_192).min(maximum.unwrap_or(u64::MAX)));
+    let current = current.map(|limit| limit.max(8_192).min(maximum.unwrap_or(u64::MAX)));
     Ok(setrlimit(Resource::Nofile, Rlimit { current, maximum })?)
 }
 
@@ -153,13 +157,9 @@ impl Driver {
         }
         let path = self.machine.home.join("boot");
         if std::mem::take(&mut self.is_of_another_boot) || !path.exists() {
-            let new = path.with_extension("new");
-            fs::write(&new, process::boot())?;
-            fs::File::open(&new)?.sync_all()?;
-            fs::rename(new, path)?;
-            fs::File::open(&self.machine.home)?.sync_all()?;
+            write_durably(&path, process::boot().as_bytes())?;
         }
-        self.look_after_disk();
+        self.maintain_disk();
         Ok(())
     }
 
@@ -182,27 +182,30 @@ impl Driver {
         self.agent.step(now_ms(), input);
     }
 
-    fn arrive(&mut self, arrival: Arrival) -> io::Result<()> {
+    fn handle_link_event(&mut self, event: LinkEvent) -> io::Result<()> {
         let current = self.link.as_ref().map(|(number, _)| *number);
-        match arrival {
-            Arrival::Opened(number, sender) => {
+        match event {
+            LinkEvent::Opened(number, sender) => {
                 // Messages for the previous link must not be sent over this one.
                 self.flush()?;
                 self.link = Some((number, sender));
                 self.step(Input::Connected);
             }
-            Arrival::Message(number, _) | Arrival::Closed(number) if Some(number) != current => {}
-            Arrival::Message(_, Down::Message(message)) => self.step(Input::Master(message)),
-            Arrival::Message(_, Down::Read(number, read)) => {
+            LinkEvent::Message(number, _) | LinkEvent::Closed(number)
+                if Some(number) != current => {}
+            LinkEvent::Message(_, Down::Message(message)) => self.step(Input::Master(message)),
+            LinkEvent::Message(_, Down::Read(number, read)) => {
                 let (machine, link) = (self.machine.clone(), self.link.clone());
                 spawn_blocking(move || {
                     let piece = logs::read(&machine.home, read)
-                        .map_err(|it| format!("the log cannot be read: {it}"));
+                        .map_err(|error| format!("the log cannot be read: {error}"));
                     link.map(|(_, sender)| sender.try_send(Up::Piece(number, piece)).is_ok())
                 });
             }
-            Arrival::Message(_, Down::Masters(_)) => unreachable!("`listen` keeps these"),
-            Arrival::Closed(_) => {
+            LinkEvent::Message(_, Down::Masters(_)) => {
+                unreachable!("`receive_frames` handles these")
+            }
+            LinkEvent::Closed(_) => {
                 self.link = None;
                 self.step(Input::Disconnected);
             }
@@ -233,8 +236,8 @@ impl Driver {
             Effect::Disconnect(why) => {
                 self.link = None;
                 self.step(Input::Disconnected);
-                if self.complaint.replace(why.clone()).is_none_or(|last| last != why) {
-                    tracing::warn!("the agent leaves its master: {why}");
+                if self.last_disconnect.replace(why.clone()).is_none_or(|last| last != why) {
+                    tracing::warn!("the agent disconnects from its master: {why}");
                 }
             }
             Effect::Reply(link, result) => self.api.reply(link, result),
@@ -242,7 +245,7 @@ impl Driver {
             Effect::Close(link) => self.api.close(link),
             Effect::Run(container, resources) => {
                 if let Some(allowance) = self.containers.get(&container.id) {
-                    allowance.send_modify(|it| *it = it.take().and(Some(resources)));
+                    allowance.send_modify(|allowed| *allowed = allowed.take().and(Some(resources)));
                     return;
                 }
                 let (sender, allowance) = watch::channel(Some(resources));
@@ -251,14 +254,17 @@ impl Driver {
                     (self.machine.clone(), self.agent.id().clone(), self.inputs.clone());
                 let is_of_another_boot = self.is_of_another_boot;
                 tokio::spawn(
-                    Life { machine, agent, container, is_of_another_boot, inputs }.live(allowance),
+                    Monitor { machine, agent, container, is_of_another_boot, inputs }
+                        .run(allowance),
                 );
             }
-            Effect::Destroy(id) => drop(self.containers.get(&id).map(|it| it.send_replace(None))),
+            Effect::Destroy(id) => {
+                drop(self.containers.get(&id).map(|allowance| allowance.send_replace(None)));
+            }
         }
     }
 
-    fn look_after_disk(&mut self) {
+    fn maintain_disk(&mut self) {
         let Machine { home, reserve, .. } = &*self.machine;
         let trouble = reserve.check(home, 0).err().map(|error| match error.kind() {
             io::ErrorKind::StorageFull => error.to_string(),
@@ -290,8 +296,8 @@ struct KnownMasters {
 }
 
 impl KnownMasters {
-    fn load(seat: &Seat) -> Self {
-        let (configured, file) = (seat.masters.clone(), seat.home().join("masters"));
+    fn load(placement: &Placement) -> Self {
+        let (configured, file) = (placement.masters.clone(), placement.home().join("masters"));
         let text = fs::read_to_string(&file).unwrap_or_default();
         let saved: Vec<_> = text.lines().map(str::to_owned).collect();
         Self { masters: Masters::new(joined(&configured, &saved)), configured, saved, file }
@@ -301,8 +307,7 @@ impl KnownMasters {
         self.masters = Masters::new(joined(&members, &self.configured));
         let (before, after) = (BTreeSet::from_iter(&self.saved), BTreeSet::from_iter(&members));
         if before != after {
-            let new = self.file.with_extension("new");
-            match fs::write(&new, members.join("\n")).and_then(|()| fs::rename(new, &self.file)) {
+            match write_atomically(&self.file, members.join("\n").as_bytes()) {
                 Ok(()) => self.saved = members,
                 Err(error) => tracing::warn!(%error, "the list of masters cannot be saved"),
             }
@@ -315,23 +320,23 @@ fn joined(first: &[String], others: &[String]) -> Vec<String> {
 }
 
 /// Connects to the master, and reconnects whenever the link breaks.
-async fn stay_linked(mut known: KnownMasters, arrivals: mpsc::Sender<Arrival>) {
+async fn keep_connected(mut known: KnownMasters, events: mpsc::Sender<LinkEvent>) {
     let mut failures = 0;
     for number in 0.. {
         let begin = Instant::now();
         match link::connect(&mut known.masters).await {
             Ok((reader, writer)) => {
                 let (sender, unsent) = mpsc::channel(MAX_UNSENT);
-                arrivals.send(Arrival::Opened(number, sender)).await.ok();
+                events.send(LinkEvent::Opened(number, sender)).await.ok();
                 let ended = tokio::select! {
-                    ended = listen(number, reader, &arrivals, &mut known) => ended,
-                    ended = speak(writer, unsent) => ended,
+                    ended = receive_frames(number, reader, &events, &mut known) => ended,
+                    ended = send_frames(writer, unsent) => ended,
                 };
                 tracing::debug!(?ended, "the link to the master has ended");
-                arrivals.send(Arrival::Closed(number)).await.ok();
+                events.send(LinkEvent::Closed(number)).await.ok();
             }
             Err(error) if failures == 8 => {
-                tracing::warn!(%error, "the agent finds no master; its tasks go on");
+                tracing::warn!(%error, "the agent finds no master; its tasks keep running");
             }
             Err(_) => {}
         }
@@ -340,17 +345,17 @@ async fn stay_linked(mut known: KnownMasters, arrivals: mpsc::Sender<Arrival>) {
     }
 }
 
-async fn listen(
+async fn receive_frames(
     number: u64,
     mut reader: Reader,
-    arrivals: &mpsc::Sender<Arrival>,
+    events: &mpsc::Sender<LinkEvent>,
     known: &mut KnownMasters,
 ) -> io::Result<()> {
     loop {
         match reader.receive().await? {
             Down::Masters(members) => known.follow(members),
             message => {
-                if arrivals.send(Arrival::Message(number, message)).await.is_err() {
+                if events.send(LinkEvent::Message(number, message)).await.is_err() {
                     return Ok(());
                 }
             }
@@ -358,7 +363,7 @@ async fn listen(
     }
 }
 
-async fn speak(mut writer: Writer, mut unsent: mpsc::Receiver<Up>) -> io::Result<()> {
+async fn send_frames(mut writer: Writer, mut unsent: mpsc::Receiver<Up>) -> io::Result<()> {
     while let Some(message) = unsent.recv().await {
         if !writer.push(&message) || unsent.is_empty() {
             tokio::time::timeout(Duration::from_secs(10), writer.flush()).await??;

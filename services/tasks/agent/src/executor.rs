@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use serde_json::{Value, json};
+use synod_io::random;
 use synod_tasks::agent::GRACE_MS;
 use synod_tasks::{State, Status, TaskId};
 use synod_tasks_client::command::Command;
 use synod_tasks_client::http::{Ask, Response, ask_local};
-use synod_tasks_client::random;
 use synod_tasks_client::read::Field;
 use synod_tasks_client::recordio::Events;
 use synod_tasks_client::write::{self, id, typed};
@@ -29,8 +29,8 @@ use crate::api::ROUTE;
 pub(crate) const RECOVERY: Duration = Duration::from_secs(900);
 /// Environment variable that is set if the executor must limit memory itself.
 pub(crate) const RLIMIT: &str = "SYNOD_LIMIT_MEMORY";
-const AGAIN: Duration = Duration::from_millis(200);
-const PATIENCE: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits for the agent's start line on standard input, then runs the executor that it specifies.
 ///
@@ -50,7 +50,8 @@ pub async fn execute() -> io::Result<()> {
         return Err(io::Error::other(format!("cannot run {}: {error}", command.program)));
     }
     let variable = |name| std::env::var(name).map_err(io::Error::other);
-    let port = variable("MESOS_AGENT_ENDPOINT")?.rsplit(':').next().and_then(|it| it.parse().ok());
+    let port =
+        variable("MESOS_AGENT_ENDPOINT")?.rsplit(':').next().and_then(|text| text.parse().ok());
     let (changes, changed) = mpsc::channel(16);
     let executor = Executor {
         port: port.ok_or_else(|| io::Error::other("MESOS_AGENT_ENDPOINT has no port"))?,
@@ -93,7 +94,7 @@ struct Executor {
 
 impl Executor {
     async fn run(mut self, mut changed: mpsc::Receiver<(TaskId, Status)>) {
-        let (mut heard, mut is_abandoned) = (Instant::now(), false);
+        let (mut last_contact, mut is_abandoned) = (Instant::now(), false);
         while !(self.is_ending
             && self.tasks.is_empty()
             && (is_abandoned || self.unacknowledged_updates.is_empty()))
@@ -102,34 +103,35 @@ impl Executor {
                 Ok(answer) if answer.status() == StatusCode::OK => {
                     // Errors are ignored: the next subscription carries everything unacknowledged.
                     self.listen(Events::of(answer), &mut changed).await.ok();
-                    heard = Instant::now();
+                    last_contact = Instant::now();
                 }
                 answer => {
-                    let is_unknown = answer.is_ok_and(|it| it.status() == StatusCode::BAD_REQUEST);
+                    let is_unknown =
+                        answer.is_ok_and(|response| response.status() == StatusCode::BAD_REQUEST);
                     is_abandoned |=
-                        is_unknown || heard.elapsed() > RECOVERY || !self.sandbox.exists();
-                    sleep(AGAIN).await;
+                        is_unknown || last_contact.elapsed() > RECOVERY || !self.sandbox.exists();
+                    sleep(RETRY_INTERVAL).await;
                 }
             }
             if is_abandoned {
                 self.shut_down();
             }
             std::iter::from_fn(|| changed.try_recv().ok())
-                .for_each(|(task, it)| drop(self.note(task, it)));
+                .for_each(|(task, status)| drop(self.queue_update(task, status)));
         }
     }
 
     async fn call(&self, kind: &str, body: Value) -> io::Result<Response> {
         let mut call = typed(kind, body);
         (call["framework_id"], call["executor_id"]) = self.ids.clone();
-        timeout(PATIENCE, ask_local(self.port, ROUTE, Ask::Post(&call))).await?
+        timeout(REQUEST_TIMEOUT, ask_local(self.port, ROUTE, Ask::Post(&call))).await?
     }
 
     async fn subscribe(&self) -> io::Result<Response> {
         let updates = self
             .unacknowledged_updates
             .iter()
-            .map(|(task, it)| json!({ "status": write::status(task, None, None, it) }));
+            .map(|(task, update)| json!({ "status": write::status(task, None, None, update) }));
         let tasks = Value::from_iter(
             self.unacknowledged_tasks.iter().map(|task| json!({ "task_id": id(task) })),
         );
@@ -141,22 +143,25 @@ impl Executor {
         mut events: Events,
         changed: &mut mpsc::Receiver<(TaskId, Status)>,
     ) -> io::Result<()> {
-        let carried: Vec<_> = self.unacknowledged_updates.iter().map(|(_, it)| it.uuid).collect();
-        let again = Instant::now() + 5 * AGAIN;
+        let carried: Vec<_> =
+            self.unacknowledged_updates.iter().map(|(_, status)| status.uuid).collect();
+        let again = Instant::now() + 5 * RETRY_INTERVAL;
         while !(self.is_ending && self.tasks.is_empty() && self.unacknowledged_updates.is_empty()) {
             // Updates in the subscription may have been refused. They are sent again before any
             // newer one.
-            let is_behind =
-                self.unacknowledged_updates.iter().any(|(_, it)| carried.contains(&it.uuid));
+            let is_behind = self
+                .unacknowledged_updates
+                .iter()
+                .any(|(_, status)| carried.contains(&status.uuid));
             tokio::select! {
-                event = events.next() => self.hear(Field("event", &event?)).map_err(io::Error::other)?,
+                event = events.next() => self.handle_event(Field("event", &event?)).map_err(io::Error::other)?,
                 () = sleep_until(again), if is_behind => return Ok(()),
                 Some((task, status)) = changed.recv(), if !is_behind => {
-                    let update = self.note(task, status);
+                    let update = self.queue_update(task, status);
                     if !self.call("UPDATE", json!({ "status": update })).await?.status().is_success() {
                         // The agent has no room for the update yet. The next subscription carries
                         // it.
-                        sleep(AGAIN).await;
+                        sleep(RETRY_INTERVAL).await;
                         return Ok(());
                     }
                 }
@@ -165,7 +170,7 @@ impl Executor {
         Ok(())
     }
 
-    fn hear(&mut self, event: Field<'_>) -> Result<(), String> {
+    fn handle_event(&mut self, event: Field<'_>) -> Result<(), String> {
         match event.at("type").text()? {
             "LAUNCH" => self.launch(&[event.at("launch").at("task")])?,
             "LAUNCH_GROUP" => {
@@ -177,7 +182,7 @@ impl Executor {
             }
             "ACKNOWLEDGED" => {
                 let uuid = Some(event.at("acknowledged").at("uuid").uuid()?);
-                self.unacknowledged_updates.retain(|(_, it)| it.uuid != uuid);
+                self.unacknowledged_updates.retain(|(_, status)| status.uuid != uuid);
                 self.unacknowledged_tasks.remove(&event.at("acknowledged").at("task_id").id()?);
             }
             "SHUTDOWN" => self.shut_down(),
@@ -198,18 +203,21 @@ impl Executor {
     }
 
     fn kill_group(&self, task: &TaskId, kill: task::Kill) {
-        let group = self.tasks.get(task).map(|it| &it.group);
-        self.tasks.values().filter(|it| Some(&it.group) == group).for_each(|it| it.kill(kill));
+        let group = self.tasks.get(task).map(|running| &running.group);
+        self.tasks
+            .values()
+            .filter(|running| Some(&running.group) == group)
+            .for_each(|running| running.kill(kill));
     }
 
     fn shut_down(&mut self) {
         if !std::mem::replace(&mut self.is_ending, true) {
-            self.tasks.values().for_each(|it| it.kill(task::Kill::Within(GRACE_MS)));
+            self.tasks.values().for_each(|running| running.kill(task::Kill::Within(GRACE_MS)));
         }
     }
 
     /// Turns a status change into an update, and keeps it until it is acknowledged.
-    fn note(&mut self, task: TaskId, mut status: Status) -> Value {
+    fn queue_update(&mut self, task: TaskId, mut status: Status) -> Value {
         if status.state.is_terminal() {
             if status.state != State::Finished {
                 self.kill_group(&task, task::Kill::Asked(None));
@@ -217,11 +225,11 @@ impl Executor {
             self.tasks.remove(&task);
         }
         // If the health flaps while the agent is down, only the latest change is needed.
-        if self.unacknowledged_updates.iter().filter(|(it, _)| *it == task).count() >= 8 {
-            let newest = self.unacknowledged_updates.iter().rposition(|(it, _)| *it == task);
+        if self.unacknowledged_updates.iter().filter(|(id, _)| *id == task).count() >= 8 {
+            let newest = self.unacknowledged_updates.iter().rposition(|(id, _)| *id == task);
             self.unacknowledged_updates.remove(newest.expect("there are eight"));
         }
-        status.uuid = Some(u128::from(random()) << 64 | u128::from(random()));
+        status.uuid = Some(u128::from(random::u64()) << 64 | u128::from(random::u64()));
         let update = write::status(&task, None, None, &status);
         self.unacknowledged_updates.push((task, status));
         update
@@ -251,7 +259,7 @@ mod tests {
             changes,
             is_ending: false,
         };
-        executor.note("task".into(), Status::new(State::Finished, Source::Executor, 0));
+        executor.queue_update("task".into(), Status::new(State::Finished, Source::Executor, 0));
         let chatter = async {
             let (mut stream, _) = agent.accept().await.unwrap();
             stream.readable().await.unwrap();

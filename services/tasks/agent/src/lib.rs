@@ -24,6 +24,7 @@ mod api;
 mod cgroups;
 mod config;
 mod container;
+mod deprecated;
 mod driver;
 mod executor;
 mod inspect;
@@ -34,7 +35,9 @@ mod sandbox;
 mod supervisor;
 
 pub use config::Config;
+#[expect(deprecated, reason = "the old name stays importable")]
+pub use deprecated::Seat;
 pub use driver::serve;
 pub use executor::execute;
 pub use inspect::{disk_usage, end_tasks};
-pub use supervisor::{Failures, Seat, Stop, Supervisor};
+pub use supervisor::{Failures, Placement, Stop, Supervisor};

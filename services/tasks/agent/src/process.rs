@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
+use synod_io::process::Signal;
 
 /// Identifies a process. A pid may be reused, but not with the same start time in the same boot.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -37,7 +37,7 @@ pub(crate) fn boot() -> String {
 
 pub(crate) fn signal(pid: i32, signal: Signal) {
     // The process may just have exited.
-    Pid::from_raw(pid).map(|pid| kill_process(pid, signal));
+    synod_io::process::signal(pid as u32, signal).ok();
 }
 
 impl Process {
@@ -51,7 +51,7 @@ impl Process {
 
     /// Whether the process still runs. Valid only for a process of this boot.
     pub(crate) fn is_alive(&self) -> bool {
-        stat(self.pid).is_some_and(|it| it.start_ticks == self.start_ticks)
+        stat(self.pid).is_some_and(|now| now.start_ticks == self.start_ticks)
     }
 
     /// The pids of this process and its session. If its exit was not observed, the session id may
@@ -63,10 +63,10 @@ impl Process {
         let is_marked = |pid: &i32| {
             let environment = || fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
             mark.is_none_or(|mark| {
-                environment().split(|it| *it == 0).any(|it| it == mark.as_bytes())
+                environment().split(|byte| *byte == 0).any(|entry| entry == mark.as_bytes())
             })
         };
-        let members = pids.filter(|pid| stat(*pid).is_some_and(|it| it.session == self.pid));
+        let members = pids.filter(|pid| stat(*pid).is_some_and(|stat| stat.session == self.pid));
         members.filter(is_marked).chain(self.is_alive().then_some(self.pid)).collect()
     }
 }

@@ -70,14 +70,16 @@ pub(crate) fn fit(sandbox: &Path, max_bytes: u64, is_disk_full: bool) -> bool {
 /// Marks a container as ended, which starts the retention period of its sandbox.
 pub(crate) fn retire(home: &Path, id: ContainerId) {
     // The sandbox may never have been created.
-    File::open(path(home, id)).and_then(|it| it.set_modified(std::time::SystemTime::now())).ok();
+    File::open(path(home, id)).and_then(|dir| dir.set_modified(std::time::SystemTime::now())).ok();
 }
 
 /// The containers that have a sandbox.
 pub(crate) fn list(home: &Path) -> Vec<ContainerId> {
     let entries = fs::read_dir(home.join("sandboxes")).into_iter().flatten().flatten();
     entries
-        .filter_map(|it| u64::from_str_radix(it.file_name().to_str()?, 16).ok().map(ContainerId))
+        .filter_map(|entry| {
+            u64::from_str_radix(entry.file_name().to_str()?, 16).ok().map(ContainerId)
+        })
         .collect()
 }
 
@@ -102,11 +104,13 @@ pub(crate) fn collect(home: &Path, ended: &[ContainerId], reserve: &DiskReserve)
 fn unlock(sandbox: PathBuf) {
     let mut folders = vec![sandbox];
     while let Some(folder) = folders.pop() {
-        if fs::symlink_metadata(&folder).is_ok_and(|it| it.is_dir()) {
+        if fs::symlink_metadata(&folder).is_ok_and(|metadata| metadata.is_dir()) {
             fs::set_permissions(&folder, fs::Permissions::from_mode(0o700)).ok();
             let entries = fs::read_dir(folder).into_iter().flatten().flatten();
             folders.extend(
-                entries.filter(|it| it.file_type().is_ok_and(|it| it.is_dir())).map(|it| it.path()),
+                entries
+                    .filter(|metadata| metadata.file_type().is_ok_and(|metadata| metadata.is_dir()))
+                    .map(|metadata| metadata.path()),
             );
         }
     }
@@ -162,7 +166,8 @@ mod tests {
     #[test]
     fn folders_that_nobody_may_write_are_unlocked_and_none_behind_a_link() {
         let home = tempfile::tempdir().unwrap();
-        let [sandbox, inner, other] = ["box", "box/cache", "other"].map(|it| home.path().join(it));
+        let [sandbox, inner, other] =
+            ["box", "box/cache", "other"].map(|name| home.path().join(name));
         for folder in [&inner, &other] {
             fs::create_dir_all(folder).unwrap();
             fs::set_permissions(folder, fs::Permissions::from_mode(0o555)).unwrap();
@@ -170,7 +175,7 @@ mod tests {
         std::os::unix::fs::symlink(&other, sandbox.join("link")).unwrap();
         unlock(sandbox);
         assert_eq!(
-            [inner, other].map(|it| fs::metadata(it).unwrap().mode() & 0o777),
+            [inner, other].map(|path| fs::metadata(path).unwrap().mode() & 0o777),
             [0o700, 0o555]
         );
     }

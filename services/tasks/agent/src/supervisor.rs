@@ -5,17 +5,20 @@ use std::fs::{self, File};
 use std::io;
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
+use synod_io::file::write_atomically;
+use synod_io::process::{Child, Signal};
+use synod_io::random;
+use synod_io::sync::lock;
 use synod_runtime::private;
-use synod_tasks_client::random;
 use synod_tls::Connector;
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
 use crate::Config;
@@ -29,7 +32,7 @@ const SHORT_RUN: Duration = Duration::from_secs(1);
 
 /// The location of an agent and the cluster that it serves.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Seat {
+pub struct Placement {
     /// The directory with `tasks.toml`. The agent's own files are in its subdirectory `agent`.
     pub dir: PathBuf,
     /// The HTTP addresses of the nodes.
@@ -46,8 +49,8 @@ pub struct Seat {
     pub umask: Option<u32>,
 }
 
-impl Seat {
-    /// The seat of an agent on a machine that is no node.
+impl Placement {
+    /// The placement of an agent on a machine that is no node.
     #[must_use]
     pub fn new(dir: PathBuf, masters: Vec<String>) -> Self {
         let umask = private::original_umask();
@@ -81,20 +84,20 @@ impl Failures {
     /// Records a failed start that is tried again after `pause`.
     pub fn record(&self, why: String, pause: Duration) {
         let until = Instant::now() + pause + 2 * SHORT_RUN;
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((until, why));
+        *lock(&self.0) = Some((until, why));
     }
 
     /// The last failure, unless the next attempt has succeeded.
     #[must_use]
     pub fn current(&self) -> Option<String> {
-        let last = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let last = lock(&self.0).clone();
         last.filter(|(until, _)| Instant::now() < *until).map(|(_, why)| why)
     }
 }
 
 /// Holds an agent's directory and port, and runs its process.
 pub struct Supervisor {
-    seat: Seat,
+    placement: Placement,
     program: PathBuf,
     listener: TcpListener,
     _lock: File,
@@ -105,19 +108,19 @@ impl Supervisor {
     ///
     /// # Errors
     /// If the directory cannot be used, or another agent has locked it.
-    pub async fn take(mut seat: Seat) -> io::Result<Self> {
+    pub async fn take(mut placement: Placement) -> io::Result<Self> {
         if !cfg!(target_os = "linux") {
             return Err(io::Error::other("an agent needs Linux"));
         }
-        seat.dir = std::path::absolute(seat.dir)?;
-        fs::create_dir_all(seat.home())?;
-        let lock = File::create(seat.home().join(LOCK))?;
+        placement.dir = std::path::absolute(placement.dir)?;
+        fs::create_dir_all(placement.home())?;
+        let lock = File::create(placement.home().join(LOCK))?;
         lock.try_lock().map_err(|_| io::Error::other("another agent uses this directory"))?;
-        if let Err(error) = protect(&seat) {
+        if let Err(error) = protect(&placement) {
             tracing::warn!(%error, "the modes of the agent's directories cannot be set");
         }
-        let listener = listen(&seat.home().join("port")).await?;
-        Ok(Self { seat, program: std::env::current_exe()?, listener, _lock: lock })
+        let listener = listen(&placement.home().join("port")).await?;
+        Ok(Self { placement, program: std::env::current_exe()?, listener, _lock: lock })
     }
 
     /// Runs the agent and restarts it whenever it dies, until `stop` completes; then waits for it
@@ -144,7 +147,7 @@ impl Supervisor {
             };
             pause = if begin.elapsed() > SHORT_RUN { MIN_PAUSE } else { MAX_PAUSE.min(2 * pause) };
             let how = ended.map_or_else(|error| error.to_string(), |status| status.to_string());
-            tracing::warn!(how, "the agent has ended; its tasks go on, and it is started again");
+            tracing::warn!(how, "the agent has exited and is restarted; its tasks keep running");
             if pause > MIN_PAUSE {
                 failures.record(how, pause);
             }
@@ -156,62 +159,55 @@ impl Supervisor {
     }
 
     async fn end(&self, mut child: Child, stop: Stop) {
-        let keep_tasks = Config::read(&self.seat.dir).ok().and_then(|file| file.agent.keep_tasks);
+        let keep_tasks =
+            Config::read(&self.placement.dir).ok().and_then(|file| file.agent.keep_tasks);
         match (stop, keep_tasks) {
             // An agent may be killed at any time: it writes its journal before it sends anything.
             (Stop::Restart, None | Some(true)) => drop(child.kill().await),
-            _ => terminate(child).await,
+            _ => {
+                let status = child.stop(crate::driver::STOP + Duration::from_secs(1)).await;
+                if status.is_ok_and(|status| status.signal() == Some(Signal::KILL.as_raw())) {
+                    tracing::warn!("the agent did not stop in time, and was killed");
+                }
+            }
         }
     }
 
     fn start(&self) -> io::Result<Child> {
         // The agent writes to the same log, so it uses the same format.
         let is_json = std::env::args_os().any(|word| word == "json" || word == "--log-format=json");
-        Command::new(&self.program)
+        let mut command = Command::new(&self.program);
+        command
             .args(is_json.then_some("--log-format=json"))
             .args(["tasks", "agent-process", &std::process::id().to_string()])
-            .arg(serde_json::to_string(&self.seat)?)
+            .arg(serde_json::to_string(&self.placement)?)
             .envs(Connector::current().environment())
             .stdin(OwnedFd::from(self.listener.try_clone()?))
-            .stdout(Stdio::null())
-            // Only the supervisor receives Ctrl-C, and it then stops the agent.
-            .process_group(0)
-            .spawn()
+            .stdout(Stdio::null());
+        Child::spawn(&mut command)
     }
 }
 
 /// Closes the agent's files to other users. The tasks of a root agent may change their user, so the path to the
 /// sandboxes stays passable, though not listable. A sandbox is then hidden by its random name only.
-fn protect(seat: &Seat) -> io::Result<()> {
-    let (home, sandboxes) = (seat.home(), seat.home().join("sandboxes"));
+fn protect(placement: &Placement) -> io::Result<()> {
+    let (home, sandboxes) = (placement.home(), placement.home().join("sandboxes"));
     fs::create_dir_all(&sandboxes)?;
     fs::create_dir_all(home.join("pids"))?;
     if !rustix::process::geteuid().is_root() {
         return private::restrict(&home);
     }
     private::allow_passage(&sandboxes)?;
-    let node_dir = seat.node.map(|_| &seat.dir);
+    let node_dir = placement.node.map(|_| &placement.dir);
     [&home].into_iter().chain(node_dir).try_for_each(|dir| {
         private::restrict_entries(dir)?;
         private::allow_passage(dir)
     })
 }
 
-async fn terminate(mut child: Child) {
-    if let Some(pid) = child.id().and_then(|it| Pid::from_raw(it as i32))
-        && kill_process(pid, Signal::TERM).is_ok()
-        && tokio::time::timeout(crate::driver::STOP + Duration::from_secs(1), child.wait())
-            .await
-            .is_err()
-    {
-        tracing::warn!("the agent does not stop, and is killed");
-        child.kill().await.ok();
-    }
-}
-
 /// Listens on the port of the previous run, if any, because surviving executors connect there.
 async fn listen(file: &Path) -> io::Result<TcpListener> {
-    if let Some(port) = fs::read_to_string(file).ok().and_then(|it| it.parse::<u16>().ok()) {
+    if let Some(port) = fs::read_to_string(file).ok().and_then(|text| text.parse::<u16>().ok()) {
         // The last agent dies a moment after its supervisor.
         for _ in 0..100 {
             if let Ok(listener) = TcpListener::bind(("127.0.0.1", port)) {
@@ -226,9 +222,10 @@ async fn listen(file: &Path) -> io::Result<TcpListener> {
     }
     // Uses a port above Linux's ephemeral range, so that no outgoing connection takes it while the
     // agent is down.
-    let bind = |_| TcpListener::bind(("127.0.0.1", 61_000 + (random() % 4_500) as u16)).ok();
-    let listener =
-        (0..100).find_map(bind).ok_or_else(|| io::Error::other("no port from 61000 on is free"))?;
-    fs::write(file, listener.local_addr()?.port().to_string())?;
+    let bind = |_| TcpListener::bind(("127.0.0.1", 61_000 + (random::u64() % 4_500) as u16)).ok();
+    let listener = (0..100)
+        .find_map(bind)
+        .ok_or_else(|| io::Error::other("no port between 61000 and 65499 is free"))?;
+    write_atomically(file, listener.local_addr()?.port().to_string().as_bytes())?;
     Ok(listener)
 }

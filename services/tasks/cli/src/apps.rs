@@ -26,7 +26,7 @@ async fn pause(begin: Instant) {
 /// The latest task of each instance of an app, or all tasks if the overview has no app.
 fn latest(overview: &Value) -> Vec<&Value> {
     let is_app = !list(&overview["apps"]).is_empty();
-    list(&overview["tasks"]).iter().filter(|it| !is_app || it["is_latest"] == true).collect()
+    list(&overview["tasks"]).iter().filter(|task| !is_app || task["is_latest"] == true).collect()
 }
 
 /// The instance of a task is the middle of its id.
@@ -34,8 +34,8 @@ fn is_wanted(task: &Value, instances: u64) -> bool {
     text(&task["id"])
         .split('.')
         .nth(1)
-        .and_then(|it| it.parse().ok())
-        .is_some_and(|it: u64| it < instances)
+        .and_then(|text| text.parse().ok())
+        .is_some_and(|instance: u64| instance < instances)
 }
 
 async fn explanation(master: &mut Master, name: &str) -> Result<String> {
@@ -49,26 +49,26 @@ pub(crate) async fn settle(master: &mut Master, name: &str, json: bool) -> Resul
         let overview = master.overview(Some(name)).await?;
         let instances = overview["apps"][0]["instances"].as_u64().unwrap_or(0);
         let (wanted, others): (Vec<_>, Vec<_>) =
-            latest(&overview).into_iter().partition(|it| is_wanted(it, instances));
-        let have_started = wanted.iter().all(|it| {
-            it["state"] == "running" || it["has_ended"] == true && it["state"] != "dropped"
+            latest(&overview).into_iter().partition(|task| is_wanted(task, instances));
+        let have_started = wanted.iter().all(|task| {
+            task["state"] == "running" || task["has_ended"] == true && task["state"] != "dropped"
         });
         if wanted.len() as u64 == instances
             && have_started
-            && others.iter().all(|it| it["has_ended"] == true)
+            && others.iter().all(|task| task["has_ended"] == true)
         {
             show::tasks(if instances == 0 { &others } else { &wanted }, json);
-            let has_failed = wanted.iter().any(|it| it["state"] == "failed");
+            let has_failed = wanted.iter().any(|task| task["state"] == "failed");
             if has_failed && !json && overview["apps"][0]["is_over"] == false {
-                note!("the cluster goes on trying; `synod tasks stop {name}` ends that");
+                note!("the cluster keeps trying; `synod tasks stop {name}` ends that");
             }
             return Ok(if has_failed { Exit::No } else { Exit::Done });
         }
-        if begin.elapsed() > master.patience {
+        if begin.elapsed() > master.timeout {
             let why = explanation(master, name).await?;
             return Err(Failure::new(
                 Exit::Unknown,
-                format!("{why}\nthe cluster goes on trying; `synod tasks stop {name}` ends that"),
+                format!("{why}\nthe cluster keeps trying; `synod tasks stop {name}` ends that"),
             ));
         }
         if !is_explained && begin.elapsed() > EXPLAIN_AFTER && (wanted.len() as u64) < instances {
@@ -85,7 +85,7 @@ pub(crate) async fn wait(master: &mut Master, name: &str, json: bool) -> Result<
     if latest(&overview).is_empty() {
         return Err(Failure::new(Exit::No, format!("{name} was stopped before it ran")));
     }
-    let failed = latest(&overview).into_iter().find(|it| it["state"] != "finished");
+    let failed = latest(&overview).into_iter().find(|task| task["state"] != "finished");
     if json {
         show::tasks(&latest(&overview), true);
     }
@@ -117,12 +117,12 @@ pub(crate) async fn logs(master: &mut Master, name: &str, follow: bool) -> Resul
         let is_last = !follow
             || app["is_over"]
                 .as_bool()
-                .unwrap_or_else(|| tasks.iter().all(|it| it["has_ended"] == true));
+                .unwrap_or_else(|| tasks.iter().all(|task| task["has_ended"] == true));
         if tasks.is_empty() && !is_explained && begin.elapsed() > EXPLAIN_AFTER {
             is_explained = true;
             note!("{}", explanation(master, name).await?);
         }
-        for (task, file) in tasks.iter().flat_map(|it| [(it, "stdout"), (it, "stderr")]) {
+        for (task, file) in tasks.iter().flat_map(|each| [(each, "stdout"), (each, "stderr")]) {
             let id = text(&task["id"]);
             let offset = offsets.entry((text(&task["container"]), file)).or_insert(0);
             while let Some(bytes) = piece(master, task, file, offset, is_last).await {
@@ -162,11 +162,13 @@ async fn piece(
                     note!("{file} of {id}: {dropped} bytes were dropped for lack of disk space");
                 }
                 *offset = next?;
-                return Some(bytes).filter(|it| !it.is_empty());
+                return Some(bytes).filter(|bytes| !bytes.is_empty());
             }
             Err(_) if !is_last => return None,
-            Err(it)
-                if it.exit == Exit::NotDone && !is_away && begin.elapsed() < master.patience =>
+            Err(failure)
+                if failure.exit == Exit::NotDone
+                    && !is_away
+                    && begin.elapsed() < master.timeout =>
             {
                 pause(begin).await;
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use synod_tasks_client::random;
+use synod_io::{random, size};
 use synod_tasks_client::write::{nanoseconds, sparse};
 
 /// The arguments of `synod tasks`.
@@ -30,21 +30,21 @@ pub(crate) enum Command {
     Run(Box<Run>),
     /// Show tasks
     Ps {
-        /// Only those of this app, framework or task
+        /// Show only the tasks of this app, framework or task
         name: Option<String>,
-        /// Also those that have ended
+        /// Also show tasks that have ended
         #[arg(long, short)]
         all: bool,
     },
-    /// Print what the tasks of an app, or one task, have printed
+    /// Print the output of one task, or of all tasks of an app
     Logs {
         /// An app or a task
         name: String,
-        /// Go on until they have ended
+        /// Keep printing until the tasks have ended
         #[arg(long, short)]
         follow: bool,
     },
-    /// End all instances of an app: TERM, and KILL after their grace
+    /// End all instances of an app: TERM, and KILL after the grace period
     Stop {
         /// The app
         name: String,
@@ -61,7 +61,7 @@ pub(crate) enum Command {
         /// The app
         name: String,
     },
-    /// Show the machines that run tasks, and what they have free
+    /// Show the machines that run tasks, and their free resources
     Agents,
     /// Explain why an app or a framework gets no resources, or why a task has ended
     Explain {
@@ -74,9 +74,9 @@ pub(crate) enum Command {
         #[arg(long, default_value = "synod-agent")]
         dir: PathBuf,
     },
-    /// Be an agent's process: its supervisor starts this one
+    /// Run as an agent's process; only its supervisor uses this command
     #[command(hide = true)]
-    AgentProcess { parent: i32, seat: String },
+    AgentProcess { parent: u32, placement: String },
 }
 
 #[derive(Args, Debug)]
@@ -90,7 +90,7 @@ pub(crate) struct Run {
     /// Memory for each instance: 512M, 2G
     #[arg(long, default_value = "256M", value_parser = mebibytes)]
     mem: u64,
-    /// Room for the sandbox of each instance, with its logs [default: the agent's limit, 1G]
+    /// Disk space for the sandbox of each instance, with its logs [default: the agent's limit, 1G]
     #[arg(long, value_parser = mebibytes)]
     disk: Option<u64>,
     /// Number of ports per instance, passed as $PORT or $PORT0, $PORT1 and so on
@@ -108,13 +108,13 @@ pub(crate) struct Run {
     /// Only on agents with this attribute; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     on: Vec<(String, String)>,
-    /// A variable of its environment; may be repeated
+    /// An environment variable for the program; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     env: Vec<(String, String)>,
-    /// Run it in its sandbox. Else it runs in the current directory on machines that have that
+    /// Run the program in its sandbox. Otherwise it runs in the current directory on machines where that exists
     #[arg(long)]
     sandbox: bool,
-    /// From TERM to KILL
+    /// Time from TERM to KILL
     #[arg(long, default_value = "5s", value_parser = humantime::parse_duration)]
     grace: Duration,
     /// A shell command that exits with 0 while the instance is healthy; three failures in a row
@@ -124,10 +124,10 @@ pub(crate) struct Run {
     /// Like --health-command, with a path at the first port that must answer with 200 to 399
     #[arg(long, value_name = "PATH", conflicts_with = "health_command")]
     health_http: Option<String>,
-    /// Between two health checks. A new instance has thirty times as long to pass its first
+    /// Interval between health checks. A new instance has thirty times as long to pass its first
     #[arg(long, default_value = "2s", value_parser = humantime::parse_duration)]
     health_interval: Duration,
-    /// Print its output until it has ended; exit code 1 if it failed
+    /// Print the program's output until it has ended; exit code 1 if it failed
     #[arg(long)]
     pub(crate) wait: bool,
     /// The program and its arguments. No shell reads them, and no file is copied
@@ -140,7 +140,7 @@ impl Run {
     pub(crate) fn app(&self) -> Value {
         let here = std::env::current_dir().ok().filter(|_| !self.sandbox);
         let workdir =
-            here.and_then(|it| Some(("SYNOD_WORKDIR".to_owned(), it.to_str()?.to_owned())));
+            here.and_then(|dir| Some(("SYNOD_WORKDIR".to_owned(), dir.to_str()?.to_owned())));
         let variables = self
             .env
             .iter()
@@ -156,7 +156,7 @@ impl Run {
         json!({
             "name": self.name,
             // 52 bits, which a JSON double holds exactly.
-            "request": random() >> 12,
+            "request": random::u64() >> 12,
             "role": self.role,
             "resources": sparse(json!({ "cpus": self.cpus, "mem": self.mem, "disk": self.disk })),
             "ports": self.ports.max(self.health_http.is_some().into()),
@@ -183,25 +183,19 @@ impl Run {
 fn cores(text: &str) -> Result<f64, String> {
     text.parse()
         .ok()
-        .filter(|it| (0.001..=1e6).contains(it))
-        .ok_or_else(|| "it is a number from 0.001 on".into())
+        .filter(|cores| (0.001..=1e6).contains(cores))
+        .ok_or_else(|| "expected a number from 0.001 to 1000000".into())
 }
 
 fn mebibytes(text: &str) -> Result<u64, String> {
-    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    let factor = match unit.to_ascii_uppercase().trim_end_matches('B').trim_end_matches('I') {
-        "M" => 1.0,
-        "G" => 1024.0,
-        "T" => 1024.0 * 1024.0,
-        _ => 0.0,
-    };
-    let size =
-        number.parse::<f64>().ok().map(|it| it * factor).filter(|it| (1.0..=1e12).contains(it));
-    size.map(|it| it.ceil() as u64).ok_or_else(|| "it is a size from 1M on, with M, G or T".into())
+    const MIB: u64 = 1 << 20;
+    let bytes =
+        size::parse(text).ok().filter(|bytes| (MIB..=1_000_000_000_000 * MIB).contains(bytes));
+    Ok(bytes.ok_or("expected a size of at least 1M, such as 512M or 2G")?.div_ceil(MIB))
 }
 
 fn pair(text: &str) -> Result<(String, String), String> {
     let (key, value) =
-        text.split_once('=').filter(|(key, _)| !key.is_empty()).ok_or("it is KEY=VALUE")?;
+        text.split_once('=').filter(|(key, _)| !key.is_empty()).ok_or("expected KEY=VALUE")?;
     Ok((key.into(), value.into()))
 }

@@ -12,13 +12,13 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use serde_json::json;
-use synod_agent::{Config, Seat, Supervisor};
+use synod_agent::{Config, Placement, Supervisor};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::start_logging;
 use synod_cli::place::ClusterArgs;
 use synod_cli::{LogFormat, block_on};
-use synod_cluster::processes::die_with;
+use synod_io::process::die_with_parent;
 
 use args::Command;
 pub use args::TasksArgs;
@@ -45,7 +45,7 @@ async fn dispatch(
     TasksArgs { cluster, timeout_ms, json, command }: TasksArgs,
     log_format: LogFormat,
 ) -> Result<Exit> {
-    let master = || addresses(cluster.clone()).map(|it| Master::new(it, timeout_ms));
+    let master = || addresses(cluster.clone()).map(|nodes| Master::new(nodes, timeout_ms));
     match command {
         Command::Run(run) => {
             let mut master = master()?;
@@ -69,14 +69,14 @@ async fn dispatch(
         }
         Command::Agents => Ok(show::agents(&master()?.overview(None).await?, json)),
         Command::Agent { dir } => supervise(&dir, addresses(cluster)?, log_format).await,
-        Command::AgentProcess { parent, seat } => {
-            die_with(parent)?;
+        Command::AgentProcess { parent, placement } => {
+            die_with_parent(parent).map_err(|error| Failure::new(Exit::Fatal, error))?;
             start_logging(log_format, "info")?;
-            let (seat, mut stop) =
-                (serde_json::from_str(&seat).map_err(Failure::usage)?, Stop::listen()?);
-            let served = synod_agent::serve(seat, stop.asked()).await;
+            let (placement, mut stop) =
+                (serde_json::from_str(&placement).map_err(Failure::usage)?, Stop::listen()?);
+            let served = synod_agent::serve(placement, stop.asked()).await;
             served.map(|()| Exit::Done).map_err(|error| {
-                Failure::new(Exit::Data, format!("the agent cannot go on: {error}"))
+                Failure::new(Exit::Data, format!("the agent has stopped: {error}"))
             })
         }
     }
@@ -85,9 +85,9 @@ async fn dispatch(
 /// The HTTP addresses of the nodes.
 fn addresses(cluster: Option<String>) -> Result<Vec<String>> {
     let target = ClusterArgs { cluster, timeout_ms: None, json: false }.target()?;
-    Ok(target
-        .cluster
-        .map_or(target.addresses, |it| it.nodes.into_iter().filter_map(|node| node.http).collect()))
+    Ok(target.cluster.map_or(target.addresses, |file| {
+        file.nodes.into_iter().filter_map(|node| node.http).collect()
+    }))
 }
 
 async fn scale(mut master: Master, name: &str, instances: u32, json: bool) -> Result<Exit> {
@@ -99,7 +99,7 @@ async fn supervise(dir: &Path, masters: Vec<String>, log_format: LogFormat) -> R
     start_logging(log_format, "info")?;
     let mut stop = Stop::listen()?;
     Config::read(dir).map_err(Failure::usage)?;
-    let supervisor = Supervisor::take(Seat::new(dir.into(), masters)).await;
+    let supervisor = Supervisor::take(Placement::new(dir.into(), masters)).await;
     let unusable = |error| {
         Failure::new(Exit::Data, format!("{}: {error}; nothing was changed", dir.display()))
     };

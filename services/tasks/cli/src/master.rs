@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 pub(crate) struct Master {
     masters: Masters,
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// A successful response.
@@ -22,12 +22,12 @@ pub(crate) struct Answer {
 
 impl Master {
     pub(crate) fn new(addresses: Vec<String>, timeout_ms: u64) -> Self {
-        Self { masters: Masters::new(addresses), patience: Duration::from_millis(timeout_ms) }
+        Self { masters: Masters::new(addresses), timeout: Duration::from_millis(timeout_ms) }
     }
 
     pub(crate) async fn ask(&mut self, route: &str, ask: Ask<'_>) -> Result<Answer> {
-        let (deadline, path) = (Instant::now() + self.patience, format!("/tasks/{route}"));
-        let mut trouble = "no node answers".to_owned();
+        let (deadline, path) = (Instant::now() + self.timeout, format!("/tasks/{route}"));
+        let mut last_error = "no node answers".to_owned();
         let asking = async {
             loop {
                 let once = async {
@@ -35,12 +35,12 @@ impl Master {
                     let next = answer
                         .headers()
                         .get("synod-next-offset")
-                        .and_then(|it| it.to_str().ok()?.parse().ok());
+                        .and_then(|value| value.to_str().ok()?.parse().ok());
                     Ok::<_, std::io::Error>((answer.status(), next, body(answer).await?.to_vec()))
                 };
                 match once.await {
                     Ok(answered) => return answered,
-                    Err(error) => trouble = error.to_string(),
+                    Err(error) => last_error = error.to_string(),
                 }
                 sleep(Duration::from_millis(100)).await;
             }
@@ -50,18 +50,18 @@ impl Master {
             return Err(match ask {
                 Ask::Post(_) => Failure::new(
                     Exit::Unknown,
-                    format!("{trouble}; it may or may not have taken effect; {hint}"),
+                    format!("{last_error}; it may or may not have taken effect; {hint}"),
                 ),
                 Ask::Get | Ask::Upgrade(_) => {
-                    Failure::new(Exit::Unreachable, format!("{trouble}; {hint}"))
+                    Failure::new(Exit::Unreachable, format!("{last_error}; {hint}"))
                 }
             });
         };
         if code.is_success() {
             return Ok(Answer { bytes, next });
         }
-        let said = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
-        Err(match (code.as_u16(), said["error"].as_str()) {
+        let body = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
+        Err(match (code.as_u16(), body["error"].as_str()) {
             (404, None) => {
                 Failure::usage("this cluster runs no tasks; `synod up tasks` starts one that does")
             }
@@ -73,8 +73,9 @@ impl Master {
 
     async fn get(&mut self, route: &str) -> Result<Value> {
         let Answer { bytes, .. } = self.ask(route, Ask::Get).await?;
-        serde_json::from_slice(&bytes)
-            .map_err(|error| Failure::unreachable(format!("this is no master: {error}")))
+        serde_json::from_slice(&bytes).map_err(|error| {
+            Failure::unreachable(format!("the response is not from a synod master: {error}"))
+        })
     }
 
     pub(crate) async fn about(&mut self, route: &str, name: &str) -> Result<Value> {

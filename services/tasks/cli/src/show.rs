@@ -19,9 +19,11 @@ pub(crate) fn text(value: &Value) -> String {
         Value::String(text) => text.replace(char::is_control, " "),
         Value::Number(number) => number.as_f64().unwrap_or_default().to_string(),
         Value::Array(all) => all.iter().map(text).collect::<Vec<_>>().join(" "),
-        Value::Object(all) => {
-            all.iter().map(|(key, it)| format!("{key}={}", text(it))).collect::<Vec<_>>().join(" ")
-        }
+        Value::Object(all) => all
+            .iter()
+            .map(|(key, value)| format!("{key}={}", text(value)))
+            .collect::<Vec<_>>()
+            .join(" "),
         Value::Bool(flag) => flag.to_string(),
     }
 }
@@ -65,15 +67,19 @@ pub(crate) async fn ps(
     json: bool,
 ) -> Result<Exit> {
     let overview = master.overview(name).await?;
-    let apps: Vec<_> = list(&overview["apps"]).iter().filter(|it| it["is_over"] == false).collect();
+    let apps: Vec<_> =
+        list(&overview["apps"]).iter().filter(|app| app["is_over"] == false).collect();
     // An app that keeps failing is shown between its tasks too.
     let goes_on = |task: &Value| {
         task["is_latest"] == true && apps.iter().any(|app| app["name"] == task["name"])
     };
-    let shown =
-        list(&overview["tasks"]).iter().filter(|it| all || it["has_ended"] == false || goes_on(it));
+    let shown = list(&overview["tasks"])
+        .iter()
+        .filter(|task| all || task["has_ended"] == false || goes_on(task));
     tasks(&shown.collect::<Vec<_>>(), json);
-    for app in apps.iter().filter(|it| !json && it["tasks"].as_u64() < it["instances"].as_u64()) {
+    for app in
+        apps.iter().filter(|each| !json && each["tasks"].as_u64() < each["instances"].as_u64())
+    {
         let name = text(&app["name"]);
         note!(
             "{name}: {} of {} instances have a task; `synod tasks explain {name}` says why",

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use rustix::process::{Resource::Nofile, getrlimit, setrlimit};
+use synod_io::random;
 use synod_tasks::agent::PING_MS;
 use synod_tasks::{
     AgentInfo, ContainerId, Registration, Report, Resource, Resources, Source, State, Status, Task,
@@ -16,7 +17,7 @@ use synod_tasks::{
 };
 use synod_tasks_client::http::Masters;
 use synod_tasks_client::link::{Down, Up, connect};
-use synod_tasks_client::{now_ms, random};
+use synod_tasks_client::now_ms;
 use tokio::time::{sleep, timeout};
 
 static REGISTERED: AtomicU64 = AtomicU64::new(0);
@@ -33,7 +34,7 @@ fn registration(agent: u64, frameworks: u64, tasks: u64) -> Registration {
             name: "task".into(),
             role: "*".into(),
             resources: resources(100, 32_000),
-            container: ContainerId(random()),
+            container: ContainerId(random::u64()),
             executor: None,
         };
         Report { task: Arc::new(task), status: status.clone(), pending: None }
@@ -78,7 +79,7 @@ async fn attend(
     let ended: io::Result<()> = async {
         loop {
             match timeout(Duration::from_millis(PING_MS), reader.receive::<Down>()).await {
-                Ok(heard) => drop(heard?),
+                Ok(received) => drop(received?),
                 Err(_) => {
                     writer.push(&Up::Message(ToMaster::Ping { trouble: None }));
                     writer.flush().await?;
@@ -94,7 +95,7 @@ async fn attend(
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> io::Result<()> {
     let words: Vec<_> = std::env::args().skip(1).collect();
-    let numbers: Vec<u64> = words.iter().map_while(|it| it.parse().ok()).collect();
+    let numbers: Vec<u64> = words.iter().map_while(|word| word.parse().ok()).collect();
     let [agents, frameworks, tasks] = numbers[..] else {
         return Err(io::Error::other("usage: crowd AGENTS FRAMEWORKS TASKS ADDRESS…"));
     };

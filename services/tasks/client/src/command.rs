@@ -28,11 +28,14 @@ impl Command {
         }
         let (program, arguments) = match info.at("shell").flag(true)? {
             true => ("/bin/sh".into(), vec!["sh".into(), "-c".into(), value]),
-            false => (value, info.at("arguments").each(|it| it.text().map(str::to_owned))?),
+            false => {
+                (value, info.at("arguments").each(|argument| argument.text().map(str::to_owned))?)
+            }
         };
         let variables = info.at("environment").at("variables");
-        let environment =
-            variables.each(|it| Ok((it.at("name").name()?, it.at("value").text()?.into())))?;
+        let environment = variables.each(|variable| {
+            Ok((variable.at("name").name()?, variable.at("value").text()?.into()))
+        })?;
         Ok(Self { program, arguments, environment })
     }
 
@@ -86,7 +89,7 @@ impl HealthCheck {
                     .at("http")
                     .at("scheme")
                     .maybe(Field::text)?
-                    .is_none_or(|it| it == "http") =>
+                    .is_none_or(|scheme| scheme == "http") =>
             {
                 let path = check.at("http").at("path").maybe(Field::text)?.unwrap_or_default();
                 Probe::Http(port("http")?, format!("/{}", path.trim_start_matches('/')))

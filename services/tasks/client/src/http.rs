@@ -4,24 +4,19 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Limited};
+use hyper::StatusCode;
 use hyper::body::Incoming;
-use hyper::client::conn::http1;
-use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST, LOCATION, UPGRADE};
-use hyper::http::request::Builder;
-use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
+use synod_net::http::{Client, Request, Timeouts};
+use synod_net::{Failover, Retry};
 use synod_tls::Connector;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
 
 /// Request timeout. Longer than a node holds a request during the election of a master.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_ANSWER_BYTES: usize = 256 << 20;
 
-/// An answer whose body is still to be read.
+/// A response whose body is still to be read.
 pub type Response = hyper::Response<Incoming>;
 
 /// The kind of request.
@@ -35,56 +30,30 @@ pub enum Ask<'a> {
     Upgrade(&'static str),
 }
 
-/// Sends a request to the node at `address`. All traffic between machines goes through this
-/// function.
-async fn ask_node(address: &str, path: &str, ask: Ask<'_>) -> io::Result<Response> {
-    let connector = Connector::current();
-    let mut request = Request::builder().uri(path).header(HOST, address);
-    if let Some(credential) = connector.credential() {
-        request = request.header(AUTHORIZATION, credential.to_header());
+impl Ask<'_> {
+    fn request(self, path: &str) -> Request {
+        match self {
+            Self::Get => Request::get(path),
+            Self::Post(body) => Request::post_json(path, body.to_string()),
+            Self::Upgrade(protocol) => Request::post(path, Bytes::new()).upgrade(protocol),
+        }
     }
-    exchange(connector.connect(address).await?, request, ask).await
 }
 
-/// Sends a request to a local process: an agent, or a task for a health check.
+/// Sends a request to a local process: an agent, or a task for a health check. The caller sets the
+/// timeout.
 ///
 /// # Errors
 /// If no response arrives.
 pub async fn ask_local(port: u16, path: &str, ask: Ask<'_>) -> io::Result<Response> {
-    let stream = TcpStream::connect(("127.0.0.1", port)).await?;
-    stream.set_nodelay(true)?;
-    let request = Request::builder().uri(path).header(HOST, format!("127.0.0.1:{port}"));
-    exchange(stream, request, ask).await
+    let client = Client::new(Connector::default(), Timeouts::new(Duration::MAX, Duration::MAX));
+    Ok(client.send(&format!("127.0.0.1:{port}"), &ask.request(path)).await?.into_inner())
 }
 
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    request: Builder,
-    ask: Ask<'_>,
-) -> io::Result<Response> {
-    let (request, body) = match ask {
-        Ask::Get => (request, String::new()),
-        Ask::Post(body) => (
-            request.method(Method::POST).header(CONTENT_TYPE, "application/json"),
-            body.to_string(),
-        ),
-        Ask::Upgrade(protocol) => (
-            request.method(Method::POST).header(CONNECTION, "upgrade").header(UPGRADE, protocol),
-            String::new(),
-        ),
-    };
-    let request = request.body(Full::new(Bytes::from(body))).map_err(io::Error::other)?;
-    let (mut sender, connection) =
-        http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    // The connection ends with the response, or when the request is dropped.
-    tokio::spawn(connection.with_upgrades());
-    sender.send_request(request).await.map_err(io::Error::other)
-}
-
-/// The whole body of an answer.
+/// Reads the whole body of a response.
 ///
 /// # Errors
-/// If it breaks off, or is too long.
+/// If the body breaks off, or is too long.
 pub async fn body(response: Response) -> io::Result<Bytes> {
     let body = Limited::new(response.into_body(), MAX_ANSWER_BYTES).collect().await;
     Ok(body.map_err(io::Error::other)?.to_bytes())
@@ -92,56 +61,37 @@ pub async fn body(response: Response) -> io::Result<Bytes> {
 
 /// The nodes of a cluster, one of which is the master.
 #[derive(Clone, Debug)]
-pub struct Masters {
-    addresses: Vec<String>,
-    next: usize,
-    leader: Option<String>,
-}
+pub struct Masters(Failover);
 
 impl Masters {
     /// The nodes that serve HTTP at these addresses, `host:port`.
     #[must_use]
     pub fn new(addresses: Vec<String>) -> Self {
-        Self { addresses, next: 0, leader: None }
+        Self(Failover::new(addresses))
     }
 
     /// Sends a request to the master. Tries the node that last responded, then each node in turn,
     /// following redirects. The request may arrive twice.
     ///
     /// # Errors
-    /// The failure of the last node that was tried.
+    /// If no node is the master, or none answers.
     pub async fn ask(&mut self, path: &str, ask: Ask<'_>) -> io::Result<Response> {
-        let mut failure = io::Error::other("no node has an HTTP address");
-        for _ in 0..=2 * self.addresses.len() {
-            let Some(address) = self.leader.take().or_else(|| self.next()) else { break };
-            let why = match timeout(PATIENCE, ask_node(&address, path, ask)).await {
-                Ok(Ok(answer)) if answer.status() == StatusCode::TEMPORARY_REDIRECT => {
-                    let location = answer.headers().get(LOCATION).and_then(|it| it.to_str().ok());
-                    self.leader = location.and_then(|it| it.split('/').nth(2)).map(str::to_owned);
-                    continue;
+        let client = &Client::new(Connector::current(), Timeouts::new(TIMEOUT, TIMEOUT));
+        let request = &ask.request(path);
+        let attempt = |address: String| async move {
+            let response = client.send(&address, request).await?;
+            match response.status() {
+                StatusCode::TEMPORARY_REDIRECT | StatusCode::SERVICE_UNAVAILABLE => {
+                    Err(response.into_error().await)
                 }
-                Ok(Ok(answer)) if answer.status() == StatusCode::SERVICE_UNAVAILABLE => {
-                    "it knows no master".into()
-                }
-                Ok(Ok(answer)) => {
-                    self.leader = Some(address);
-                    return Ok(answer);
-                }
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => "it does not answer".into(),
-            };
-            failure = io::Error::other(format!("{address}: {why}"));
-        }
-        Err(failure)
+                _ => Ok(response.into_inner()),
+            }
+        };
+        Ok(self.0.run(Retry::ONE_ROUND.repeatable(true), attempt).await?)
     }
 
     /// Forgets the node that last responded, so that the next request tries another.
     pub fn forget_leader(&mut self) {
-        self.leader = None;
-    }
-
-    fn next(&mut self) -> Option<String> {
-        self.next += 1;
-        self.addresses.get((self.next - 1).checked_rem(self.addresses.len())?).cloned()
+        self.0.forget_preferred();
     }
 }

@@ -9,27 +9,24 @@
 //! | [`command`] | the programs and health checks in that JSON |
 
 pub mod command;
+mod deprecated;
 pub mod http;
 pub mod link;
 pub mod read;
 pub mod recordio;
 pub mod write;
 
-use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::Instant;
 
-/// Returns 64 random bits.
-#[must_use]
-pub fn random() -> u64 {
-    RandomState::new().hash_one(Instant::now())
-}
+#[expect(deprecated, reason = "the old name stays importable")]
+pub use deprecated::random;
 
-/// Milliseconds since 1970, on a clock that does not step while this process lives.
+/// Milliseconds since 1970, on a clock that does not step while this process runs. The master
+/// and the agent use it for timeouts as well as for timestamps.
 #[must_use]
 pub fn now_ms() -> u64 {
-    static START: LazyLock<(Instant, u64)> = LazyLock::new(|| {
-        (Instant::now(), UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64)
-    });
+    static START: LazyLock<(Instant, u64)> =
+        LazyLock::new(|| (Instant::now(), synod_io::clock::now_ms()));
     START.1 + START.0.elapsed().as_millis() as u64
 }

@@ -4,15 +4,16 @@
 use std::io;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use hyper::StatusCode;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode, frame};
+use synod_io::random;
+use synod_net::Framed;
 use synod_tasks::{ContainerId, ToAgent, ToMaster};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
+use tokio::io::{ReadHalf, WriteHalf};
 
 use crate::http::{Ask, Masters};
 
@@ -64,23 +65,23 @@ pub struct Piece {
     pub bytes: Vec<u8>,
 }
 
-/// The half that reads.
-pub struct Reader(ReadHalf<TokioIo<Upgraded>>, BytesMut);
+/// The receiving half of a link.
+pub struct Reader(Framed<ReadHalf<TokioIo<Upgraded>>>);
 
-/// The half that writes.
-pub struct Writer(WriteHalf<TokioIo<Upgraded>>, Vec<u8>);
+/// The sending half of a link, with the messages that are not sent yet.
+pub struct Writer(Framed<WriteHalf<TokioIo<Upgraded>>>, Vec<u8>);
 
 /// The halves of a connection that was upgraded.
 #[must_use]
 pub fn halves(upgraded: Upgraded) -> (Reader, Writer) {
-    let (read, write) = split(TokioIo::new(upgraded));
-    (Reader(read, BytesMut::new()), Writer(write, Vec::new()))
+    let (read, write) = Framed::new(TokioIo::new(upgraded)).split();
+    (Reader(read), Writer(write, Vec::new()))
 }
 
 /// Connects to the master.
 ///
 /// # Errors
-/// If none is found, or it does not take agents.
+/// If no master is found, or the master does not accept agents.
 pub async fn connect(masters: &mut Masters) -> io::Result<(Reader, Writer)> {
     let answer = masters.ask(&format!("{ROUTE}?{FOLLOWS_MASTERS}"), Ask::Upgrade(PROTOCOL)).await?;
     // When this link ends, the next attempt should try other nodes first.
@@ -95,26 +96,17 @@ pub async fn connect(masters: &mut Masters) -> io::Result<(Reader, Writer)> {
 /// not reconnect all at once.
 #[must_use]
 pub fn pause(failures: u32) -> Duration {
-    Duration::from_millis(crate::random() % (50 << failures.min(4)))
+    Duration::from_millis(random::u64() % (50 << failures.min(4)))
 }
 
 impl Reader {
     /// The next message.
     ///
     /// # Errors
-    /// If the link ends, or brings something else.
+    /// If the link ends, or a frame is invalid.
     pub async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
-        loop {
-            if let Some(frame) =
-                frame::read(&mut self.1, MAX_FRAME_BYTES).map_err(io::Error::other)?
-            {
-                return decode(&frame.payload).map_err(io::Error::other);
-            }
-            self.1.reserve(1 << 10);
-            if self.0.read_buf(&mut self.1).await? == 0 {
-                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the link was closed"));
-            }
-        }
+        let frame = self.0.receive(|buffer| frame::read(buffer, MAX_FRAME_BYTES)).await?;
+        decode(&frame.payload).map_err(io::Error::other)
     }
 }
 
@@ -130,7 +122,6 @@ impl Writer {
     /// # Errors
     /// If the link has ended.
     pub async fn flush(&mut self) -> io::Result<()> {
-        self.0.write_all(&std::mem::take(&mut self.1)).await?;
-        self.0.flush().await
+        self.0.send(&std::mem::take(&mut self.1)).await
     }
 }

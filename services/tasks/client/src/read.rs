@@ -66,7 +66,9 @@ impl<'a> Field<'a> {
 
     /// A boolean.
     pub fn flag(self, default: bool) -> Result<bool> {
-        Ok(self.maybe(|it| it.must_be("true or false", it.1.as_bool()))?.unwrap_or(default))
+        Ok(self
+            .maybe(|field| field.must_be("true or false", field.1.as_bool()))?
+            .unwrap_or(default))
     }
 
     /// A string that names something.
@@ -82,15 +84,15 @@ impl<'a> Field<'a> {
 
     /// A number, which protobuf's JSON may also write as a string.
     fn number(self) -> Option<f64> {
-        self.1.as_f64().or_else(|| self.1.as_str()?.parse().ok()).filter(|it| *it >= 0.0)
+        self.1.as_f64().or_else(|| self.1.as_str()?.parse().ok()).filter(|number| *number >= 0.0)
     }
 
     /// A whole number.
     pub fn count<T: TryFrom<u64>>(self) -> Result<T> {
-        let whole = self.number().filter(|it| it.fract() == 0.0);
+        let whole = self.number().filter(|number| number.fract() == 0.0);
         self.must_be(
             "a whole number within its range",
-            whole.and_then(|it| T::try_from(it as u64).ok()),
+            whole.and_then(|number| T::try_from(number as u64).ok()),
         )
     }
 
@@ -99,18 +101,18 @@ impl<'a> Field<'a> {
     pub fn thousandths(self) -> Result<u64> {
         self.must_be(
             "a number, not below 0",
-            self.number().map(|it| (it.min(1e12) * 1e3).round() as u64),
+            self.number().map(|number| (number.min(1e12) * 1e3).round() as u64),
         )
     }
 
     /// Parses each element of a list with `read`. A missing list is empty.
     pub fn each<T>(self, read: impl Fn(Self) -> Result<T>) -> Result<Vec<T>> {
-        let list = self.maybe(|it| it.must_be("a list", it.1.as_array()))?;
-        list.into_iter().flatten().map(|it| read(Self(self.0, it))).collect()
+        let list = self.maybe(|field| field.must_be("a list", field.1.as_array()))?;
+        list.into_iter().flatten().map(|value| read(Self(self.0, value))).collect()
     }
 
     fn few<T>(self, read: impl Fn(Self) -> Result<T>) -> Result<Vec<T>> {
-        let is_few = self.1.as_array().is_none_or(|it| it.len() <= MAX_ENTRIES);
+        let is_few = self.1.as_array().is_none_or(|list| list.len() <= MAX_ENTRIES);
         self.must_be("a list of 64 at most", is_few.then_some(()))?;
         self.each(read)
     }
@@ -131,14 +133,14 @@ impl<'a> Field<'a> {
         let bytes = BASE64_STANDARD.decode(self.text()?.trim_end()).ok();
         self.must_be(
             "16 bytes in base64",
-            bytes.and_then(|it| it.try_into().ok()).map(u128::from_be_bytes),
+            bytes.and_then(|bytes| bytes.try_into().ok()).map(u128::from_be_bytes),
         )
     }
 
     /// The grace of a `KillPolicy`, in milliseconds.
     pub fn grace_ms(self) -> Result<Option<u64>> {
         let nanoseconds = self.at("grace_period").at("nanoseconds").maybe(Self::count::<u64>)?;
-        Ok(nanoseconds.map(|it| it / 1_000_000))
+        Ok(nanoseconds.map(|ns| ns / 1_000_000))
     }
 
     /// An object, to be passed on.
@@ -157,33 +159,34 @@ impl<'a> Field<'a> {
 
     fn resource(self) -> Result<Resource> {
         if let Some(key) =
-            ["disk", "revocable", "shared"].iter().find(|it| self.at(it).given().is_some())
+            ["disk", "revocable", "shared"].iter().find(|key| self.at(key).given().is_some())
         {
             return Err(format!("resources with '{key}' are not supported"));
         }
-        let range = |it: Self| {
-            let (begin, end): (u32, u32) = (it.at("begin").count()?, it.at("end").count()?);
-            it.must_be("from begin up to end", (begin <= end).then_some((begin, end)))
+        let range = |field: Self| {
+            let (begin, end): (u32, u32) = (field.at("begin").count()?, field.at("end").count()?);
+            field.must_be("from begin up to end", (begin <= end).then_some((begin, end)))
         };
         let amount = match self.at("type").text()? {
             "SCALAR" => Amount::Scalar(self.at("scalar").at("value").thousandths()?),
             "RANGES" => Amount::Ranges(self.at("ranges").at("range").few(range)?),
             _ => return Err("resources must be of type SCALAR or RANGES".into()),
         };
-        let refined = self.at("reservations").few(|it| it.at("role").name::<Role>())?.pop();
-        let role = refined.or(self.at("role").maybe(Self::name)?).filter(|it| &**it != "*");
+        let refined = self.at("reservations").few(|entry| entry.at("role").name::<Role>())?.pop();
+        let role = refined.or(self.at("role").maybe(Self::name)?).filter(|name| &**name != "*");
         Ok(Resource { name: self.at("name").name()?, role, amount })
     }
 
     /// A `FrameworkInfo`.
     pub fn framework(self) -> Result<Arc<FrameworkInfo>> {
-        let capabilities = self.object()?.at("capabilities").each(|it| it.at("type").text())?;
+        let capabilities =
+            self.object()?.at("capabilities").each(|entry| entry.at("type").text())?;
         let roles = match capabilities.contains(&"MULTI_ROLE") {
             true => self.at("roles").roles()?,
             false => vec![self.at("role").maybe(Self::name)?.unwrap_or_else(|| "*".into())],
         };
         let mut json = self.1.clone();
-        json.as_object_mut().map(|it| it.remove("id"));
+        json.as_object_mut().map(|object| object.remove("id"));
         Ok(Arc::new(FrameworkInfo {
             name: label(self.at("name").text()?, 255),
             roles,
@@ -226,14 +229,18 @@ impl<'a> Field<'a> {
             if group.is_none() && task.executor.is_some() == self.at("command").given().is_some() {
                 return Err("a task must have either 'command' or 'executor'".into());
             }
-            if [self, self.at("executor")].iter().any(|it| it.at("container").given().is_some()) {
+            if [self, self.at("executor")]
+                .iter()
+                .any(|field| field.at("container").given().is_some())
+            {
                 return Err(
                     "'container' is not supported: tasks are processes of the agent's machine"
                         .into(),
                 );
             }
-            let is_custom =
-                group.or(task.executor.as_ref()).is_some_and(|it| it.kind == ExecutorKind::Custom);
+            let is_custom = group
+                .or(task.executor.as_ref())
+                .is_some_and(|spec| spec.kind == ExecutorKind::Custom);
             if is_custom { Ok(()) } else { Launchable::read(self).map(drop) }
         };
         task.flaw = rest().err().map(Text::from);
@@ -255,15 +262,18 @@ impl<'a> Field<'a> {
             "executor_id",
         ];
         let name = self.object()?.at("state").text()?;
-        let state = STATES.iter().find(|(_, it)| *it == name).map(|(state, _)| *state);
+        let state = STATES.iter().find(|(_, known)| *known == name).map(|(state, _)| *state);
         let mut more = self.1.as_object().cloned().unwrap_or_default();
         more.retain(|key, _| !KNOWN.contains(&key.as_str()));
         let status = Status {
             state: self.at("state").must_be("a TaskState", state)?,
             source: Source::Executor,
             reason: self.at("reason").maybe(Self::name)?,
-            message: self.at("message").maybe(Self::text)?.map(|it| label(it, MAX_MESSAGE_BYTES)),
-            healthy: self.at("healthy").maybe(|it| it.flag(false))?,
+            message: self
+                .at("message")
+                .maybe(Self::text)?
+                .map(|text| label(text, MAX_MESSAGE_BYTES)),
+            healthy: self.at("healthy").maybe(|field| field.flag(false))?,
             at_ms: self.at("timestamp").maybe(Self::thousandths)?.unwrap_or(now_ms),
             uuid: Some(self.at("uuid").uuid()?),
             more: (!more.is_empty())

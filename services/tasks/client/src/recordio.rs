@@ -36,9 +36,9 @@ impl Events {
         loop {
             if let Some(digits) = self.1.iter().position(|byte| !byte.is_ascii_digit()) {
                 let length = String::from_utf8_lossy(&self.1[..digits]).parse::<usize>().ok();
-                let length = length.filter(|it| *it <= MAX_RECORD_BYTES);
-                let length =
-                    length.ok_or_else(|| io::Error::other("a record has no proper length"))?;
+                let length = length.filter(|length| *length <= MAX_RECORD_BYTES);
+                let length = length
+                    .ok_or_else(|| io::Error::other("a RecordIO record has an invalid length"))?;
                 if self.1.len() > digits + length {
                     self.1.advance(digits + 1);
                     return Ok(serde_json::from_slice(&self.1.split_to(length))?);

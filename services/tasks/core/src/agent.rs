@@ -23,7 +23,7 @@ use crate::{
 use executors::Run;
 pub use executors::{GRACE_MS, SUBSCRIBE_MS};
 pub use journal::Record;
-use journal::{Fact, Held, Ledger};
+use journal::{Change, DurableState, TaskState};
 
 /// Interval between pings to the master.
 pub const PING_MS: u64 = 1_000;
@@ -91,16 +91,17 @@ pub enum Effect {
 }
 
 /// An agent.
+#[derive(Clone)]
 pub struct Agent<R = Sound> {
     rules: R,
     info: Arc<AgentInfo>,
     random: Random,
     now_ms: u64,
-    ledger: Ledger,
+    state: DurableState,
     runs: BTreeMap<ContainerId, Run>,
     connections: u64,
     /// Time of the last message from the master; `None` without a link.
-    heard_ms: Option<u64>,
+    last_received_ms: Option<u64>,
     ping_ms: u64,
     trouble: Option<Text>,
     /// Whether the master has declared this agent gone. It takes a new id once its containers have
@@ -124,28 +125,28 @@ impl<R: Rules> Agent<R> {
             info,
             random: Random::new(seed),
             now_ms,
-            ledger: Ledger::default(),
+            state: DurableState::default(),
             runs: BTreeMap::new(),
             connections: 0,
-            heard_ms: None,
+            last_received_ms: None,
             ping_ms: now_ms,
             trouble: None,
             is_gone: false,
             records: Vec::new(),
             effects: Vec::new(),
         };
-        records.into_iter().for_each(|record| agent.ledger.apply(record.0));
-        if agent.ledger.id.is_none() {
-            agent.take_name();
+        records.into_iter().for_each(|record| agent.state.apply(record.0));
+        if agent.state.id.is_none() {
+            agent.generate_id();
         }
-        agent.record(Fact::Started);
-        agent.ledger.containers.clone().into_keys().for_each(|id| agent.run(id));
+        agent.record(Change::Started);
+        agent.state.containers.clone().into_keys().for_each(|id| agent.run(id));
         agent
     }
 
     /// The agent's id.
     pub fn id(&self) -> &AgentId {
-        self.ledger.id.as_ref().expect("it takes one when it starts")
+        self.state.id.as_ref().expect("the agent generates an id when it starts")
     }
 
     /// The description that the agent registers with.
@@ -153,14 +154,14 @@ impl<R: Rules> Agent<R> {
         &self.info
     }
 
-    /// Whether it has no container.
+    /// Whether the agent has no container.
     pub fn is_idle(&self) -> bool {
         self.runs.is_empty()
     }
 
     /// Returns a record that replaces all earlier ones.
     pub fn checkpoint(&self) -> Record {
-        Record(Fact::Checkpoint(Arc::new(self.ledger.clone())))
+        Record(Change::Checkpoint(Arc::new(self.state.clone())))
     }
 
     /// Takes the records to make durable, and the effects to perform afterwards.
@@ -172,12 +173,14 @@ impl<R: Rules> Agent<R> {
     pub fn step(&mut self, now_ms: u64, input: Input) {
         self.now_ms = now_ms;
         match input {
-            Input::Connected if self.is_gone => self.disconnect("it ends its tasks first"),
+            Input::Connected if self.is_gone => {
+                self.disconnect("the agent must end its tasks before it registers again");
+            }
             Input::Connected => self.register(),
-            Input::Disconnected => self.heard_ms = None,
-            Input::Master(message) if self.heard_ms.is_some() => self.hear(message),
+            Input::Disconnected => self.last_received_ms = None,
+            Input::Master(message) if self.last_received_ms.is_some() => self.receive(message),
             Input::Master(_) => {}
-            Input::Executor(link, who, call) => self.call(link, &who, call),
+            Input::Executor(link, executor_key, call) => self.call(link, &executor_key, call),
             Input::Closed(link) => self.lose_executor(link),
             Input::Exited(id, status, cause) => self.exited(id, status, cause),
             Input::Exceeded(id, cause) => self.destroy(id, cause),
@@ -198,12 +201,15 @@ impl<R: Rules> Agent<R> {
         }
         if self.is_gone && self.is_idle() {
             self.is_gone = false;
-            self.take_name();
+            self.generate_id();
         }
     }
 
     fn tick(&mut self) {
-        if self.heard_ms.is_some_and(|heard_ms| self.now_ms >= heard_ms + SILENCE_MS) {
+        if self
+            .last_received_ms
+            .is_some_and(|last_received_ms| self.now_ms >= last_received_ms + SILENCE_MS)
+        {
             self.disconnect("the master is silent");
         }
         if self.now_ms >= self.ping_ms {
@@ -214,38 +220,43 @@ impl<R: Rules> Agent<R> {
 
     fn ping(&mut self) {
         self.ping_ms = self.now_ms + PING_MS;
-        self.tell(ToMaster::Ping { trouble: self.trouble.clone() });
+        self.send_to_master(ToMaster::Ping { trouble: self.trouble.clone() });
     }
 
-    fn take_name(&mut self) {
+    fn generate_id(&mut self) {
         let id = format!("{:012x}", self.random.bits() >> 16);
-        self.record(Fact::Named(id.into()));
+        self.record(Change::Named(id.into()));
     }
 
     fn register(&mut self) {
         self.connections += 1;
-        self.heard_ms = Some(self.now_ms);
-        let reports: Vec<_> = self.ledger.tasks.values().map(Held::report).collect();
-        let containers = self.ledger.containers.values().map(|(it, _)| it.clone());
-        self.tell(ToMaster::Register(Arc::new(Registration {
+        self.last_received_ms = Some(self.now_ms);
+        let reports: Vec<_> = self.state.tasks.values().map(TaskState::report).collect();
+        let containers = self.state.containers.values().map(|(container, _)| container.clone());
+        self.send_to_master(ToMaster::Register(Arc::new(Registration {
             id: self.id().clone(),
-            cluster: self.ledger.cluster,
-            session: (self.ledger.starts, self.connections),
+            cluster: self.state.cluster,
+            session: (self.state.starts, self.connections),
             info: self.info.clone(),
             trouble: self.trouble.clone(),
-            tasks: reports.iter().map(|it| Report { pending: None, ..it.clone() }).collect(),
-            containers: containers.filter(|it| it.executor.kind != ExecutorKind::Command).collect(),
+            tasks: reports
+                .iter()
+                .map(|report| Report { pending: None, ..report.clone() })
+                .collect(),
+            containers: containers
+                .filter(|container| container.executor.kind != ExecutorKind::Command)
+                .collect(),
         })));
-        for report in reports.into_iter().filter(|it| it.pending.is_some()) {
-            self.tell(ToMaster::Report(report));
+        for report in reports.into_iter().filter(|pending| pending.pending.is_some()) {
+            self.send_to_master(ToMaster::Report(report));
         }
     }
 
-    fn hear(&mut self, message: ToAgent) {
-        self.heard_ms = Some(self.now_ms);
+    fn receive(&mut self, message: ToAgent) {
+        self.last_received_ms = Some(self.now_ms);
         match message {
-            ToAgent::Registered { cluster } if self.ledger.cluster.is_none() => {
-                self.record(Fact::Admitted(cluster));
+            ToAgent::Registered { cluster } if self.state.cluster.is_none() => {
+                self.record(Change::Admitted(cluster));
             }
             ToAgent::Registered { .. } | ToAgent::Pong => {}
             ToAgent::Refused(why) => {
@@ -253,10 +264,10 @@ impl<R: Rules> Agent<R> {
             }
             ToAgent::Gone => {
                 self.is_gone = true;
-                self.disconnect("the cluster has given this agent up; it comes back as a new one");
+                self.disconnect("the cluster has declared this agent gone; it ends its tasks and registers under a new id");
                 self.shut_down_all(
                     |_| true,
-                    &("REASON_AGENT_REMOVED", "its agent was given up".into()),
+                    &("REASON_AGENT_REMOVED", "its agent was declared gone".into()),
                 );
             }
             ToAgent::Launch(launch) => self.launch(&launch),
@@ -264,14 +275,14 @@ impl<R: Rules> Agent<R> {
             ToAgent::Acknowledge { task, uuid } => self.acknowledge(task, uuid),
             ToAgent::Shutdown(id) => {
                 let cause = ("REASON_EXECUTOR_TERMINATED", "its executor was shut down".into());
-                self.shut_down_all(|it| it.id == id, &cause);
+                self.shut_down_all(|container| container.id == id, &cause);
             }
             ToAgent::Teardown(framework) => {
                 let cause = ("REASON_FRAMEWORK_REMOVED", "its framework was removed".into());
-                self.shut_down_all(|it| it.framework == framework, &cause);
+                self.shut_down_all(|container| container.framework == framework, &cause);
             }
             ToAgent::Message { container, data } => {
-                self.tell_executor(container, ToExecutor::Message(data));
+                self.send_to_executor(container, ToExecutor::Message(data));
             }
         }
     }
@@ -284,61 +295,62 @@ impl<R: Rules> Agent<R> {
             None => (!is_open).then(|| ("REASON_EXECUTOR_TERMINATED", "its executor ends".into())),
         };
         let is_started = launch.is_new && obstacle.is_none();
-        self.record(Fact::Launched { launch: launch.clone(), at_ms: self.now_ms, is_started });
+        self.record(Change::Launched { launch: launch.clone(), at_ms: self.now_ms, is_started });
         let Some(cause) = obstacle else {
             self.run(id);
             let (tasks, is_group) = (launch.tasks.clone(), launch.is_group);
-            return self.tell_executor(id, ToExecutor::Launch { tasks, is_group });
+            return self.send_to_executor(id, ToExecutor::Launch { tasks, is_group });
         };
         launch.tasks.iter().for_each(|(task, _)| self.declare(&task.key, State::Dropped, &cause));
         if launch.is_new {
-            self.tell(ToMaster::Exited { container: id, status: -1 });
+            self.send_to_master(ToMaster::Exited { container: id, status: -1 });
         }
     }
 
     fn acknowledge(&mut self, key: TaskKey, uuid: u128) {
-        let oldest = self.ledger.tasks.get(&key).and_then(|it| it.pending.front());
-        if oldest.is_none_or(|it| it.uuid != Some(uuid)) {
+        let oldest = self.state.tasks.get(&key).and_then(|entry| entry.pending.front());
+        if oldest.is_none_or(|status| status.uuid != Some(uuid)) {
             return;
         }
-        self.record(Fact::Acknowledged(key.clone()));
-        match self.ledger.tasks.get(&key) {
-            Some(held) if held.pending.is_empty() => {}
-            Some(held) => self.tell(ToMaster::Report(held.report())),
-            None => self.tell(ToMaster::Forgotten(key)),
+        self.record(Change::Acknowledged(key.clone()));
+        match self.state.tasks.get(&key) {
+            Some(entry) if entry.pending.is_empty() => {}
+            Some(entry) => self.send_to_master(ToMaster::Report(entry.report())),
+            None => self.send_to_master(ToMaster::Forgotten(key)),
         }
     }
 
     /// Creates a status update with the agent as its source.
-    fn declare(&mut self, key: &TaskKey, state: State, (reason, message): &Cause) {
+    fn declare(&mut self, key: &TaskKey, state: State, cause: &Cause) {
+        let (reason, message) = cause;
         let uuid = Some(u128::from(self.random.bits()) << 64 | u128::from(self.random.bits()));
         let status = Status::new(state, Source::Agent, self.now_ms).because(reason, message);
         self.update(key, Status { uuid, ..status });
     }
 
     fn update(&mut self, key: &TaskKey, status: Status) {
-        let uuid = status.uuid.unwrap_or_default();
-        self.record(Fact::Updated(key.clone(), Arc::new(status)));
-        self.tell(ToMaster::Report(self.ledger.tasks[key].report()));
+        let uuid = status.uuid.expect("every update has a uuid");
+        self.record(Change::Updated(key.clone(), Arc::new(status)));
+        self.send_to_master(ToMaster::Report(self.state.tasks[key].report()));
         if !self.rules.updates_are_kept() {
             self.acknowledge(key.clone(), uuid);
         }
     }
 
-    fn record(&mut self, fact: Fact) {
-        self.ledger.apply(fact.clone());
-        self.records.push(Record(fact));
+    fn record(&mut self, change: Change) {
+        self.state.apply(change.clone());
+        self.records.push(Record(change));
     }
 
     /// Sends to the master if connected. Otherwise the next registration carries the state.
-    fn tell(&mut self, message: ToMaster) {
-        if self.heard_ms.is_some() {
+    fn send_to_master(&mut self, message: ToMaster) {
+        if self.last_received_ms.is_some() {
             self.effects.push(Effect::Master(message));
         }
     }
 
     fn disconnect(&mut self, why: &str) {
-        self.heard_ms = None;
+        self.last_received_ms = None;
         self.effects.push(Effect::Disconnect(why.into()));
     }
 }

@@ -57,16 +57,19 @@ pub struct AgentView {
 impl AgentView {
     /// The resources used by tasks and executors, with their role and framework.
     pub fn uses(&self) -> impl Iterator<Item = (&Role, &FrameworkId, &Resources)> {
-        let tasks = self.tasks.values().filter(|it| it.is_live()).map(|it| &*it.task);
+        let tasks =
+            self.tasks.values().filter(|report| report.is_live()).map(|report| &*report.task);
         let tasks = tasks.map(|task| (&task.role, &task.key.0, &task.resources));
-        tasks.chain(
-            self.containers.values().map(|it| (&it.role, &it.framework, &it.executor.resources)),
-        )
+        tasks.chain(self.containers.values().map(|container| {
+            (&container.role, &container.framework, &container.executor.resources)
+        }))
     }
 
     /// The resources that are used or offered.
     pub(crate) fn claims(&self) -> impl Iterator<Item = (&Role, &FrameworkId, &Resources)> {
-        self.uses().chain(self.offers.values().map(|it| (&it.role, &it.framework, &it.resources)))
+        self.uses().chain(
+            self.offers.values().map(|offer| (&offer.role, &offer.framework, &offer.resources)),
+        )
     }
 }
 
@@ -85,7 +88,7 @@ pub struct FrameworkView {
     pub(crate) filters: BTreeMap<(AgentId, Role), (u64, Resources)>,
     /// Whether the framework let an offer expire and has answered none since. If so, it is served
     /// last, one offer at a time.
-    pub(crate) is_sluggish: bool,
+    pub(crate) is_unresponsive: bool,
     /// Orders frameworks with equal shares: the least recently served comes first.
     pub(crate) served: u64,
 }
@@ -132,7 +135,7 @@ impl Cluster {
 
     /// Whether this agent may still bring tasks that this master does not know.
     pub(crate) fn awaits(&self, agent: &AgentId) -> bool {
-        self.agents.get(agent).is_some_and(|it| it.session.is_none())
+        self.agents.get(agent).is_some_and(|view| view.session.is_none())
             && self.admission(agent).standing == Standing::Admitted
     }
 
@@ -141,7 +144,7 @@ impl Cluster {
     pub fn held_by(&self, role: &Role) -> Resources {
         let mut sum = Resources::default();
         let from = self.held.range((role.clone(), FrameworkId::from(""))..);
-        from.take_while(|((it, _), _)| it == role).for_each(|(_, held)| sum.add(held));
+        from.take_while(|((holder, _), _)| holder == role).for_each(|(_, held)| sum.add(held));
         sum
     }
 
@@ -154,14 +157,16 @@ impl Cluster {
 
     /// All tasks whose end is not acknowledged.
     pub fn tasks(&self) -> impl Iterator<Item = (&AgentId, &Report)> {
-        self.agents.iter().flat_map(|(id, agent)| agent.tasks.values().map(move |it| (id, it)))
+        self.agents
+            .iter()
+            .flat_map(|(id, agent)| agent.tasks.values().map(move |report| (id, report)))
     }
 
     /// All roles that have a framework, a weight, a quota or resources.
     #[must_use]
     pub fn roles(&self) -> BTreeSet<&Role> {
         let Registry { frameworks, weights, quotas, .. } = &*self.registry;
-        let named = frameworks.values().flat_map(|it| &it.roles).chain(weights.keys());
+        let named = frameworks.values().flat_map(|info| &info.roles).chain(weights.keys());
         named.chain(quotas.keys()).chain(self.held.keys().map(|(role, _)| role)).collect()
     }
 
@@ -173,7 +178,7 @@ impl Cluster {
         for (id, agent) in self.agents.iter().filter(|(_, agent)| agent.link.is_some()) {
             let (mut rest, claims) = (agent.total.clone(), agent.claims().collect::<Vec<_>>());
             if !claims.iter().all(|(_, _, claim)| rest.take(claim)) {
-                return Err(format!("a resource is given twice: {id} has {}", agent.total));
+                return Err(format!("a resource is allocated twice: {id} has {}", agent.total));
             }
         }
         Ok(())

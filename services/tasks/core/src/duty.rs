@@ -1,27 +1,32 @@
 //! The registry as a state machine, and the master as the duties of its leader.
 //!
-//! The server passes inputs to the master in batches called [`Turn`]s. Each is a linearizable read,
-//! so a deposed leader receives and sends nothing. The master changes its own copy of the registry
-//! at once and proposes the changes. Each proposal names its predecessor. Lost, repeated or
-//! reordered proposals therefore apply once and in order, and those of another master do not apply.
+//! The server passes inputs to the duties and receives their outputs. The driver releases an output
+//! only after it has confirmed leadership, so a deposed leader sends nothing. The master changes its
+//! own copy of the registry at once and proposes the changes. Each proposal names its predecessor.
+//! Lost, repeated or reordered proposals therefore apply once and in order, and those of another
+//! master do not apply.
 
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::mem::take;
+use core::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode};
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
-use synod_engine::Sound;
-use synod_replica::{Duties, Orders};
+use synod_engine::{Instant, Sound};
+use synod_replica::{Duties, InteractiveDuties, Orders};
 
-use crate::master::{Master, Told, Turn};
+use crate::deprecated::{TurnAnswer, TurnQuery};
+use crate::master::{Input, Master, Output, TICK_MS};
 use crate::registry::Change;
-use crate::{App, Registry, Rules};
+use crate::{App, Link, Registry, Rules};
 
 const CHUNK_BYTES: usize = 256 << 10;
+const TICK: Duration = Duration::from_millis(TICK_MS);
 
 /// The timeouts that a node applies while it is the master.
 #[derive(Clone, Copy, Debug, Deserialize)]
@@ -84,7 +89,7 @@ impl<R> Replicated<R> {
 
     /// Makes the registry of a backup that of a new cluster, whose tasks are numbered beyond `launches`.
     ///
-    /// Agents and frameworks belong to the old one. Apps are kept without instances: a restore, which may be a trial on
+    /// Agents and frameworks belong to the old cluster. Apps are kept without instances: a restore, which may be a trial on
     /// any machine, must start no program.
     pub fn resume_beyond(&mut self, launches: u64) {
         let Registry { weights, quotas, mut apps, launches: before, .. } = (*self.registry).clone();
@@ -105,11 +110,9 @@ impl Default for Replicated {
 
 impl<R: Rules> StateMachine for Replicated<R> {
     type Response = ();
-    /// `None` only asks whether the node keeps up.
-    type Query = Option<Arc<Turn>>;
-    /// `None` if no master takes the turn. All links must then be closed, and the next turn starts
-    /// a new incarnation.
-    type Answer = Option<Told>;
+    /// `None` asks whether the node keeps up. `Some` is a deprecated way to run the master.
+    type Query = TurnQuery;
+    type Answer = TurnAnswer;
     type Frozen = (Epoch, Mark, Arc<Registry>);
 
     fn apply(&mut self, _: Index, command: &[u8]) {
@@ -126,7 +129,7 @@ impl<R: Rules> StateMachine for Replicated<R> {
         }
     }
 
-    fn read(&self, _: &Self::Query) -> Option<Told> {
+    fn read(&self, _: &Self::Query) -> Self::Answer {
         None
     }
 
@@ -145,17 +148,40 @@ impl<R: Rules> StateMachine for Replicated<R> {
 
     fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
         let bytes: Vec<u8> = chunks.flatten().collect();
-        let (epoch, mark, registry) = decode(&bytes).map_err(|it| RestoreError(it.to_string()))?;
+        let (epoch, mark, registry) =
+            decode(&bytes).map_err(|error| RestoreError(error.to_string()))?;
         Ok(Self { epoch, mark, registry, ..*self })
     }
 }
 
-/// The leader's duties: it runs the master from the first turn on.
-pub struct Duty<R = Sound>(Option<Master<R>>);
+/// A message from the server to the [`Duty`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum DutyInput {
+    /// Starts a master without links. This is the first message of each run of the duties, which
+    /// have neither randomness nor a wall clock of their own.
+    Start {
+        /// A random number that identifies the master and seeds the ids that it generates.
+        incarnation: u64,
+        /// The current time, in milliseconds since 1970.
+        now_ms: u64,
+    },
+    /// An input to the master.
+    Master(Input),
+}
+
+/// The leader's duties, which run the master. When a run of the duties ends, the server must close
+/// all links.
+pub struct Duty<R = Sound> {
+    pub(crate) master: Option<Master<R>>,
+    /// The master's start on the monotonic clock, and in milliseconds since 1970.
+    started: Option<(Instant, u64)>,
+    /// The inputs of the current batch.
+    inputs: Vec<Input>,
+}
 
 impl<R: Rules> Duties<Replicated<R>> for Duty<R> {
-    /// No timers: turns carry the time, because only a turn can return the outputs that a timer
-    /// would cause.
+    /// The only timer causes a flush, in which the master checks its deadlines.
     type Timer = ();
 
     fn begin(epoch: Epoch) -> Option<Bytes> {
@@ -167,25 +193,61 @@ impl<R: Rules> Duties<Replicated<R>> for Duty<R> {
     }
 
     fn start(_: &Replicated<R>, _: &mut Orders<()>) -> Self {
-        Self(None)
+        Self { master: None, started: None, inputs: Vec::new() }
     }
 
     fn applied(&mut self, (): &(), _: &mut Orders<()>) {}
 
-    fn fired(&mut self, _: &Replicated<R>, (): (), _: &mut Orders<()>) {}
+    fn fired(&mut self, _: &Replicated<R>, (): (), orders: &mut Orders<()>) {
+        orders.set_timer((), TICK);
+    }
 
     fn asked(
         &mut self,
         state: &Replicated<R>,
-        query: &Option<Arc<Turn>>,
+        query: &TurnQuery,
         orders: &mut Orders<()>,
-    ) -> Option<Option<Told>> {
-        let turn = query.as_ref()?;
-        if turn.is_first {
-            self.0 = Some(Master::new(state, turn));
+    ) -> Option<TurnAnswer> {
+        Some(self.take_turn(state, query.as_ref()?, orders))
+    }
+}
+
+impl<R: Rules> InteractiveDuties<Replicated<R>> for Duty<R> {
+    type Input = DutyInput;
+    type Output = (Link, Output);
+
+    /// One batch may launch 10,000 instances and report each to 512 subscribed operators.
+    const MAX_OUTPUTS: usize = 1 << 23;
+
+    fn receive(&mut self, state: &Replicated<R>, input: DutyInput, orders: &mut Orders<()>) {
+        match input {
+            DutyInput::Start { incarnation, now_ms } => {
+                assert!(self.master.is_none(), "a run of the duties starts one master");
+                self.master = Some(Master::new(state, incarnation, now_ms));
+                self.started = Some((orders.now(), now_ms));
+                orders.set_timer((), TICK);
+            }
+            DutyInput::Master(input) => {
+                assert!(self.master.is_some(), "the master starts before its first input");
+                self.inputs.push(input);
+            }
         }
-        let told = self.0.as_mut()?.turn(state.mark, turn, |command| orders.propose(command));
-        self.0.take_if(|_| told.is_none());
-        Some(told)
+    }
+
+    fn flush(
+        &mut self,
+        state: &Replicated<R>,
+        orders: &mut Orders<()>,
+        outputs: &mut Vec<(Link, Output)>,
+    ) {
+        let (Some(master), Some((start, start_ms))) = (&mut self.master, self.started) else {
+            return;
+        };
+        let now_ms = start_ms + orders.now().since(start).as_millis() as u64;
+        let inputs = take(&mut self.inputs);
+        match master.process(state.mark, now_ms, &inputs, |command| orders.propose(command)) {
+            Some(ready) => outputs.extend(ready),
+            None => orders.restart(),
+        }
     }
 }

@@ -45,20 +45,20 @@ impl fmt::Display for Obstacle {
         f.write_str(match self {
             Self::NoScheduler => "the framework has no scheduler",
             Self::Suppressed => "the framework has suppressed offers",
-            Self::TooManyOffers => "the framework holds as many offers as it may",
-            Self::Sluggish => "the framework let an offer lapse, and gets one at a time",
-            Self::Declined => "the framework has declined or ignored what is free, for a while",
+            Self::TooManyOffers => "the framework has reached its limit of offers",
+            Self::Sluggish => "the framework let an offer expire, and gets one at a time",
+            Self::Declined => "the framework has declined or ignored the free resources recently",
             Self::Disconnected => "the agent is not connected",
             Self::Draining => "the agent's node is draining",
             Self::Trouble(what) => what,
-            Self::Crowded => "the agent has as many tasks as it may",
+            Self::Crowded => "the agent has reached its limit of tasks",
             Self::Attribute(key, value) => return write!(f, "the agent lacks {key}={value}"),
             Self::Recovering => "the role has a quota, and the new master still waits for agents",
             Self::Quota(name) => return write!(f, "the role is at its quota of {name}"),
             Self::TooSmall(lack) => return write!(f, "the agent is too small, by {lack}"),
-            Self::Reserved => "what is needed is reserved for another role",
-            Self::Offered => "what is needed is offered to a framework",
-            Self::Used => "what is needed is used by tasks",
+            Self::Reserved => "the required resources are reserved for another role",
+            Self::Offered => "the required resources are offered to a framework",
+            Self::Used => "the required resources are used by tasks",
         })
     }
 }
@@ -73,8 +73,9 @@ impl Cluster {
     ) -> Result<Resources, Obstacle> {
         self.wants_offers(id, role)?;
         let is_enough =
-            |it: &Resources| LEAST.iter().any(|(name, least)| it.scalar(name) >= *least);
-        let resources = self.available(role, agent, |it| is_enough(it).then(|| it.clone()))?;
+            |free: &Resources| LEAST.iter().any(|(name, least)| free.scalar(name) >= *least);
+        let resources =
+            self.available(role, agent, |free| is_enough(free).then(|| free.clone()))?;
         match self.frameworks[id].filters.get(&(agent.clone(), role.clone())) {
             Some((until_ms, declined))
                 if *until_ms > self.now_ms && declined.contains(&resources) =>
@@ -87,10 +88,10 @@ impl Cluster {
 
     pub(crate) fn wants_offers(&self, id: &FrameworkId, role: &Role) -> Result<(), Obstacle> {
         match &self.frameworks[id] {
-            it if it.link.is_none() => Err(Obstacle::NoScheduler),
-            it if it.suppressed.contains(role) => Err(Obstacle::Suppressed),
-            it if it.is_sluggish && !it.offers.is_empty() => Err(Obstacle::Sluggish),
-            it if it.offers.len() >= MAX_OFFERS => Err(Obstacle::TooManyOffers),
+            view if view.link.is_none() => Err(Obstacle::NoScheduler),
+            view if view.suppressed.contains(role) => Err(Obstacle::Suppressed),
+            view if view.is_unresponsive && !view.offers.is_empty() => Err(Obstacle::Sluggish),
+            view if view.offers.len() >= MAX_OFFERS => Err(Obstacle::TooManyOffers),
             _ => Ok(()),
         }
     }
@@ -129,7 +130,7 @@ impl Cluster {
             return Err(Obstacle::Trouble(trouble.clone()));
         }
         if agent.tasks.len() >= MAX_TASKS
-            && agent.tasks.values().filter(|it| it.is_live()).count() >= MAX_TASKS
+            && agent.tasks.values().filter(|report| report.is_live()).count() >= MAX_TASKS
         {
             return Err(Obstacle::Crowded);
         }
@@ -162,15 +163,16 @@ impl Cluster {
             return Some(self.explain_app(app));
         }
         let mut frameworks = self.registry.frameworks.iter();
-        if let Some((id, _)) = frameworks.find(|(id, it)| &***id == name || &*it.name == name) {
+        if let Some((id, _)) = frameworks.find(|(id, info)| &***id == name || &*info.name == name) {
             return Some(self.explain_framework(id));
         }
-        let mut tasks = self.tasks().chain(self.ended.iter().map(|(agent, it)| (agent, it)));
-        let (agent, it) =
-            tasks.find(|(_, it)| &*it.task.key.1 == name || &*it.task.name == name)?;
-        let why = it.status.message.as_ref().map_or_else(String::new, |why| format!(": {why}"));
-        let state = format!("{:?}", it.status.state).to_lowercase();
-        Some([format!("task {} on agent {agent} is {state}{why}", it.task.key.1)].into())
+        let mut tasks =
+            self.tasks().chain(self.ended.iter().map(|(agent, report)| (agent, report)));
+        let (agent, report) =
+            tasks.find(|(_, report)| &*report.task.key.1 == name || &*report.task.name == name)?;
+        let why = report.status.message.as_ref().map_or_else(String::new, |why| format!(": {why}"));
+        let state = format!("{:?}", report.status.state).to_lowercase();
+        Some([format!("task {} on agent {agent} is {state}{why}", report.task.key.1)].into())
     }
 
     fn explain_app(&self, app: &App) -> Vec<String> {
@@ -216,7 +218,8 @@ impl Cluster {
         }
         let mut found = BTreeMap::<String, Vec<&str>>::new();
         for agent in self.agents.keys() {
-            let why = ask(agent).map_or_else(|it| it.to_string(), |_| "there is room".into());
+            let why =
+                ask(agent).map_or_else(|obstacle| obstacle.to_string(), |_| "there is room".into());
             found.entry(why).or_default().push(agent);
         }
         let line = |(why, agents): (String, Vec<&str>)| {

@@ -14,7 +14,7 @@ use crate::{Admission, AgentId, App, BUILT_IN, Cluster, Report, Restart, Standin
 const OVERDUE_MS: u64 = 2_000;
 /// An instance keeps failing after this number of early ends in a row.
 const FAILURES: u32 = 3;
-/// An agent that was given up is reported for this time, unless its machine has a new one.
+/// An agent that was declared gone is reported for this time, unless its machine has a new one.
 const GONE_REPORTED_MS: u64 = 3_600_000;
 
 impl Cluster {
@@ -100,16 +100,16 @@ impl Cluster {
             ),
             (
                 "agents_gone",
-                "agents were given up within the last hour",
+                "agents were declared gone within the last hour",
                 "start them again, or remove their nodes with `synod members remove`",
                 gone,
             ),
-            ("agents_refusing", "agents take no tasks", "make room on their disks", troubled),
+            ("agents_refusing", "agents take no tasks", "free space on their disks", troubled),
         ]
         .map(|(kind, what, advice, names)| affecting(Problem::warning(kind, what, advice), names))
     }
 
-    /// Whether an agent was given up lately, nobody asked for that, and no other has taken its place.
+    /// Whether an agent was recently declared gone without a request, and has not been replaced.
     fn is_missed(&self, id: &AgentId, gone: &Admission) -> bool {
         let is_successor = |agent: &AgentId| {
             let info = &self.admission(agent).info;

@@ -23,7 +23,7 @@
 //! 6. A task that is reported dropped never ran, and a framework that has received its id is in the
 //!    registry.
 //!
-//! All but the first span several machines; the simulated runs in `tests/all` check them.
+//! All but the first span several machines; the crate `synod-tasks-sim` checks them.
 //!
 //! Papers: B. Hindman et al., *Mesos*, NSDI 2011; A. Ghodsi et al., *Dominant Resource Fairness*,
 //! NSDI 2011.
@@ -35,6 +35,7 @@ extern crate alloc;
 pub mod agent;
 mod app;
 mod cluster;
+mod deprecated;
 mod duty;
 mod explain;
 mod health;
@@ -48,7 +49,7 @@ mod task;
 
 pub use app::{App, AppSpec, BUILT_IN, Restart, Slot};
 pub use cluster::{AgentView, Cluster, FrameworkView, Offer};
-pub use duty::{Duty, Policy, Replicated};
+pub use duty::{Duty, DutyInput, Policy, Replicated};
 pub use explain::Obstacle;
 pub use id::{
     AgentId, AppName, ContainerId, ExecutorId, FrameworkId, Json, Link, OfferId, Role, TaskId,
@@ -66,15 +67,15 @@ pub use task::{
 };
 
 synod_engine::rules! {
-    /// What the invariants rest on.
+    /// The rules on which the invariants depend.
     pub trait Rules {
         /// Only calls that name the framework's current stream are obeyed.
         fn old_streams_are_fenced;
-        /// The resources of tasks that an agent brings along are not offered.
+        /// The resources of tasks that a registering agent reports are not offered.
         fn returning_tasks_are_counted;
         /// A registration that a later one has overtaken is ignored.
         fn late_registrations_are_ignored;
-        /// What the master says waits until what it has recorded is in the log.
+        /// The master's outputs wait until its earlier changes are in the log.
         fn outputs_wait_for_the_log;
         /// An agent keeps an update until the scheduler has acknowledged it.
         fn updates_are_kept;

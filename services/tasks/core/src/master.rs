@@ -30,14 +30,17 @@ use crate::{
     ToMaster,
 };
 
-/// Interval between checks of deadlines. Turns should come at least this often.
+#[expect(deprecated, reason = "the old names stay importable")]
+pub use crate::deprecated::{Told, Turn};
+
+/// Interval between checks of deadlines.
 pub const TICK_MS: u64 = 100;
 /// Time after which an unapplied proposal is repeated.
-const PROPOSE_AGAIN_MS: u64 = 500;
+const PROPOSAL_RETRY_MS: u64 = 500;
 /// Size at which a proposal takes no further change.
 const PROPOSAL_BYTES: usize = 512 << 10;
 /// Interval between retransmissions of unacknowledged updates.
-const UPDATE_AGAIN_MS: u64 = 10_000;
+const UPDATE_RETRY_MS: u64 = 10_000;
 
 /// An input to the master. Each [`Link`] that is not a stream or connection gets one
 /// [`Output::Reply`].
@@ -74,40 +77,16 @@ pub enum Output {
     Close,
 }
 
-/// A batch of all inputs since the previous turn.
-#[derive(Clone, Debug)]
-pub struct Turn {
-    /// The master's incarnation: a random number, replaced whenever a turn was not taken. It seeds
-    /// the ids that the master generates.
-    pub life: u64,
-    /// Whether this is the incarnation's first turn, which starts a master without links.
-    pub is_first: bool,
-    /// Milliseconds since 1970, on a clock that does not step within one incarnation.
-    pub now_ms: u64,
-    /// The inputs, in order of arrival.
-    pub inputs: Vec<Input>,
-}
-
-/// The result of a turn.
-#[derive(Debug)]
-pub struct Told {
-    /// The outputs, to be sent in this order.
-    pub outputs: Vec<(Link, Output)>,
-    /// Whether more outputs wait for a proposal to be applied. If so, the next turn should come
-    /// soon.
-    pub is_holding: bool,
-}
-
 /// A proposal that is not applied yet, and the outputs that wait for it.
 struct Proposal {
     mark: Mark,
     command: Bytes,
     since_ms: u64,
-    again_ms: u64,
+    retry_ms: u64,
     held: Vec<(Link, Output)>,
 }
 
-enum Party {
+enum Peer {
     Agent(AgentId),
     Scheduler(FrameworkId),
 }
@@ -117,30 +96,31 @@ pub(crate) struct Master<R> {
     cluster: Cluster,
     random: Random,
     epoch: Epoch,
-    life: u64,
+    /// A random number that identifies this master in its proposals and offer ids.
+    incarnation: u64,
     /// This master's last applied proposal, or the registry's mark when the master started.
     applied: Mark,
     proposals: VecDeque<Proposal>,
     changes: Vec<Change>,
     outputs: Vec<(Link, Output)>,
-    parties: BTreeMap<Link, Party>,
+    peers: BTreeMap<Link, Peer>,
     watchers: BTreeSet<Link>,
-    heard_ms: BTreeMap<AgentId, u64>,
+    last_received_ms: BTreeMap<AgentId, u64>,
     /// The agent of each task. An id is at two agents only if it was reused before a new master
     /// knew of it.
-    places: BTreeSet<(TaskKey, AgentId)>,
-    questions: reconcile::Questions,
+    task_agents: BTreeSet<(TaskKey, AgentId)>,
+    queries: reconcile::Queries,
     /// Agents whose resources must be counted again.
     changed: BTreeSet<AgentId>,
     /// Whether the allocator must reconsider all agents, because demand may have changed.
-    is_wanted: bool,
+    needs_allocation: bool,
     grants: u64,
     tick_ms: u64,
-    update_again_ms: u64,
+    update_retry_ms: u64,
 }
 
 impl<R: Rules> Master<R> {
-    pub(crate) fn new(state: &Replicated<R>, &Turn { life, now_ms, .. }: &Turn) -> Self {
+    pub(crate) fn new(state: &Replicated<R>, incarnation: u64, now_ms: u64) -> Self {
         let registry = state.registry.clone();
         let cluster = Cluster {
             now_ms,
@@ -158,39 +138,41 @@ impl<R: Rules> Master<R> {
         let mut master = Self {
             rules: state.rules,
             cluster,
-            random: Random::new(life),
+            random: Random::new(incarnation),
             epoch: state.epoch,
-            life,
+            incarnation,
             applied: state.mark,
             proposals: VecDeque::new(),
             changes: Vec::new(),
             outputs: Vec::new(),
-            parties: BTreeMap::new(),
+            peers: BTreeMap::new(),
             watchers: BTreeSet::new(),
-            heard_ms: BTreeMap::new(),
-            places: BTreeSet::new(),
-            questions: reconcile::Questions::default(),
+            last_received_ms: BTreeMap::new(),
+            task_agents: BTreeSet::new(),
+            queries: reconcile::Queries::default(),
             changed: BTreeSet::new(),
-            is_wanted: false,
+            needs_allocation: false,
             grants: 0,
             tick_ms: now_ms,
-            update_again_ms: now_ms + UPDATE_AGAIN_MS,
+            update_retry_ms: now_ms + UPDATE_RETRY_MS,
         };
         // Recorded even if unchanged: once it is applied, no proposal of an earlier incarnation can
         // be.
         let id = master.cluster.registry.cluster.unwrap_or_else(|| master.random.bits());
         master.record(Change::Found(id));
-        master.recall_agents();
+        master.load_agents();
         master
     }
 
-    /// Processes one turn. Returns `None` if this master must be replaced by a new one.
-    pub(crate) fn turn(
+    /// Processes a batch of inputs. `mark` is the last proposal that the registry has applied.
+    /// Returns the outputs that may be sent now, or `None` if this master must be replaced.
+    pub(crate) fn process(
         &mut self,
         mark: Mark,
-        turn: &Turn,
+        now_ms: u64,
+        inputs: &[Input],
         propose: impl FnMut(Bytes),
-    ) -> Option<Told> {
+    ) -> Option<Vec<(Link, Output)>> {
         let mut outputs = Vec::new();
         while self.applied != mark {
             // If no pending proposal matches, the registry has followed another master.
@@ -200,13 +182,14 @@ impl<R: Rules> Master<R> {
         }
         // A master that was paused would mistake the pause for silence of the agents. A master
         // whose log is stalled would hold outputs without bound.
-        let waited_since = self.proposals.front().map_or(self.cluster.now_ms, |it| it.since_ms);
-        if turn.now_ms > waited_since + self.cluster.policy.unreachable_ms / 2 {
+        let waited_since =
+            self.proposals.front().map_or(self.cluster.now_ms, |oldest| oldest.since_ms);
+        if now_ms > waited_since + self.cluster.policy.unreachable_ms / 2 {
             return None;
         }
-        self.cluster.now_ms = turn.now_ms;
-        turn.inputs.iter().for_each(|input| self.step(input));
-        if turn.now_ms >= self.tick_ms {
+        self.cluster.now_ms = now_ms;
+        inputs.iter().for_each(|input| self.step(input));
+        if now_ms >= self.tick_ms {
             self.tick();
         }
         self.allocate();
@@ -215,12 +198,17 @@ impl<R: Rules> Master<R> {
             Some(last) => last.held.append(&mut self.outputs),
             None => outputs.append(&mut self.outputs),
         }
-        Some(Told { outputs, is_holding: !self.proposals.is_empty() })
+        Some(outputs)
+    }
+
+    /// Whether a proposal is not applied yet.
+    pub(crate) fn has_proposals(&self) -> bool {
+        !self.proposals.is_empty()
     }
 
     fn step(&mut self, input: &Input) {
         match input {
-            Input::Agent(link, message) => self.hear_agent(*link, message),
+            Input::Agent(link, message) => self.receive_from_agent(*link, message),
             Input::Subscribe(link, subscription) => self.subscribe(*link, subscription),
             Input::Call { reply, stream, framework, call } => {
                 let result = self.call(*stream, framework, call);
@@ -231,14 +219,14 @@ impl<R: Rules> Master<R> {
                 self.send(*reply, Output::Reply(result));
             }
             Input::Nodes(nodes) => self.follow_nodes(nodes),
-            Input::Look(link) => self.show(*link),
+            Input::Look(link) => self.send_view(*link),
             Input::Watch(link) => {
-                self.show(*link);
+                self.send_view(*link);
                 self.watchers.insert(*link);
             }
-            Input::Closed(link) => match self.parties.remove(link) {
-                Some(Party::Agent(id)) => self.disconnect_agent(&id),
-                Some(Party::Scheduler(id)) => self.lose_scheduler(&id, *link),
+            Input::Closed(link) => match self.peers.remove(link) {
+                Some(Peer::Agent(id)) => self.disconnect_agent(&id),
+                Some(Peer::Scheduler(id)) => self.lose_scheduler(&id, *link),
                 None => drop(self.watchers.remove(link)),
             },
         }
@@ -250,9 +238,9 @@ impl<R: Rules> Master<R> {
         self.drain();
         self.watch_frameworks();
         self.watch_offers();
-        self.answer_questions();
-        if self.cluster.now_ms >= self.update_again_ms {
-            self.update_again_ms = self.cluster.now_ms + UPDATE_AGAIN_MS;
+        self.answer_queries();
+        if self.cluster.now_ms >= self.update_retry_ms {
+            self.update_retry_ms = self.cluster.now_ms + UPDATE_RETRY_MS;
             self.repeat_updates();
         }
     }
@@ -266,27 +254,28 @@ impl<R: Rules> Master<R> {
                 encode(&change, &mut bytes);
                 changes.push(change);
             }
-            let after = self.proposals.back().map_or(self.applied, |it| it.mark);
-            let mark = (self.life, after.1 + 1);
+            let after = self.proposals.back().map_or(self.applied, |last| last.mark);
+            let mark = (self.incarnation, after.1 + 1);
             let command = Command::Write { epoch: self.epoch, after, mark, changes }.encoded();
             let held = Vec::new();
             self.proposals.push_back(Proposal {
                 mark,
                 command,
                 since_ms: now_ms,
-                again_ms: 0,
+                retry_ms: 0,
                 held,
             });
         }
         // Proposals after a lost one had no effect, so all are repeated together.
-        let is_lost = self.proposals.front().is_some_and(|it| it.again_ms <= now_ms);
-        for proposal in self.proposals.iter_mut().filter(|it| is_lost || it.again_ms == 0) {
-            proposal.again_ms = now_ms + PROPOSE_AGAIN_MS;
+        let is_lost = self.proposals.front().is_some_and(|oldest| oldest.retry_ms <= now_ms);
+        for proposal in self.proposals.iter_mut().filter(|pending| is_lost || pending.retry_ms == 0)
+        {
+            proposal.retry_ms = now_ms + PROPOSAL_RETRY_MS;
             propose(proposal.command.clone());
         }
     }
 
-    fn show(&mut self, link: Link) {
+    fn send_view(&mut self, link: Link) {
         self.changed.clone().iter().for_each(|id| self.count(id));
         self.send(link, Output::View(Arc::new(self.cluster.clone())));
     }
@@ -301,20 +290,20 @@ impl<R: Rules> Master<R> {
     }
 
     fn close(&mut self, link: Link) {
-        self.parties.remove(&link);
+        self.peers.remove(&link);
         self.send(link, Output::Close);
     }
 
     /// Sends to an agent, if it is connected.
-    fn tell_agent(&mut self, id: &AgentId, message: ToAgent) {
-        if let Some(link) = self.cluster.agents.get(id).and_then(|it| it.link) {
+    fn send_to_agent(&mut self, id: &AgentId, message: ToAgent) {
+        if let Some(link) = self.cluster.agents.get(id).and_then(|agent| agent.link) {
             self.send(link, Output::Agent(message));
         }
     }
 
     /// Sends to the scheduler of a framework, if it has one.
-    fn tell_scheduler(&mut self, id: &FrameworkId, event: Event) {
-        if let Some(link) = self.cluster.frameworks.get(id).and_then(|it| it.link) {
+    fn send_to_scheduler(&mut self, id: &FrameworkId, event: Event) {
+        if let Some(link) = self.cluster.frameworks.get(id).and_then(|framework| framework.link) {
             self.send(link, Output::Event(event));
         }
     }
@@ -323,13 +312,13 @@ impl<R: Rules> Master<R> {
         self.outputs.extend(self.watchers.iter().map(|link| (*link, Output::News(news()))));
     }
 
-    /// An agent that is known, to be changed.
+    /// Mutable access to a known agent. Its resources will be counted again.
     fn agent(&mut self, id: &AgentId) -> &mut AgentView {
         self.changed.insert(id.clone());
         Arc::make_mut(self.cluster.agents.get_mut(id).expect("the caller knows the agent"))
     }
 
-    /// A framework that is known, to be changed.
+    /// Mutable access to a known framework.
     fn framework(&mut self, id: &FrameworkId) -> &mut FrameworkView {
         Arc::make_mut(self.cluster.frameworks.get_mut(id).expect("the caller knows the framework"))
     }

@@ -76,28 +76,30 @@ impl Resources {
     /// Thousandths of this scalar, reserved or not.
     #[must_use]
     pub fn scalar(&self, name: &str) -> u64 {
-        self.scalars().filter(|(it, _)| *it == name).fold(0, |sum, it| sum.saturating_add(it.1))
+        self.scalars()
+            .filter(|(other, _)| *other == name)
+            .fold(0, |sum, (_, amount)| sum.saturating_add(amount))
     }
 
     /// Names and thousandths of all scalars.
     pub fn scalars(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.iter().filter_map(|it| match it.amount {
-            Amount::Scalar(value) => Some((&*it.name, value)),
+        self.iter().filter_map(|resource| match resource.amount {
+            Amount::Scalar(value) => Some((&*resource.name, value)),
             Amount::Ranges(_) => None,
         })
     }
 
     /// All ports.
     pub fn ports(&self) -> impl Iterator<Item = u32> {
-        let ranges = self.iter().flat_map(|it| match &it.amount {
-            Amount::Ranges(ranges) if &*it.name == "ports" => &ranges[..],
+        let ranges = self.iter().flat_map(|resource| match &resource.amount {
+            Amount::Ranges(ranges) if &*resource.name == "ports" => &ranges[..],
             Amount::Ranges(_) | Amount::Scalar(_) => &[],
         });
         ranges.flat_map(|&(first, last)| first..=last)
     }
 
     fn find(&self, like: &Resource) -> Result<usize, usize> {
-        self.0.binary_search_by(|it| it.key().cmp(&like.key()))
+        self.0.binary_search_by(|resource| resource.key().cmp(&like.key()))
     }
 
     fn put(&mut self, more: &Resource) {
@@ -122,7 +124,7 @@ impl Resources {
 
     /// Adds `more`.
     pub fn add(&mut self, more: &Self) {
-        more.iter().for_each(|it| self.put(it));
+        more.iter().for_each(|resource| self.put(resource));
     }
 
     /// Takes away as much of `less` as there is.
@@ -132,12 +134,12 @@ impl Resources {
             match (&mut self.0[at].amount, &less.amount) {
                 (Amount::Scalar(have), Amount::Scalar(less)) => *have = have.saturating_sub(*less),
                 (Amount::Ranges(have), Amount::Ranges(less)) => {
-                    less.iter().for_each(|range| cut(have, *range));
+                    less.iter().for_each(|(from, to)| cut(have, *from, *to));
                 }
                 _ => unreachable!("the kind is part of the key"),
             }
         }
-        self.0.retain(|it| !it.is_empty());
+        self.0.retain(|resource| !resource.is_empty());
     }
 
     /// The remainder after subtracting `less`.
@@ -166,7 +168,7 @@ impl Resources {
     /// Returns these amounts reserved for `role`, or unreserved for `None`.
     #[must_use]
     pub fn reserved_for(&self, role: Option<&Role>) -> Self {
-        self.iter().map(|it| Resource { role: role.cloned(), ..it.clone() }).collect()
+        self.iter().map(|resource| Resource { role: role.cloned(), ..resource.clone() }).collect()
     }
 
     /// The resources that `role` may use.
@@ -174,7 +176,7 @@ impl Resources {
     pub fn usable_by(&self, role: &Role) -> Self {
         Self(
             self.iter()
-                .filter(|it| it.role.as_ref().is_none_or(|it| it == role))
+                .filter(|resource| resource.role.as_ref().is_none_or(|owner| owner == role))
                 .cloned()
                 .collect(),
         )
@@ -183,19 +185,19 @@ impl Resources {
     /// The scalars without their reservations: what can be added up over agents.
     #[must_use]
     pub fn quantities(&self) -> Self {
-        let scalars = self.iter().filter(|it| matches!(it.amount, Amount::Scalar(_)));
-        scalars.map(|it| Resource { role: None, ..it.clone() }).collect()
+        let scalars = self.iter().filter(|resource| matches!(resource.amount, Amount::Scalar(_)));
+        scalars.map(|resource| Resource { role: None, ..resource.clone() }).collect()
     }
 
     /// Caps one scalar at `most`. Reserved amounts are kept first.
     pub(crate) fn cap(&mut self, name: &str, mut most: u64) {
-        for resource in self.0.iter_mut().rev().filter(|it| &*it.name == name) {
+        for resource in self.0.iter_mut().rev().filter(|entry| &*entry.name == name) {
             if let Amount::Scalar(value) = &mut resource.amount {
                 *value = most.min(*value);
                 most -= *value;
             }
         }
-        self.0.retain(|it| !it.is_empty());
+        self.0.retain(|resource| !resource.is_empty());
     }
 
     /// Selects these quantities and this number of ports, if available.
@@ -203,7 +205,7 @@ impl Resources {
         if quantities.scalars().any(|(name, value)| self.scalar(name) < value) {
             return None;
         }
-        let mut part = Self(self.iter().filter(|it| it.key().2).cloned().collect());
+        let mut part = Self(self.iter().filter(|resource| resource.key().2).cloned().collect());
         self.scalars().for_each(|(name, _)| part.cap(name, quantities.scalar(name)));
         for resource in self.0.iter().rev() {
             for port in Self([resource.clone()].into()).ports().take(ports as usize) {
@@ -236,7 +238,7 @@ fn unite(ranges: &mut Vec<(u32, u32)>, more: &[(u32, u32)]) {
     });
 }
 
-fn cut(ranges: &mut Vec<(u32, u32)>, (from, to): (u32, u32)) {
+fn cut(ranges: &mut Vec<(u32, u32)>, from: u32, to: u32) {
     let pieces = ranges.iter().flat_map(|&(first, last)| {
         let below = (first < from).then(|| (first, last.min(from - 1)));
         let above = (last > to).then(|| (first.max(to + 1), last));
@@ -248,7 +250,7 @@ fn cut(ranges: &mut Vec<(u32, u32)>, (from, to): (u32, u32)) {
 impl FromIterator<Resource> for Resources {
     fn from_iter<I: IntoIterator<Item = Resource>>(resources: I) -> Self {
         let mut all = Self::default();
-        resources.into_iter().for_each(|it| all.put(&it));
+        resources.into_iter().for_each(|resource| all.put(&resource));
         all
     }
 }

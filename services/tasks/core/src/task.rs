@@ -1,10 +1,10 @@
 //! Tasks, their executors and their states.
 //!
 //! ```text
-//!  Staging ─▶ Starting ─▶ Running ─▶ Killing ─▶ Finished | Failed | Killed       told by the agent
+//!  Staging ─▶ Starting ─▶ Running ─▶ Killing ─▶ Finished | Failed | Killed       from the agent
 //!     │                    ▲   │
 //!     ▼               back │   ▼ its agent is silent
-//!  Error | Dropped        Unreachable ─▶ GoneByOperator                          told by the master
+//!  Error | Dropped        Unreachable ─▶ GoneByOperator                          from the master
 //! ```
 
 use alloc::sync::Arc;

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!  /api/v1/scheduler   scheduler ─┐
-//!  /api/v1, /state     operator  ─┼─▶ pump ──a turn, as a linearizable read──▶ the leader's duties
+//!  /api/v1, /state     operator  ─┼─▶ pump ──────────── inputs ─────────────▶ the leader's duties
 //!  /tasks/…            people    ─┤     ◀───────────── outputs ──────────────
 //!  /tasks/link         agents    ─┘
 //! ```
@@ -13,6 +13,7 @@
 //! `overview`).
 
 mod agents;
+mod deprecated;
 mod lifecycle;
 mod operator;
 mod overview;
@@ -36,37 +37,35 @@ use synod_runtime::{Handle, Oneshot};
 use synod_tasks::Replicated;
 use synod_tasks_client::link;
 
+#[expect(deprecated, reason = "the old name stays importable")]
+pub use deprecated::open;
 pub use lifecycle::TasksLifecycle;
 use pump::Front;
+pub use pump::MasterHandle;
 
 /// The Mesos API version. Clients parse it, so it contains only numbers.
 const VERSION: &str = "1.11.0";
 
-/// Starts the server on the current tokio runtime, and returns the routes for the node's HTTP
-/// server. `addresses` has the configured HTTP addresses of the nodes.
+/// Starts the server on the current tokio runtime. Returns the routes for the node's HTTP server,
+/// and the lifecycle of the node whose data is in `dir`.
+///
+/// `addresses` has the configured HTTP addresses of the nodes. `master` comes from
+/// [`connect_duties`](synod_runtime::AnySeed::connect_duties) on the seed of `group`.
 #[must_use]
-pub fn open(
+pub fn start(
     me: NodeId,
     addresses: BTreeMap<NodeId, String>,
     group: Handle<Replicated, Oneshot<Replicated>>,
-) -> Small<Replicated> {
-    routes(Front::start(me, addresses, group))
-}
-
-/// As [`open`], with the lifecycle of the node whose data is in `dir`.
-#[must_use]
-pub fn open_with_lifecycle(
-    me: NodeId,
-    addresses: BTreeMap<NodeId, String>,
-    group: Handle<Replicated, Oneshot<Replicated>>,
+    master: MasterHandle,
     dir: PathBuf,
 ) -> (Small<Replicated>, TasksLifecycle) {
-    let front = Front::start(me, addresses, group);
+    let (front, inbox) = Front::new(me, addresses, group);
+    tokio::spawn(front.clone().pump(master, inbox));
     (routes(front.clone()), TasksLifecycle::new(front, dir))
 }
 
 fn routes(front: Arc<Front>) -> Small<Replicated> {
-    allow_agents();
+    raise_file_limit();
     let routes = Router::new()
         .route("/api/v1/scheduler", post(scheduler::call))
         .route("/api/v1", post(operator::call))
@@ -87,17 +86,17 @@ fn routes(front: Arc<Front>) -> Small<Replicated> {
         .route("/tasks/run", post(people::run))
         .route("/tasks/scale", post(people::scale));
     let shows = |state: &Replicated| {
-        let it = state.registry();
-        json!({ "agents": it.agents.len(), "frameworks": it.frameworks.len(), "apps": it.apps.len() })
+        let registry = state.registry();
+        json!({ "agents": registry.agents.len(), "frameworks": registry.frameworks.len(), "apps": registry.apps.len() })
     };
     Small::new("tasks", front.group.clone(), None).shows(shows).streaming(routes.with_state(front))
 }
 
 /// Raises the limit of open files, because each agent's link needs one.
-fn allow_agents() {
+fn raise_file_limit() {
     let Rlimit { current: Some(current), maximum } = getrlimit(Resource::Nofile) else { return };
     let wanted = (current + agents::MAX_LINKS as u64).min(maximum.unwrap_or(u64::MAX));
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum }) {
-        tracing::warn!(%error, current, "the limit of open files stays, and bounds the agents");
+        tracing::warn!(%error, current, "the limit of open files cannot be raised, which limits the number of agents");
     }
 }

@@ -15,7 +15,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use crate::pump::{Front, locked};
+use crate::pump::Front;
 
 /// Maximum wait for a measurement of the sandboxes. After it, the previous result is reported.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -97,9 +97,8 @@ impl Lifecycle for TasksLifecycle {
         self.look(move |cluster| cluster.departure(node)).await
     }
 
-    /// The master receives the new state in its next turn.
     async fn follow(&self, cluster: &ClusterState) {
-        locked(&self.front.cluster).clone_from(cluster);
+        self.front.cluster.send_replace(cluster.clone());
         self.front.update_masters();
     }
 

@@ -64,11 +64,12 @@ async fn answer(master: AtMaster, request: Request) -> Answer {
 
 fn read_order(kind: &str, body: Field<'_>) -> Result<Option<Order>> {
     let limits = |config: Field<'_>| {
-        let limits = config.at("limits").maybe(Field::object)?.and_then(|it| it.1.as_object());
-        if limits.is_some_and(|it| it.len() > MAX_ENTRIES) {
+        let limits =
+            config.at("limits").maybe(Field::object)?.and_then(|field| field.1.as_object());
+        if limits.is_some_and(|object| object.len() > MAX_ENTRIES) {
             return Err(format!("a quota has {MAX_ENTRIES} limits at most"));
         }
-        if config.at("guarantees").1.as_object().is_some_and(|it| !it.is_empty()) {
+        if config.at("guarantees").1.as_object().is_some_and(|object| !object.is_empty()) {
             return Err("'guarantees' are not supported, only 'limits'".into());
         }
         let one = |(name, limit): (&String, &Value)| -> Result<(Text, u64)> {
@@ -80,7 +81,8 @@ fn read_order(kind: &str, body: Field<'_>) -> Result<Option<Order>> {
             limits.into_iter().flatten().map(one).collect::<Result<_>>()?,
         ))
     };
-    let weight = |it: Field<'_>| Ok((it.at("role").name()?, it.at("weight").thousandths()?));
+    let weight =
+        |entry: Field<'_>| Ok((entry.at("role").name()?, entry.at("weight").thousandths()?));
     let (agent, resources) = (body.at("agent_id"), body.at("resources"));
     Ok(Some(match kind {
         "UPDATE_WEIGHTS" => Order::Weights(body.object()?.at("weight_infos").each(weight)?),
@@ -104,7 +106,7 @@ fn metrics(cluster: &Cluster) -> Value {
 fn roles(cluster: &Cluster) -> Value {
     let roles = cluster.roles().into_iter().map(|role| {
         let frameworks =
-            cluster.registry.frameworks.iter().filter(|(_, it)| it.roles.contains(role));
+            cluster.registry.frameworks.iter().filter(|(_, info)| info.roles.contains(role));
         json!({
             "name": role,
             "weight": units(cluster.registry.weight(role)),
@@ -120,27 +122,28 @@ fn weights(cluster: &Cluster) -> Value {
         .registry
         .weights
         .iter()
-        .map(|(role, it)| json!({ "role": role, "weight": units(*it) }));
+        .map(|(role, weight)| json!({ "role": role, "weight": units(*weight) }));
     json!({ "weight_infos": Value::from_iter(weights) })
 }
 
 fn quotas(cluster: &Cluster) -> Value {
     let configs = cluster.registry.quotas.iter().map(|(role, limits)| {
-        let limits =
-            limits.iter().map(|(name, it)| (name.to_string(), json!({ "value": units(*it) })));
+        let limits = limits
+            .iter()
+            .map(|(name, limit)| (name.to_string(), json!({ "value": units(*limit) })));
         json!({ "role": role, "limits": Value::from_iter(limits) })
     });
     json!({ "status": { "configs": Value::from_iter(configs) } })
 }
 
 async fn subscribe(master: &AtMaster) -> Answer {
-    let (place, mut session) = (master.stream_place().await?, master.0.open(true));
+    let (permit, mut session) = (master.stream_permit().await?, master.0.open(true));
     let first = master.look_through(&mut session, Input::Watch, |cluster| {
         let body = json!({ "get_state": state::all(cluster), "heartbeat_interval_seconds": HEARTBEAT.as_secs_f64() });
         record(&typed("SUBSCRIBED", body))
     });
     let first = first.await?;
-    Ok(master.stream((session, place), Some(first), |output| match output {
+    Ok(master.stream(session, permit, Some(first), |output| match output {
         Output::News(news) => Some(write_news(news)),
         _ => None,
     }))

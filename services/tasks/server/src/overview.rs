@@ -16,13 +16,16 @@ const MAX_TASKS: usize = 10_000;
 fn tasks<'a>(cluster: &'a Cluster, name: Option<&str>) -> Vec<(&'a AgentId, Report)> {
     let slots = cluster.registry.apps.values().flat_map(|app| app.slots.values());
     // The registry keeps the end of each instance's last task across changes of master.
-    let ends = slots.filter_map(|it| {
-        Some((&it.agent, Report { task: it.task.clone(), status: it.end.clone()?, pending: None }))
+    let ends = slots.filter_map(|slot| {
+        Some((
+            &slot.agent,
+            Report { task: slot.task.clone(), status: slot.end.clone()?, pending: None },
+        ))
     });
-    let known = cluster.tasks().chain(cluster.ended.iter().map(|(agent, it)| (agent, it)));
+    let known = cluster.tasks().chain(cluster.ended.iter().map(|(agent, report)| (agent, report)));
     let is_app = name.is_some_and(|name| cluster.registry.apps.contains_key(&name.into()));
-    let is_meant = |Report { task, .. }: &Report| {
-        let framework = cluster.registry.frameworks.get(&task.key.0).map(|it| &*it.name);
+    let matches = |Report { task, .. }: &Report| {
+        let framework = cluster.registry.frameworks.get(&task.key.0).map(|info| &*info.name);
         name.is_none_or(|name| match is_app {
             true => &*task.key.0 == synod_tasks::BUILT_IN && &*task.name == name,
             false => {
@@ -31,11 +34,14 @@ fn tasks<'a>(cluster: &'a Cluster, name: Option<&str>) -> Vec<(&'a AgentId, Repo
         })
     };
     let mut seen = BTreeSet::new();
-    let all =
-        known.map(|(agent, it)| (agent, it.clone())).chain(ends).filter(|(_, it)| is_meant(it));
-    let mut all: Vec<_> =
-        all.filter(|(_, it)| seen.insert((it.task.key.1.clone(), it.task.container))).collect();
-    all.sort_by_key(|(_, it)| !it.is_live());
+    let all = known
+        .map(|(agent, report)| (agent, report.clone()))
+        .chain(ends)
+        .filter(|(_, report)| matches(report));
+    let mut all: Vec<_> = all
+        .filter(|(_, report)| seen.insert((report.task.key.1.clone(), report.task.container)))
+        .collect();
+    all.sort_by_key(|(_, report)| !report.is_live());
     all
 }
 
@@ -44,23 +50,23 @@ fn addresses_of<'a>(
     agent: &AgentId,
     report: &'a Report,
 ) -> impl Iterator<Item = String> {
-    let host = cluster.registry.agents.get(agent).map_or("", |it| &it.info.hostname);
+    let host = cluster.registry.agents.get(agent).map_or("", |admission| &admission.info.hostname);
     report.task.resources.ports().take(64).map(move |port| format!("{host}:{port}"))
 }
 
 /// `host:port` of each task of `name` that runs, unless its health check has yet to pass or fails.
 pub(crate) fn addresses(cluster: &Cluster, name: &str) -> Value {
     let tasks = tasks(cluster, Some(name));
-    let serving = tasks
-        .iter()
-        .filter(|(_, it)| it.status.state == State::Running && it.status.healthy != Some(false));
-    serving.filter_map(|(agent, it)| addresses_of(cluster, agent, it).next()).collect()
+    let serving = tasks.iter().filter(|(_, report)| {
+        report.status.state == State::Running && report.status.healthy != Some(false)
+    });
+    serving.filter_map(|(agent, report)| addresses_of(cluster, agent, report).next()).collect()
 }
 
 fn task(cluster: &Cluster, agent: &AgentId, report: &Report) -> Value {
     let Report { task, status, .. } = report;
     let app = cluster.registry.apps.get(&(*task.name).into());
-    let instance = task.key.1.split('.').nth(1).and_then(|it| it.parse().ok());
+    let instance = task.key.1.split('.').nth(1).and_then(|number| number.parse().ok());
     let slot = app.zip(instance).and_then(|(app, instance)| app.slots.get(&instance));
     json!({
         "id": task.key.1,
@@ -70,7 +76,7 @@ fn task(cluster: &Cluster, agent: &AgentId, report: &Report) -> Value {
         "container": task.container.to_string(),
         "state": write::state(status.state)["TASK_".len()..].to_lowercase(),
         "has_ended": !report.is_live(),
-        "is_latest": slot.is_some_and(|it| it.task.key == task.key),
+        "is_latest": slot.is_some_and(|slot| slot.task.key == task.key),
         "healthy": status.healthy,
         "reason": status.reason,
         "message": status.message,
@@ -81,7 +87,7 @@ fn task(cluster: &Cluster, agent: &AgentId, report: &Report) -> Value {
 }
 
 fn app(app: &App) -> Value {
-    let live = app.slots.values().filter(|it| it.end.is_none()).count();
+    let live = app.slots.values().filter(|slot| slot.end.is_none()).count();
     json!({ "name": app.spec.name, "role": app.spec.role, "instances": app.instances, "tasks": live, "is_over": app.is_over() })
 }
 
@@ -102,7 +108,7 @@ fn agents(cluster: &Cluster) -> Value {
             "isolation": admission.info.isolation,
             "total": flat(&agent.total),
             "used": flat(&used(agent)),
-            "tasks": agent.tasks.values().filter(|it| it.is_live()).count(),
+            "tasks": agent.tasks.values().filter(|report| report.is_live()).count(),
         })
     };
     cluster.agents.iter().map(one).collect()
@@ -116,7 +122,7 @@ fn roles(cluster: &Cluster) -> Value {
             "weight": units(cluster.registry.weight(role)),
             "share": held.dominant_share(&cluster.total) as f64 / 1e9,
             "held": flat(&held),
-            "quota": quota.map(|it| Value::from_iter(it.iter().map(|(name, limit)| (&**name, units(*limit))))),
+            "quota": quota.map(|limits| Value::from_iter(limits.iter().map(|(name, limit)| (&**name, units(*limit))))),
         })
     });
     roles.collect()
@@ -125,16 +131,19 @@ fn roles(cluster: &Cluster) -> Value {
 /// The overview of the whole cluster or, with a name, of only that app and its tasks.
 pub(crate) fn overview(cluster: &Cluster, name: Option<&str>) -> Value {
     let tasks = tasks(cluster, name);
-    let apps =
-        cluster.registry.apps.values().filter(|it| name.is_none_or(|name| *it.spec.name == *name));
+    let apps = cluster
+        .registry
+        .apps
+        .values()
+        .filter(|app| name.is_none_or(|name| *app.spec.name == *name));
     let mut overview = json!({ "more_tasks": tasks.len().saturating_sub(MAX_TASKS) });
-    overview["apps"] = apps.map(|it| app(it)).collect();
+    overview["apps"] = apps.map(|each| app(each)).collect();
     overview["tasks"] =
-        tasks.iter().take(MAX_TASKS).map(|(agent, it)| task(cluster, agent, it)).collect();
+        tasks.iter().take(MAX_TASKS).map(|(agent, report)| task(cluster, agent, report)).collect();
     if name.is_none() {
-        let frameworks = cluster.frameworks.iter().map(|(id, it)| {
-            let (info, is_connected) = (cluster.info(id), it.link.is_some());
-            json!({ "id": id, "name": info.name, "roles": info.roles, "connected": is_connected, "standbys": it.standbys.len(), "offers": it.offers.len() })
+        let frameworks = cluster.frameworks.iter().map(|(id, view)| {
+            let (info, is_connected) = (cluster.info(id), view.link.is_some());
+            json!({ "id": id, "name": info.name, "roles": info.roles, "connected": is_connected, "standbys": view.standbys.len(), "offers": view.offers.len() })
         });
         overview["frameworks"] = frameworks.collect();
         (overview["agents"], overview["roles"]) = (agents(cluster), roles(cluster));

@@ -8,12 +8,12 @@ use axum::http::{HeaderName, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use percent_encoding::percent_decode_str;
 use serde_json::json;
+use synod_io::random;
 use synod_node::refuse;
 use synod_tasks::master::Input;
 use synod_tasks::{AppSpec, ContainerId, Order, Resource, Restart, Text, check_name};
 use synod_tasks_client::command::Launchable;
 use synod_tasks_client::link::Read;
-use synod_tasks_client::random;
 use synod_tasks_client::read::{Field, Result};
 
 use crate::overview;
@@ -39,12 +39,14 @@ pub(crate) async fn page(_: AtMaster) -> Response {
 }
 
 pub(crate) async fn overview(master: AtMaster, uri: Uri) -> Answer {
-    master.look(move |it| json(&overview::overview(it, parameter(&uri, "name").as_deref()))).await
+    master
+        .look(move |cluster| json(&overview::overview(cluster, parameter(&uri, "name").as_deref())))
+        .await
 }
 
 pub(crate) async fn addresses(master: AtMaster, uri: Uri) -> Answer {
     let name = needed(&uri, "name").map_err(bad)?;
-    master.look(move |it| json(&overview::addresses(it, &name))).await
+    master.look(move |cluster| json(&overview::addresses(cluster, &name))).await
 }
 
 pub(crate) async fn explain(master: AtMaster, uri: Uri) -> Answer {
@@ -60,13 +62,15 @@ pub(crate) async fn log(master: AtMaster, uri: Uri) -> Answer {
     let agent = needed(&uri, "agent").map_err(bad)?;
     let container =
         u64::from_str_radix(&needed(&uri, "container").map_err(bad)?, 16).map_err(bad)?;
-    let offset = parameter(&uri, "offset").map_or(Ok(0), |it| it.parse()).map_err(bad)?;
-    let is_stderr = parameter(&uri, "file").is_some_and(|it| it == "stderr");
+    let offset = parameter(&uri, "offset").map_or(Ok(0), |text| text.parse()).map_err(bad)?;
+    let is_stderr = parameter(&uri, "file").is_some_and(|file| file == "stderr");
     let read = Read { container: ContainerId(container), is_stderr, offset };
     let silent =
         || refuse(StatusCode::BAD_GATEWAY, "the agent that has this log cannot be reached");
-    let link =
-        master.look(move |it| it.agents.get(&agent.into())?.link).await?.ok_or_else(silent)?;
+    let link = master
+        .look(move |cluster| cluster.agents.get(&agent.into())?.link)
+        .await?
+        .ok_or_else(silent)?;
     let piece = master.0.readers.read(link, read).await.ok_or_else(silent)?;
     let piece = piece.map_err(|why| refuse(StatusCode::NOT_FOUND, why))?;
     let headers =
@@ -98,25 +102,26 @@ fn entries<'a, T>(
     read: impl Fn(Field<'a>) -> Result<T>,
 ) -> Result<Vec<(Text, T)>> {
     let entries =
-        object.maybe(Field::object)?.and_then(|it| it.1.as_object()).into_iter().flatten();
+        object.maybe(Field::object)?.and_then(|field| field.1.as_object()).into_iter().flatten();
     entries
-        .map(|(key, it)| {
-            check_name("a key", key).and_then(|()| Ok((key.as_str().into(), read(Field(key, it))?)))
+        .map(|(key, value)| {
+            check_name("a key", key)
+                .and_then(|()| Ok((key.as_str().into(), read(Field(key, value))?)))
         })
         .collect()
 }
 
 fn read_app(app: Field<'_>) -> Result<AppSpec> {
     if app.1.to_string().len() > MAX_APP_BYTES {
-        return Err("an app has 64 KiB at most".into());
+        return Err("the description of an app may have at most 64 KiB".into());
     }
     Launchable::read(app.at("task"))?;
     let scalars = entries(app.at("resources"), Field::thousandths)?;
     let spec = AppSpec {
         name: app.at("name").name()?,
-        request: app.at("request").maybe(Field::count)?.unwrap_or_else(random),
+        request: app.at("request").maybe(Field::count)?.unwrap_or_else(random::u64),
         role: app.at("role").maybe(Field::name)?.unwrap_or_else(|| "*".into()),
-        resources: scalars.iter().map(|(name, it)| Resource::scalar(name, *it)).collect(),
+        resources: scalars.iter().map(|(name, amount)| Resource::scalar(name, *amount)).collect(),
         ports: app.at("ports").maybe(Field::count)?.unwrap_or(0),
         instances: app.at("instances").maybe(Field::count)?.unwrap_or(1),
         restart: match app.at("restart").maybe(Field::text)? {

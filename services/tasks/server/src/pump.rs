@@ -1,25 +1,26 @@
-//! Carries inputs to the master in turns, and its outputs to the links that they are for.
+//! Carries inputs to the master, and its outputs to their links.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
 
-use synod_consensus::Outcome;
 use synod_engine::NodeId;
+use synod_io::random;
+use synod_io::sync::lock;
 use synod_lifecycle::ClusterState;
-use synod_runtime::{Handle, Oneshot};
-use synod_tasks::master::{Input, Output, TICK_MS, Turn};
-use synod_tasks::{Event, Link, Nodes, Replicated, ToAgent};
-use synod_tasks_client::{now_ms, random};
+use synod_runtime::{DutiesHandle, DutiesSender, DutiesSession, Handle, Oneshot};
+use synod_tasks::master::{Input, Output};
+use synod_tasks::{DutyInput, Event, Link, Nodes, Replicated, ToAgent};
+use synod_tasks_client::now_ms;
 use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::time::{sleep, timeout};
 
 use crate::agents::{MAX_LINKS, Readers};
 use crate::scheduler::Paces;
 
-/// Maximum inputs queued for a turn. Further senders wait.
-const MAX_INPUTS: usize = 256;
+/// Maximum queued inputs. Further senders wait.
+pub(crate) const MAX_INPUTS: usize = 256;
+/// Maximum outputs that are delivered while the table of links is locked.
+const MAX_DELIVERED: usize = 1_024;
 /// A link whose reader is further behind is closed.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
 /// Queue size above which messages between schedulers and executors are dropped. Their delivery is
@@ -28,18 +29,19 @@ const MAX_MESSAGE_QUEUED_BYTES: usize = 8 << 20;
 /// Maximum streams of schedulers and operators. Each is a request in flight, and the node must keep
 /// slots for other requests.
 const MAX_STREAMS: usize = 512;
-/// Delay before the next turn while the master holds outputs that wait for the log.
-const SOON: Duration = Duration::from_millis(1);
+
+/// The server's connection to the duties that run the master.
+pub type MasterHandle = DutiesHandle<DutyInput, (Link, Output)>;
 
 /// State shared by all routes.
 pub(crate) struct Front {
     pub(crate) me: NodeId,
     addresses: BTreeMap<NodeId, String>,
     pub(crate) group: Handle<Replicated, Oneshot<Replicated>>,
-    pub(crate) cluster: Mutex<ClusterState>,
+    pub(crate) cluster: watch::Sender<ClusterState>,
     /// The HTTP addresses of the members, for agents.
     pub(crate) masters: watch::Sender<Vec<String>>,
-    /// Whether this node has a master that takes turns.
+    /// Whether this node runs the master.
     pub(crate) leading: watch::Sender<bool>,
     inbox: mpsc::Sender<Input>,
     outlets: Mutex<HashMap<u64, Outlet>>,
@@ -68,22 +70,19 @@ pub(crate) struct Session {
     is_lasting: bool,
 }
 
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Front {
-    pub(crate) fn start(
+    /// Returns the shared state, and the queue of inputs for [`pump`](Self::pump).
+    pub(crate) fn new(
         me: NodeId,
         addresses: BTreeMap<NodeId, String>,
         group: Handle<Replicated, Oneshot<Replicated>>,
-    ) -> Arc<Self> {
+    ) -> (Arc<Self>, mpsc::Receiver<Input>) {
         let (inbox, inputs) = mpsc::channel(MAX_INPUTS);
         let front = Arc::new(Self {
             me,
             addresses,
             group,
-            cluster: Mutex::default(),
+            cluster: watch::Sender::default(),
             masters: watch::Sender::default(),
             leading: watch::Sender::new(false),
             inbox,
@@ -94,8 +93,7 @@ impl Front {
             streams: Arc::new(Semaphore::new(MAX_STREAMS)),
             renderers: Arc::new(Semaphore::new(2)),
         });
-        tokio::spawn(front.clone().pump(inputs));
-        front
+        (front, inputs)
     }
 
     /// The HTTP address of a node.
@@ -112,12 +110,22 @@ impl Front {
         self.masters.send_if_modified(|masters| std::mem::replace(masters, all) != *masters);
     }
 
+    /// Returns an input for the master if the nodes differ from `sent`, and updates `sent`.
+    pub(crate) fn changed_nodes(&self, sent: &mut Arc<Nodes>) -> Option<Input> {
+        let nodes = self.nodes();
+        (nodes != **sent).then(|| {
+            *sent = Arc::new(nodes);
+            self.update_masters();
+            Input::Nodes(sent.clone())
+        })
+    }
+
     fn nodes(&self) -> Nodes {
         let members = self.group.status().log.members;
         let members = members.iter().map(|member| {
             (member.node, member.contact.as_ref().map(|contact| contact.incarnation))
         });
-        let cluster = locked(&self.cluster);
+        let cluster = self.cluster.borrow();
         let restarting = cluster.restarting.keys().copied();
         Nodes {
             members: members.collect(),
@@ -128,9 +136,9 @@ impl Front {
 
     /// A new link. Its number is random, since that of a scheduler's stream is its stream id.
     pub(crate) fn open(self: &Arc<Self>, is_lasting: bool) -> Session {
-        let (link, (sender, outputs)) = (Link(random()), mpsc::unbounded_channel());
+        let (link, (sender, outputs)) = (Link(random::u64()), mpsc::unbounded_channel());
         let queued_bytes = Arc::<AtomicUsize>::default();
-        locked(&self.outlets).insert(link.0, Outlet { sender, queued_bytes: queued_bytes.clone() });
+        lock(&self.outlets).insert(link.0, Outlet { sender, queued_bytes: queued_bytes.clone() });
         Session { link, front: self.clone(), outputs, first: None, queued_bytes, is_lasting }
     }
 
@@ -146,62 +154,81 @@ impl Front {
         session.next().await
     }
 
-    async fn pump(self: Arc<Self>, mut inputs: mpsc::Receiver<Input>) {
-        let mut leadership = self.group.leader_changes();
+    /// Serves each run of the duties on this node, until the node stops.
+    pub(crate) async fn pump(
+        self: Arc<Self>,
+        mut master: MasterHandle,
+        mut inbox: mpsc::Receiver<Input>,
+    ) {
         loop {
-            if leadership.borrow_and_update().reign().is_some() {
-                // A turn that reaches a follower waits until that node has caught up, which a node
-                // with a full disk never does.
-                let deposed = async {
-                    leadership.wait_for(|leadership| leadership.reign().is_none()).await.ok();
-                };
-                tokio::select! {
-                    () = self.lead(&mut inputs) => {}
-                    () = deposed => {}
+            tokio::select! {
+                session = master.next_session() => {
+                    let Some(mut session) = session else { return };
+                    let sender = session.sender();
+                    tokio::select! {
+                        _ = self.send_inputs(&sender, &mut inbox) => {}
+                        () = self.deliver_outputs(&mut session) => {}
+                    }
                 }
-                if self.leading.send_replace(false) {
-                    tracing::info!("this node is the master of tasks no more");
-                }
-                locked(&self.outlets).clear();
-                sleep(5 * SOON).await;
-                continue;
+                // This input was sent just before the master stopped.
+                _ = inbox.recv() => {}
+            }
+            self.stop_leading();
+        }
+    }
+
+    /// Starts a master, and sends it all inputs and every change of the nodes. Returns when the run
+    /// of the duties has ended.
+    async fn send_inputs(
+        &self,
+        master: &DutiesSender<DutyInput>,
+        inbox: &mut mpsc::Receiver<Input>,
+    ) -> Option<()> {
+        master
+            .send(DutyInput::Start { incarnation: random::u64(), now_ms: now_ms() })
+            .await
+            .ok()?;
+        self.start_leading();
+        let (mut status, mut cluster) = (self.group.changes(), self.cluster.subscribe());
+        let (mut sent_nodes, mut inputs) = (Arc::default(), Vec::new());
+        loop {
+            for input in self.changed_nodes(&mut sent_nodes).into_iter().chain(inputs.drain(..)) {
+                master.send(DutyInput::Master(input)).await.ok()?;
             }
             tokio::select! {
-                changed = leadership.changed() => if changed.is_err() { return },
-                // This input was sent just before the master stopped.
-                _ = inputs.recv() => locked(&self.outlets).clear(),
+                _ = inbox.recv_many(&mut inputs, MAX_INPUTS) => {}
+                changed = status.changed() => changed.ok()?,
+                changed = cluster.changed() => changed.ok()?,
             }
         }
     }
 
-    /// Runs one incarnation of the master, until a turn is not taken.
-    async fn lead(&self, inbox: &mut mpsc::Receiver<Input>) {
-        let (life, mut is_first, mut inputs) = (random(), true, Vec::new());
-        let mut sent_nodes = Arc::default();
-        loop {
-            let nodes = self.nodes();
-            if nodes != *sent_nodes {
-                sent_nodes = Arc::new(nodes);
-                inputs.insert(0, Input::Nodes(sent_nodes.clone()));
-                self.update_masters();
+    /// Delivers the master's outputs until the run of the duties has ended.
+    async fn deliver_outputs(&self, session: &mut DutiesSession<DutyInput, (Link, Output)>) {
+        let mut outputs = Vec::new();
+        while session.recv_many(&mut outputs, MAX_DELIVERED).await > 0 {
+            for closed in self.deliver(std::mem::take(&mut outputs)) {
+                self.send(closed).await;
             }
-            let turn = Turn { life, is_first, now_ms: now_ms(), inputs };
-            let Outcome::Done(Some(told)) = self.group.query(Some(Arc::new(turn))).await else {
-                return;
-            };
-            if is_first {
-                tracing::info!("this node is the master of tasks");
-                self.leading.send_replace(true);
-            }
-            (is_first, inputs) = (false, self.deliver(told.outputs));
-            let patience = if told.is_holding { SOON } else { Duration::from_millis(TICK_MS) };
-            timeout(patience, inbox.recv_many(&mut inputs, MAX_INPUTS)).await.ok();
         }
+    }
+
+    pub(crate) fn start_leading(&self) {
+        tracing::info!("this node is the master of tasks");
+        self.leading.send_replace(true);
+    }
+
+    /// Closes all links, so that clients look for the next master.
+    pub(crate) fn stop_leading(&self) {
+        if self.leading.send_replace(false) {
+            tracing::info!("this node is no longer the master of tasks");
+        }
+        lock(&self.outlets).clear();
     }
 
     /// Queues outputs on their links. Returns `Closed` inputs for links that are too far behind.
-    fn deliver(&self, outputs: Vec<(Link, Output)>) -> Vec<Input> {
-        let (mut outlets, mut closed) = (locked(&self.outlets), Vec::new());
+    pub(crate) fn deliver(&self, outputs: Vec<(Link, Output)>) -> Vec<Input> {
+        let (mut outlets, mut closed) = (lock(&self.outlets), Vec::new());
         for (link, output) in outputs {
             let Some(outlet) = outlets.get(&link.0) else { continue };
             let queued_bytes = outlet.queued_bytes.load(Relaxed);
@@ -228,7 +255,7 @@ impl Front {
     }
 }
 
-/// About how much memory an output keeps alive.
+/// The approximate number of bytes that an output keeps alive.
 fn weight(output: &Output) -> usize {
     256 + match output {
         Output::Agent(ToAgent::Message { data, .. })
@@ -258,7 +285,7 @@ impl Session {
         self.first = self.next().await;
     }
 
-    /// Whether an output is there already.
+    /// Whether another output is queued.
     pub(crate) fn has_more(&self) -> bool {
         !self.outputs.is_empty()
     }
@@ -267,7 +294,7 @@ impl Session {
 impl Drop for Session {
     fn drop(&mut self) {
         let (front, link) = (self.front.clone(), self.link);
-        locked(&front.outlets).remove(&link.0);
+        lock(&front.outlets).remove(&link.0);
         front.paces.forget(link);
         if self.is_lasting {
             tokio::spawn(async move { front.send(Input::Closed(link)).await });

@@ -25,7 +25,7 @@ use crate::pump::{Front, Session};
 /// Maximum time that a request is held while there is no master. Clients repeat a 503 without a
 /// pause.
 const HOLD: Duration = Duration::from_secs(3);
-const BODY_PATIENCE: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_BODY_BYTES: usize = 4 << 20;
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
 const JSON: &str = "application/json";
@@ -47,9 +47,10 @@ impl FromRequestParts<Arc<Front>> for AtMaster {
             .expect("the server gives one to every request");
         match other_master(front).await? {
             None => Ok(Self(front.clone(), visit)),
-            Some(address) => {
-                Err(moved(&address, parts.uri.path_and_query().map_or("", |it| it.as_str())))
-            }
+            Some(address) => Err(moved(
+                &address,
+                parts.uri.path_and_query().map_or("", |target| target.as_str()),
+            )),
         }
     }
 }
@@ -65,8 +66,9 @@ async fn other_master(front: &Front) -> Answer<Option<String>> {
         // they were given.
         let status = front.group.status();
         let is_linked =
-            |node: &_| status.peers.iter().any(|it| it.node == *node && it.version.is_some());
-        if let Some(address) = status.log.leader.filter(is_linked).and_then(|it| front.address(it))
+            |node: &_| status.peers.iter().any(|peer| peer.node == *node && peer.version.is_some());
+        if let Some(address) =
+            status.log.leader.filter(is_linked).and_then(|leader| front.address(leader))
         {
             return Ok(Some(address));
         }
@@ -111,28 +113,35 @@ pub(crate) async fn posted(request: Request) -> Answer<(HeaderMap, Value)> {
     if headers.contains_key(ORIGIN) {
         return Err(refuse(
             StatusCode::FORBIDDEN,
-            "a browser asks, which may not; nothing was changed",
+            "requests from browsers are not allowed; nothing was changed",
         ));
     }
-    let text = |name| headers.get(name).map(|it| it.to_str().unwrap_or_default());
+    let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     if !text(CONTENT_TYPE).ok_or_else(|| bad("'Content-Type' is missing"))?.starts_with(JSON) {
         return Err(refuse(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             "'Content-Type' must be application/json",
         ));
     }
-    if text(ACCEPT)
-        .is_some_and(|it| ![JSON, "*/*", "application/*"].iter().any(|kind| it.contains(kind)))
-    {
+    if text(ACCEPT).is_some_and(|accepted| {
+        ![JSON, "*/*", "application/*"].iter().any(|kind| accepted.contains(kind))
+    }) {
         return Err(refuse(StatusCode::NOT_ACCEPTABLE, "'Accept' must allow application/json"));
     }
-    let body = timeout(BODY_PATIENCE, to_bytes(body, MAX_BODY_BYTES)).await;
-    let body = body.map_err(|_| refuse(StatusCode::REQUEST_TIMEOUT, "the body did not come"))?;
-    let body =
-        body.map_err(|_| refuse(StatusCode::PAYLOAD_TOO_LARGE, "a request has 4 MiB at most"))?;
+    let body = timeout(BODY_TIMEOUT, to_bytes(body, MAX_BODY_BYTES)).await;
+    let body = body.map_err(|_| {
+        refuse(
+            StatusCode::REQUEST_TIMEOUT,
+            "the request body did not arrive in time; nothing was changed",
+        )
+    })?;
+    let body = body.map_err(|_| {
+        refuse(StatusCode::PAYLOAD_TOO_LARGE, "the request body exceeds 4 MiB; nothing was changed")
+    })?;
     Ok((
         headers,
-        serde_json::from_slice(&body).map_err(|error| bad(format!("this is no JSON: {error}")))?,
+        serde_json::from_slice(&body)
+            .map_err(|error| bad(format!("the request body is not valid JSON: {error}")))?,
     ))
 }
 
@@ -178,10 +187,10 @@ impl AtMaster {
     }
 
     /// Acquires a slot for one more stream.
-    pub(crate) async fn stream_place(&self) -> Answer<OwnedSemaphorePermit> {
-        let place =
+    pub(crate) async fn stream_permit(&self) -> Answer<OwnedSemaphorePermit> {
+        let permit =
             timeout(HOLD, self.0.streams.clone().acquire_owned()).await.ok().and_then(Result::ok);
-        place.ok_or_else(|| {
+        permit.ok_or_else(|| {
             refuse(StatusCode::SERVICE_UNAVAILABLE, "the master has too many subscribers")
         })
     }
@@ -189,12 +198,13 @@ impl AtMaster {
     /// An answer that never ends by itself: `first`, then the outputs of `session` as `render` shows them.
     pub(crate) fn stream(
         &self,
-        (session, place): (Session, OwnedSemaphorePermit),
+        session: Session,
+        permit: OwnedSemaphorePermit,
         first: Option<bytes::Bytes>,
         render: impl Fn(&Output) -> Option<Value> + Send + Sync + 'static,
     ) -> Response {
-        let state = (session, place, render, Instant::now() + HEARTBEAT, false);
-        let events = unfold(state, async |(mut session, place, render, mut beat, has_failed)| {
+        let state = (session, permit, render, Instant::now() + HEARTBEAT, false);
+        let events = unfold(state, async |(mut session, permit, render, mut beat, has_failed)| {
             if has_failed {
                 // Some clients subscribe again the moment their stream ends.
                 sleep(Duration::from_secs(1)).await;
@@ -210,7 +220,7 @@ impl AtMaster {
                     (json!({ "type": "HEARTBEAT" }), false)
                 }
             };
-            Some((record(&event), (session, place, render, beat, has_failed)))
+            Some((record(&event), (session, permit, render, beat, has_failed)))
         });
         let events = iter(first).chain(events).take_until(self.1.stopping());
         ([(CONTENT_TYPE, JSON)], Body::from_stream(events.map(Ok::<_, Infallible>))).into_response()

@@ -8,6 +8,7 @@ use axum::extract::Request;
 use axum::http::{HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
+use synod_io::sync::lock;
 use synod_node::refuse;
 use synod_tasks::master::{Input, Output};
 use synod_tasks::{Call, Event, FrameworkId, Link, Offer, Operation, Subscription};
@@ -16,7 +17,6 @@ use synod_tasks_client::write::{self, id, sparse, typed};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
-use crate::pump::locked;
 use crate::request::{Answer, AtMaster, HEARTBEAT, bad, closing, posted};
 use crate::state;
 
@@ -36,17 +36,17 @@ pub(crate) struct Paces(Mutex<HashMap<u64, (Instant, Arc<Semaphore>)>>);
 
 impl Paces {
     fn begin(&self, link: Link) {
-        locked(&self.0).insert(link.0, (Instant::now(), Arc::new(Semaphore::new(MAX_CALLS))));
+        lock(&self.0).insert(link.0, (Instant::now(), Arc::new(Semaphore::new(MAX_CALLS))));
     }
 
     pub(crate) fn forget(&self, link: Link) {
-        locked(&self.0).remove(&link.0);
+        lock(&self.0).remove(&link.0);
     }
 
     /// Charges `cost` to this stream. Returns the earliest time for the call and the semaphore to
     /// wait on, or `None` if there is no such stream.
     fn book(&self, link: Link, cost: Duration) -> Option<(Instant, Arc<Semaphore>)> {
-        let (mut paces, now, second) = (locked(&self.0), Instant::now(), Duration::from_secs(1));
+        let (mut paces, now, second) = (lock(&self.0), Instant::now(), Duration::from_secs(1));
         let (busy_until, calls) = paces.get_mut(&link.0)?;
         if calls.available_permits() > 0 {
             *busy_until = now.max(*busy_until) + cost;
@@ -71,7 +71,7 @@ async fn answer(master: AtMaster, request: Request) -> Answer {
         ("SUBSCRIBE", Some(_)) => return Err(bad("SUBSCRIBE must not have a 'Mesos-Stream-Id'")),
         (_, None) => return Err(bad("all calls but SUBSCRIBE need a 'Mesos-Stream-Id'")),
         (_, Some(text)) => {
-            text.to_str().ok().and_then(|it| u64::from_str_radix(&it.replace('-', ""), 16).ok())
+            text.to_str().ok().and_then(|text| u64::from_str_radix(&text.replace('-', ""), 16).ok())
         }
     };
     let (stream, framework) =
@@ -85,15 +85,15 @@ async fn answer(master: AtMaster, request: Request) -> Answer {
     if tasks > MAX_TASKS {
         return Err(bad(format!("a call may name {MAX_TASKS} tasks")));
     }
-    let mut _place = None;
+    let mut _permit = None;
     if let Some((turn, calls)) = master.0.paces.book(stream, COST + COST / 10 * tasks as u32) {
         let too_many = |_| {
             refuse(
                 StatusCode::TOO_MANY_REQUESTS,
-                "too many calls are under way; nothing was changed",
+                "too many calls are in flight; nothing was changed",
             )
         };
-        _place = Some(calls.try_acquire_owned().map_err(too_many)?);
+        _permit = Some(calls.try_acquire_owned().map_err(too_many)?);
         if turn > Instant::now() {
             sleep_until(turn).await;
         }
@@ -104,7 +104,7 @@ async fn answer(master: AtMaster, request: Request) -> Answer {
 }
 
 async fn subscribe(master: &AtMaster, subscription: Subscription) -> Answer {
-    let (place, mut session) = (master.stream_place().await?, master.0.open(true));
+    let (permit, mut session) = (master.stream_permit().await?, master.0.open(true));
     let (link, is_refined) = (session.link, subscription.info.refines_reservations);
     master.0.paces.begin(link);
     let is_standby = subscription.is_standby;
@@ -114,7 +114,7 @@ async fn subscribe(master: &AtMaster, subscription: Subscription) -> Answer {
         session.begin().await;
     }
     let info = state::master_info(&master.0);
-    let events = master.stream((session, place), None, move |output| match output {
+    let events = master.stream(session, permit, None, move |output| match output {
         Output::Event(event) => Some(write_event(event, &info, is_refined)),
         _ => None,
     });
@@ -142,7 +142,7 @@ fn read_call(kind: &str, body: Field<'_>) -> Result<Call> {
     let roles = || {
         body.at("role")
             .maybe(Field::name)?
-            .map_or_else(|| body.at("roles").roles(), |it| Ok(vec![it]))
+            .map_or_else(|| body.at("roles").roles(), |role| Ok(vec![role]))
     };
     Ok(match kind {
         "ACCEPT" | "DECLINE" => Call::Accept {
@@ -164,10 +164,9 @@ fn read_call(kind: &str, body: Field<'_>) -> Result<Call> {
             task: task.id()?,
             uuid: body.at("uuid").uuid()?,
         },
-        "RECONCILE" => Call::Reconcile(
-            body.at("tasks")
-                .each(|it| Ok((it.at("task_id").id()?, it.at("agent_id").maybe(Field::id)?)))?,
-        ),
+        "RECONCILE" => Call::Reconcile(body.at("tasks").each(|entry| {
+            Ok((entry.at("task_id").id()?, entry.at("agent_id").maybe(Field::id)?))
+        })?),
         "MESSAGE" => Call::Message {
             agent: agent.id()?,
             executor: body.at("executor_id").id()?,
@@ -192,12 +191,13 @@ fn read_operation(operation: Field<'_>) -> Result<Vec<Operation>> {
             return operation
                 .at("launch")
                 .at("task_infos")
-                .each(|it| it.task(None).map(Operation::Launch));
+                .each(|info| info.task(None).map(Operation::Launch));
         }
         "LAUNCH_GROUP" => {
             let group = operation.at("launch_group");
             let executor = group.at("executor").executor()?;
-            let tasks = group.at("task_group").at("tasks").each(|it| it.task(Some(&executor)))?;
+            let tasks =
+                group.at("task_group").at("tasks").each(|info| info.task(Some(&executor)))?;
             if tasks.is_empty() {
                 return Err("a task group must have a task".into());
             }
@@ -233,7 +233,7 @@ fn write_event(event: &Event, master: &Value, is_refined: bool) -> Value {
         }
         Event::Offers(offers) => (
             "OFFERS",
-            json!({ "offers": Value::from_iter(offers.iter().map(|it| write_offer(it, is_refined))) }),
+            json!({ "offers": Value::from_iter(offers.iter().map(|offer| write_offer(offer, is_refined))) }),
         ),
         Event::Rescind(offer) => ("RESCIND", json!({ "offer_id": id(offer) })),
         Event::Update { task, agent, executor, status } => (
@@ -244,7 +244,8 @@ fn write_event(event: &Event, master: &Value, is_refined: bool) -> Value {
             ("MESSAGE", json!({ "agent_id": id(agent), "executor_id": id(executor), "data": data }))
         }
         Event::Failure { agent, executor } => {
-            let (executor, status) = executor.as_ref().map(|(it, status)| (id(it), status)).unzip();
+            let (executor, status) =
+                executor.as_ref().map(|(name, status)| (id(name), status)).unzip();
             (
                 "FAILURE",
                 sparse(json!({ "agent_id": id(agent), "executor_id": executor, "status": status })),

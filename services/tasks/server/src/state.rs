@@ -53,33 +53,33 @@ pub(crate) fn framework(id: &FrameworkId, info: &FrameworkInfo, is_connected: bo
 
 pub(crate) fn sum<'a>(parts: impl Iterator<Item = &'a Resources>) -> Resources {
     let mut sum = Resources::default();
-    parts.for_each(|it| sum.add(it));
+    parts.for_each(|part| sum.add(part));
     sum
 }
 
 pub(crate) fn used(agent: &AgentView) -> Resources {
-    sum(agent.uses().map(|(_, _, it)| it))
+    sum(agent.uses().map(|(_, _, used)| used))
 }
 
 fn offered(agent: &AgentView) -> Resources {
-    sum(agent.offers.values().map(|it| &it.resources))
+    sum(agent.offers.values().map(|offer| &offer.resources))
 }
 
 fn admitted(cluster: &Cluster) -> impl Iterator<Item = (&AgentId, &AgentView)> {
-    let agents = cluster.agents.iter().map(|(id, it)| (id, &**it));
+    let agents = cluster.agents.iter().map(|(id, agent)| (id, &**agent));
     agents.filter(|(id, _)| cluster.admission(id).standing == Standing::Admitted)
 }
 
 /// The tasks that run or may, those that are unreachable, and those that have ended, under the names of Mesos.
 fn by_list(cluster: &Cluster) -> impl Iterator<Item = (&'static str, &AgentId, &Report)> {
-    let known = cluster.tasks().map(|(agent, it)| {
+    let known = cluster.tasks().map(|(agent, report)| {
         (
-            if it.status.state == State::Unreachable { "unreachable_tasks" } else { "tasks" },
+            if report.status.state == State::Unreachable { "unreachable_tasks" } else { "tasks" },
             agent,
-            it,
+            report,
         )
     });
-    known.chain(cluster.ended.iter().map(|(agent, it)| ("completed_tasks", agent, it)))
+    known.chain(cluster.ended.iter().map(|(agent, report)| ("completed_tasks", agent, report)))
 }
 
 fn push(list: &mut Value, one: Value) {
@@ -88,7 +88,7 @@ fn push(list: &mut Value, one: Value) {
 
 pub(crate) fn tasks(cluster: &Cluster) -> Value {
     let mut lists = json!({ "tasks": [], "unreachable_tasks": [], "completed_tasks": [] });
-    by_list(cluster).for_each(|(list, agent, it)| push(&mut lists[list], task(agent, it)));
+    by_list(cluster).for_each(|(list, agent, report)| push(&mut lists[list], task(agent, report)));
     lists
 }
 
@@ -114,10 +114,10 @@ pub(crate) fn agents(cluster: &Cluster) -> Value {
 }
 
 pub(crate) fn frameworks(cluster: &Cluster) -> Value {
-    let all = cluster.frameworks.iter().map(|(id, it)| {
-        let mut one = framework(id, cluster.info(id), it.link.is_some());
-        let offers = it.offers.iter().map(|(offer, agent)| &cluster.agents[agent].offers[offer]);
-        one["offers"] = offers.map(|it| write_offer(it, true)).collect();
+    let all = cluster.frameworks.iter().map(|(id, view)| {
+        let mut one = framework(id, cluster.info(id), view.link.is_some());
+        let offers = view.offers.iter().map(|(offer, agent)| &cluster.agents[agent].offers[offer]);
+        one["offers"] = offers.map(|offer| write_offer(offer, true)).collect();
         one
     });
     let built_in = json!({ "id": id(BUILT_IN), "name": BUILT_IN, "user": "" });
@@ -130,9 +130,12 @@ fn has_apps(cluster: &Cluster) -> bool {
 }
 
 pub(crate) fn executors(cluster: &Cluster) -> Value {
-    let all = cluster.agents.iter().flat_map(|(agent, it)| {
-        it.containers.values().map(|it| {
-            let info = merged(&it.executor.json, json!({ "framework_id": id(&it.framework) }));
+    let all = cluster.agents.iter().flat_map(|(agent, view)| {
+        view.containers.values().map(|container| {
+            let info = merged(
+                &container.executor.json,
+                json!({ "framework_id": id(&container.framework) }),
+            );
             json!({ "executor_info": info, "agent_id": id(agent) })
         })
     });
@@ -152,12 +155,12 @@ pub(crate) fn all(cluster: &Cluster) -> Value {
 /// Resources as `/state` has them: `{"cpus": 1.0, "ports": "[80-81]"}`.
 pub(crate) fn flat(resources: &Resources) -> Value {
     let all = resources.reserved_for(None);
-    let flat = all.iter().map(|it| match &it.amount {
-        Amount::Scalar(value) => (&*it.name, json!(units(*value))),
+    let flat = all.iter().map(|resource| match &resource.amount {
+        Amount::Scalar(value) => (&*resource.name, json!(units(*value))),
         Amount::Ranges(ranges) => {
             let ranges: Vec<_> =
                 ranges.iter().map(|(first, last)| format!("{first}-{last}")).collect();
-            (&*it.name, json!(format!("[{}]", ranges.join(", "))))
+            (&*resource.name, json!(format!("[{}]", ranges.join(", "))))
         }
     });
     flat.collect()
@@ -173,7 +176,7 @@ fn write_legacy(cluster: &Cluster, leader: &Value) -> Value {
     let all = cluster
         .frameworks
         .iter()
-        .map(|(id, it)| (&**id, lists(id, &cluster.info(id).name, it.link.is_some())));
+        .map(|(id, view)| (&**id, lists(id, &cluster.info(id).name, view.link.is_some())));
     let built_in = has_apps(cluster).then(|| (BUILT_IN, lists(BUILT_IN, BUILT_IN, true)));
     let mut frameworks: BTreeMap<_, _> = all.chain(built_in).collect();
     for (list, agent, Report { task, status, .. }) in by_list(cluster) {
@@ -209,7 +212,7 @@ fn write_legacy(cluster: &Cluster, leader: &Value) -> Value {
         "id": leader["id"],
         "hostname": leader["hostname"],
         "leader_info": leader,
-        "activated_slaves": cluster.agents.values().filter(|it| it.link.is_some()).count(),
+        "activated_slaves": cluster.agents.values().filter(|agent| agent.link.is_some()).count(),
     });
     (state["slaves"], state["frameworks"]) = (slaves.collect(), frameworks.into_values().collect());
     state
@@ -217,10 +220,10 @@ fn write_legacy(cluster: &Cluster, leader: &Value) -> Value {
 
 /// The master's metrics, all of them gauges.
 pub(crate) fn metrics(cluster: &Cluster) -> BTreeMap<String, f64> {
-    let connected = || cluster.agents.values().filter(|it| it.link.is_some());
-    let subscribed = cluster.frameworks.values().filter(|it| it.link.is_some()).count();
+    let connected = || cluster.agents.values().filter(|agent| agent.link.is_some());
+    let subscribed = cluster.frameworks.values().filter(|view| view.link.is_some()).count();
     let mut states = [0; write::STATES.len()];
-    cluster.tasks().for_each(|(_, it)| states[it.status.state as usize] += 1);
+    cluster.tasks().for_each(|(_, report)| states[report.status.state as usize] += 1);
     let counts = [
         ("elected", 1),
         ("slaves_active", connected().count()),
@@ -230,7 +233,7 @@ pub(crate) fn metrics(cluster: &Cluster) -> BTreeMap<String, f64> {
         ("frameworks_active", subscribed),
         ("frameworks_connected", subscribed),
         ("frameworks_disconnected", cluster.frameworks.len() - subscribed),
-        ("outstanding_offers", cluster.frameworks.values().map(|it| it.offers.len()).sum()),
+        ("outstanding_offers", cluster.frameworks.values().map(|view| view.offers.len()).sum()),
         ("tasks_staging", states[State::Staging as usize]),
         ("tasks_starting", states[State::Starting as usize]),
         ("tasks_running", states[State::Running as usize]),
@@ -238,17 +241,18 @@ pub(crate) fn metrics(cluster: &Cluster) -> BTreeMap<String, f64> {
         ("tasks_unreachable", states[State::Unreachable as usize]),
     ];
     let mut metrics: BTreeMap<_, _> =
-        counts.map(|(name, it)| (format!("master/{name}"), it as f64)).into();
+        counts.map(|(name, count)| (format!("master/{name}"), count as f64)).into();
     metrics.insert("master/uptime_secs".into(), units(cluster.now_ms - cluster.since_ms));
     metrics.insert("synod/elected_time_secs".into(), units(cluster.since_ms));
     for name in ["cpus", "mem", "disk", "gpus"] {
-        let unused = connected().map(|it| it.free.scalar(name) + offered(it).scalar(name)).sum();
+        let unused =
+            connected().map(|agent| agent.free.scalar(name) + offered(agent).scalar(name)).sum();
         let total = cluster.total.scalar(name);
         let (used, total) = (units(total.saturating_sub(unused)), units(total));
         let share = if total > 0.0 { used / total } else { 0.0 };
         metrics.extend(
             [("total", total), ("used", used), ("percent", share)]
-                .map(|(what, it)| (format!("master/{name}_{what}"), it)),
+                .map(|(what, value)| (format!("master/{name}_{what}"), value)),
         );
     }
     metrics

@@ -8,23 +8,23 @@ use synod_tasks_client::http::{Ask, ask_local};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::task::{Group, Setting};
+use super::task::{TaskContext, spawn_group};
 
 pub(super) const REASON: &str = "REASON_TASK_HEALTH_CHECK_STATUS_UPDATED";
 
 /// Checks a task and reports each change of its health; returns why it must be killed, if it ever must.
-pub(super) async fn until_sick(task: &Setting, check: Option<&HealthCheck>) -> String {
+pub(super) async fn until_failed(task: &TaskContext, check: Option<&HealthCheck>) -> String {
     let Some(check) = check else { return std::future::pending().await };
     let (begin, mut failures, mut has_passed) = (Instant::now(), 0, false);
     sleep(check.delay).await;
     loop {
         match timeout(check.timeout, probe(task, &check.probe))
             .await
-            .unwrap_or_else(|it| Err(it.into()))
+            .unwrap_or_else(|error| Err(error.into()))
         {
             Ok(()) => {
                 if !has_passed || failures > 0 {
-                    task.tell_health(true).await;
+                    task.report_health(true).await;
                 }
                 (has_passed, failures) = (true, 0);
             }
@@ -35,7 +35,7 @@ pub(super) async fn until_sick(task: &Setting, check: Option<&HealthCheck>) -> S
                     return format!("its health check failed {failures} times in a row: {error}");
                 }
                 if has_passed && failures == 1 {
-                    task.tell_health(false).await;
+                    task.report_health(false).await;
                 }
             }
         }
@@ -43,7 +43,7 @@ pub(super) async fn until_sick(task: &Setting, check: Option<&HealthCheck>) -> S
     }
 }
 
-async fn probe(task: &Setting, probe: &Probe) -> io::Result<()> {
+async fn probe(task: &TaskContext, probe: &Probe) -> io::Result<()> {
     let first = || task.resources.ports().next()?.try_into().ok();
     let port = |port: &Option<u16>| {
         port.or_else(first).ok_or_else(|| io::Error::other("the task has no port"))
@@ -52,7 +52,7 @@ async fn probe(task: &Setting, probe: &Probe) -> io::Result<()> {
         Probe::Command(command) => {
             let mut process = task.process(command);
             process.stdout(Stdio::null()).stderr(Stdio::null());
-            let ended = Group::spawn(process)?.leader.wait().await?;
+            let ended = spawn_group(process)?.wait().await?;
             (!ended.success()).then(|| ended.to_string())
         }
         Probe::Http(at, path) => {

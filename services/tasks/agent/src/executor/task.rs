@@ -1,19 +1,19 @@
 //! One command, from its start to the end of all its processes.
 
 use std::io;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process_group, setrlimit};
+use rustix::process::{Resource, Rlimit, setrlimit};
 use serde_json::Value;
+use synod_io::process::{Child, Signal, describe_exit};
 use synod_tasks::agent::GRACE_MS;
 use synod_tasks::{Resources, Source, State, Status, TaskId};
 use synod_tasks_client::command::Launchable;
 use synod_tasks_client::now_ms;
 use synod_tasks_client::read::Field;
-use tokio::process::Child;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
@@ -36,52 +36,28 @@ pub(super) enum Kill {
     Within(u64),
 }
 
-/// A process group, which is killed on drop.
-pub(super) struct Group {
-    pub(super) leader: Child,
-    id: Pid,
-}
-
-impl Group {
-    pub(super) fn spawn(mut command: Command) -> io::Result<Self> {
-        command.stdin(Stdio::null()).process_group(0);
-        let leader = tokio::process::Command::from(command).spawn()?;
-        let id = leader
-            .id()
-            .and_then(|it| Pid::from_raw(it as i32))
-            .expect("it has not been waited for");
-        Ok(Self { leader, id })
-    }
-
-    fn signal(&self, signal: Signal) {
-        // All processes may have exited already.
-        kill_process_group(self.id, signal).ok();
-    }
-}
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        self.signal(Signal::KILL);
-    }
+/// Starts a process group, which is killed when the result is dropped.
+pub(super) fn spawn_group(command: Command) -> io::Result<Child> {
+    Child::spawn_group(tokio::process::Command::from(command).stdin(Stdio::null()))
 }
 
 /// The launch parameters of a task, also used for its health checks.
-pub(super) struct Setting {
+pub(super) struct TaskContext {
     id: TaskId,
     changes: Changes,
     spec: Launchable,
     pub(super) resources: Resources,
 }
 
-impl Setting {
-    async fn tell(&self, status: Status) {
+impl TaskContext {
+    async fn report(&self, status: Status) {
         self.changes.send((self.id.clone(), status)).await.ok();
     }
 
-    pub(super) async fn tell_health(&self, is_healthy: bool) {
+    pub(super) async fn report_health(&self, is_healthy: bool) {
         let why = if is_healthy { "its health check passes" } else { "its health check fails" };
         let status = status(State::Running).because(health::REASON, why);
-        self.tell(Status { healthy: Some(is_healthy), ..status }).await;
+        self.report(Status { healthy: Some(is_healthy), ..status }).await;
     }
 
     /// A process in the task's directory and environment.
@@ -112,27 +88,27 @@ pub(super) async fn run(
     changes: Changes,
 ) {
     let end = match start(&id, Field("task", &info), changes.clone()) {
-        Ok((setting, group)) => watch(&setting, group, killed).await,
+        Ok((context, group)) => watch(&context, group, killed).await,
         Err(why) => status(State::Failed).because("REASON_COMMAND_EXECUTOR_FAILED", &why),
     };
     changes.send((id, end)).await.ok();
 }
 
-fn start(id: &TaskId, info: Field<'_>, changes: Changes) -> Result<(Setting, Group), String> {
-    let setting = Setting {
+fn start(id: &TaskId, info: Field<'_>, changes: Changes) -> Result<(TaskContext, Child), String> {
+    let context = TaskContext {
         id: id.clone(),
         changes,
         spec: Launchable::read(info)?,
         resources: info.at("resources").resources()?,
     };
     let (mut process, mem) =
-        (setting.process(&setting.spec.command), setting.resources.scalar("mem"));
+        (context.process(&context.spec.command), context.resources.scalar("mem"));
     if mem > 0 && std::env::var_os(RLIMIT).is_some() {
         limit_memory(&mut process, mem.div_ceil(1_000).saturating_mul(1 << 20));
     }
-    let group = Group::spawn(process)
-        .map_err(|error| format!("cannot run {}: {error}", setting.spec.command.program))?;
-    Ok((setting, group))
+    let group = spawn_group(process)
+        .map_err(|error| format!("cannot run {}: {error}", context.spec.command.program))?;
+    Ok((context, group))
 }
 
 /// Limits the private, writable memory that each process of the task may map.
@@ -147,18 +123,18 @@ fn limit_memory(process: &mut Command, bytes: u64) {
 }
 
 async fn watch(
-    setting: &Setting,
-    mut group: Group,
+    context: &TaskContext,
+    mut group: Child,
     mut killed: watch::Receiver<Option<Kill>>,
 ) -> Status {
     // A task with a health check is unhealthy until the check has passed.
-    setting
-        .tell(Status {
-            healthy: setting.spec.health.as_ref().map(|_| false),
+    context
+        .report(Status {
+            healthy: context.spec.health.as_ref().map(|_| false),
             ..status(State::Running)
         })
         .await;
-    let own_ms = setting.spec.grace_ms.unwrap_or(GRACE_MS);
+    let own_ms = context.spec.grace_ms.unwrap_or(GRACE_MS);
     let deadline = |kill| {
         let grace_ms = match kill {
             Kill::Asked(grace_ms) => grace_ms.unwrap_or(own_ms),
@@ -166,33 +142,29 @@ async fn watch(
         };
         Instant::now() + Duration::from_millis(grace_ms.min(YEAR_MS))
     };
-    let sickness = tokio::select! {
-        ended = group.leader.wait() => return match ended {
-            Ok(it) if it.success() => Status { message: Some("exit code 0".into()), ..status(State::Finished) },
-            Ok(it) => {
-                let how = it.code().map_or_else(|| format!("killed by signal {}", it.signal().unwrap_or(0)), |code| format!("exit code {code}"));
-                status(State::Failed).because("REASON_COMMAND_EXECUTOR_FAILED", &how)
-            }
+    let health_failure = tokio::select! {
+        ended = group.wait() => return match ended {
+            Ok(exit) if exit.success() => Status { message: Some("exit code 0".into()), ..status(State::Finished) },
+            Ok(exit) => status(State::Failed).because("REASON_COMMAND_EXECUTOR_FAILED", &describe_exit(exit)),
             Err(error) => status(State::Failed).because("REASON_COMMAND_EXECUTOR_FAILED", &error.to_string()),
         },
         _ = killed.changed() => None,
-        why = health::until_sick(setting, setting.spec.health.as_ref()) => Some(why),
+        why = health::until_failed(context, context.spec.health.as_ref()) => Some(why),
     };
     let mut by = deadline(killed.borrow().unwrap_or(Kill::Asked(None)));
     group.signal(Signal::TERM);
     let how = loop {
         tokio::select! {
-            _ = group.leader.wait() => break "it was killed",
+            _ = group.wait() => break "it was killed",
             // A later kill may shorten the grace.
             Ok(()) = killed.changed() => by = by.min(deadline(killed.borrow().unwrap_or(Kill::Asked(None)))),
             () = sleep_until(by) => {
-                group.signal(Signal::KILL);
-                group.leader.wait().await.ok();
-                break "it ignored TERM, and was killed after its grace";
+                group.kill().await.ok();
+                break "it ignored TERM, and was killed after its grace period";
             }
         }
     };
-    match sickness {
+    match health_failure {
         Some(why) => {
             Status { healthy: Some(false), ..status(State::Killed) }.because(health::REASON, &why)
         }

@@ -5,7 +5,7 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::journal::{Fact, Held};
+use super::journal::{Change, TaskState};
 use super::{Agent, Cause, Effect, ExecutorCall};
 use crate::{
     Container, ContainerId, ExecutorId, ExecutorKind, FrameworkId, Link, Refusal, Rules, State,
@@ -24,10 +24,11 @@ const SLACK_MS: u64 = 10_000;
 const MAX_PENDING: usize = 64;
 
 /// The volatile state of a container.
+#[derive(Clone)]
 pub(super) struct Run {
     link: Option<Link>,
     /// The time since which the executor has had no stream.
-    alone_ms: u64,
+    disconnected_ms: u64,
     /// The cause of a requested end, and the deadline after which it is forced.
     end: Option<(Cause, u64)>,
     /// Whether the end was deliberate, so that the tasks count as killed and not as failed.
@@ -46,39 +47,44 @@ impl<R: Rules> Agent<R> {
     pub(super) fn run(&mut self, id: ContainerId) {
         let run = Run {
             link: None,
-            alone_ms: self.now_ms,
+            disconnected_ms: self.now_ms,
             end: None,
             is_shut_down: false,
             kills: BTreeMap::new(),
         };
         self.runs.entry(id).or_insert(run);
-        let container = self.ledger.containers[&id].0.clone();
+        let container = self.state.containers[&id].0.clone();
         let mut resources = container.executor.resources.clone();
-        self.ledger.live_in(id).for_each(|it| resources.add(&it.task.resources));
+        self.state.live_in(id).for_each(|entry| resources.add(&entry.task.resources));
         self.effects.push(Effect::Run(container, resources));
     }
 
     /// Sends to an executor if it has a stream. Otherwise it catches up when it subscribes.
-    pub(super) fn tell_executor(&mut self, id: ContainerId, event: ToExecutor) {
+    pub(super) fn send_to_executor(&mut self, id: ContainerId, event: ToExecutor) {
         if let Some(link) = self.runs.get(&id).and_then(|run| run.link) {
             self.effects.push(Effect::Executor(link, event));
         }
     }
 
     /// The container in which an executor runs.
-    pub fn container_of(
-        &self,
-        (framework, executor): &(FrameworkId, ExecutorId),
-    ) -> Option<ContainerId> {
-        let mut containers = self.ledger.containers.values().map(|(it, _)| it);
+    pub fn container_of(&self, executor_key: &(FrameworkId, ExecutorId)) -> Option<ContainerId> {
+        let (framework, executor) = executor_key;
+        let mut containers = self.state.containers.values().map(|(container, _)| container);
         containers
-            .find(|it| it.framework == *framework && it.executor.id == *executor)
-            .map(|it| it.id)
+            .find(|container| {
+                container.framework == *framework && container.executor.id == *executor
+            })
+            .map(|container| container.id)
     }
 
-    pub(super) fn call(&mut self, link: Link, who: &(FrameworkId, ExecutorId), call: ExecutorCall) {
-        let (framework, executor) = who;
-        let result = match (self.container_of(who), call) {
+    pub(super) fn call(
+        &mut self,
+        link: Link,
+        executor_key: &(FrameworkId, ExecutorId),
+        call: ExecutorCall,
+    ) {
+        let (framework, executor) = executor_key;
+        let result = match (self.container_of(executor_key), call) {
             (None, _) => Err(Refusal::Invalid(format!(
                 "framework {framework} has no executor {executor} here"
             ))),
@@ -86,10 +92,10 @@ impl<R: Rules> Agent<R> {
                 self.effects.push(Effect::Reply(link, Ok(())));
                 return self.subscribe(id, link, &tasks, updates);
             }
-            (Some(id), ExecutorCall::Update(task, status)) => self.take_update(id, task, status),
+            (Some(id), ExecutorCall::Update(task, status)) => self.accept_update(id, task, status),
             (Some(_), ExecutorCall::Message(data)) => {
                 let (framework, executor) = (framework.clone(), executor.clone());
-                self.tell(ToMaster::Message { framework, executor, data });
+                self.send_to_master(ToMaster::Message { framework, executor, data });
                 Ok(())
             }
         };
@@ -103,46 +109,50 @@ impl<R: Rules> Agent<R> {
         known: &[TaskId],
         updates: Vec<(TaskId, Status)>,
     ) {
-        let run = self.runs.get_mut(&id).expect("each container has one");
+        let run = self.runs.get_mut(&id).expect("each container has a run");
         self.effects.extend(run.link.replace(link).map(Effect::Close));
         let is_open = run.takes_tasks();
-        let (container, framework) = self.ledger.containers[&id].clone();
-        self.tell_executor(id, ToExecutor::Subscribed { container, framework });
+        let (container, framework) = self.state.containers[&id].clone();
+        self.send_to_executor(id, ToExecutor::Subscribed { container, framework });
         for (task, status) in updates {
             // A refused update is not acknowledged, so the executor sends it again.
-            self.take_update(id, task, status).ok();
+            self.accept_update(id, task, status).ok();
         }
         if !is_open {
-            return self.tell_executor(id, ToExecutor::Shutdown);
+            return self.send_to_executor(id, ToExecutor::Shutdown);
         }
         // An executor lists a task until one of its updates is acknowledged, and by then that
         // update is on disk here. A staging task that is not listed therefore never reached the
         // executor.
-        let is_known =
-            |it: &Held| known.contains(&it.task.key.1) && self.rules.known_tasks_are_not_launched();
+        let is_known = |entry: &TaskState| {
+            known.contains(&entry.task.key.1) && self.rules.known_tasks_are_not_launched()
+        };
         let mut launches = BTreeMap::<_, Vec<_>>::new();
-        for held in
-            self.ledger.live_in(id).filter(|it| it.status.state == State::Staging && !is_known(it))
+        for entry in self
+            .state
+            .live_in(id)
+            .filter(|staging| staging.status.state == State::Staging && !is_known(staging))
         {
-            let first = held.group.as_ref().unwrap_or(&held.task.key.1);
-            launches.entry(first.clone()).or_default().push(held.clone());
+            let first = entry.group.as_ref().unwrap_or(&entry.task.key.1);
+            launches.entry(first.clone()).or_default().push(entry.clone());
         }
         for group in launches.into_values() {
-            if group.iter().any(|it| it.kill.is_some()) {
+            if group.iter().any(|entry| entry.kill.is_some()) {
                 let cause =
                     ("REASON_TASK_KILLED_DURING_LAUNCH", "it was killed before it ran".into());
-                group.iter().for_each(|it| self.declare(&it.task.key, State::Killed, &cause));
+                group.iter().for_each(|entry| self.declare(&entry.task.key, State::Killed, &cause));
             } else {
                 let is_group = group[0].group.is_some();
-                let tasks = group.into_iter().map(|it| (it.task, it.json)).collect();
-                self.tell_executor(id, ToExecutor::Launch { tasks, is_group });
+                let tasks = group.into_iter().map(|entry| (entry.task, entry.json)).collect();
+                self.send_to_executor(id, ToExecutor::Launch { tasks, is_group });
             }
         }
-        let killed = self.ledger.live_in(id).filter_map(|it| Some((it.task.key.clone(), it.kill?)));
+        let killed =
+            self.state.live_in(id).filter_map(|entry| Some((entry.task.key.clone(), entry.kill?)));
         killed.collect::<Vec<_>>().iter().for_each(|(key, grace_ms)| self.kill(key, *grace_ms));
     }
 
-    fn take_update(
+    fn accept_update(
         &mut self,
         id: ContainerId,
         task: TaskId,
@@ -150,53 +160,59 @@ impl<R: Rules> Agent<R> {
     ) -> Result<(), Refusal> {
         let uuid = status.uuid.ok_or_else(|| Refusal::Invalid("an update needs a uuid".into()))?;
         if matches!(status.state, State::Staging | State::Unreachable | State::Unknown) {
-            return Err(Refusal::Invalid("this state is not for an executor to report".into()));
+            return Err(Refusal::Invalid("an executor may not report this state".into()));
         }
-        let key = (self.ledger.containers[&id].0.framework.clone(), task);
+        let key = (self.state.containers[&id].0.framework.clone(), task);
         // Duplicates and updates after the task's end are acknowledged and dropped.
-        let is_new =
-            |it: &&Held| it.task.container == id && it.is_live() && !it.seen.contains(&uuid);
-        if let Some(held) = self.ledger.tasks.get(&key).filter(is_new) {
-            if held.pending.len() >= MAX_PENDING && !status.state.is_terminal() {
+        let is_new = |entry: &&TaskState| {
+            entry.task.container == id && entry.is_live() && !entry.seen.contains(&uuid)
+        };
+        if let Some(entry) = self.state.tasks.get(&key).filter(is_new) {
+            if entry.pending.len() >= MAX_PENDING && !status.state.is_terminal() {
                 return Err(Refusal::Conflict(format!(
                     "{MAX_PENDING} updates wait for the scheduler"
                 )));
             }
             self.update(&key, status);
         }
-        self.tell_executor(id, ToExecutor::Acknowledged { task: key.1, uuid });
+        self.send_to_executor(id, ToExecutor::Acknowledged { task: key.1, uuid });
         Ok(())
     }
 
     pub(super) fn lose_executor(&mut self, link: Link) {
         if let Some(run) = self.runs.values_mut().find(|run| run.link == Some(link)) {
-            (run.link, run.alone_ms) = (None, self.now_ms);
+            (run.link, run.disconnected_ms) = (None, self.now_ms);
         }
     }
 
     pub(super) fn kill(&mut self, key: &TaskKey, grace_ms: Option<u64>) {
-        let Some(held) = self.ledger.tasks.get(key).filter(|it| it.is_live()) else { return };
-        let id = held.task.container;
-        if held.kill != Some(grace_ms) {
-            self.record(Fact::Killed(key.clone(), grace_ms));
+        let Some(entry) = self.state.tasks.get(key).filter(|task| task.is_live()) else { return };
+        let id = entry.task.container;
+        if entry.kill != Some(grace_ms) {
+            self.record(Change::Killed(key.clone(), grace_ms));
         }
         // The built-in executor knows the grace of each task, and keeps it.
-        let is_custom = self.ledger.containers[&id].0.executor.kind == ExecutorKind::Custom;
+        let is_custom = self.state.containers[&id].0.executor.kind == ExecutorKind::Custom;
         if let Some(run) = self.runs.get_mut(&id).filter(|run| is_custom && run.link.is_some()) {
             let by_ms = (self.now_ms + SLACK_MS).saturating_add(grace_ms.unwrap_or(GRACE_MS));
             run.kills.entry(key.clone()).or_insert(by_ms);
         }
-        self.tell_executor(id, ToExecutor::Kill { task: key.1.clone(), grace_ms });
+        self.send_to_executor(id, ToExecutor::Kill { task: key.1.clone(), grace_ms });
     }
 
-    pub(super) fn shut_down_all(&mut self, is_meant: impl Fn(&Container) -> bool, cause: &Cause) {
-        let meant = self.ledger.containers.iter().filter(|(_, (it, _))| is_meant(it));
-        for id in meant.map(|(id, _)| *id).collect::<Vec<_>>() {
+    pub(super) fn shut_down_all(
+        &mut self,
+        is_selected: impl Fn(&Container) -> bool,
+        cause: &Cause,
+    ) {
+        let selected =
+            self.state.containers.iter().filter(|(_, (container, _))| is_selected(container));
+        for id in selected.map(|(id, _)| *id).collect::<Vec<_>>() {
             if let Some(run) = self.runs.get_mut(&id).filter(|run| run.takes_tasks()) {
                 run.is_shut_down = true;
                 // The executor gets one second more than its tasks, to report how they ended.
                 run.end = Some((cause.clone(), self.now_ms + GRACE_MS + 1_000));
-                self.tell_executor(id, ToExecutor::Shutdown);
+                self.send_to_executor(id, ToExecutor::Shutdown);
             }
         }
     }
@@ -209,38 +225,39 @@ impl<R: Rules> Agent<R> {
     }
 
     pub(super) fn watch_executors(&mut self) {
-        let (now_ms, tasks) = (self.now_ms, &self.ledger.tasks);
+        let (now_ms, tasks) = (self.now_ms, &self.state.tasks);
         let mut overdue = Vec::new();
         for (id, run) in &mut self.runs {
-            run.kills.retain(|key, _| tasks.get(key).is_some_and(Held::is_live));
+            run.kills.retain(|key, _| tasks.get(key).is_some_and(TaskState::is_live));
             let cause = match (&run.end, run.kills.iter().find(|(_, by_ms)| now_ms >= **by_ms)) {
                 (Some((cause, by_ms)), _) => (now_ms >= *by_ms).then(|| cause.clone()),
                 (None, Some(((_, task), _))) => Some((
                     "REASON_EXECUTOR_TERMINATED",
                     format!("its executor did not kill {task}").into(),
                 )),
-                (None, None) => {
-                    (run.link.is_none() && now_ms >= run.alone_ms + SUBSCRIBE_MS).then(|| {
+                (None, None) => (run.link.is_none()
+                    && now_ms >= run.disconnected_ms + SUBSCRIBE_MS)
+                    .then(|| {
                         (
                             "REASON_EXECUTOR_REGISTRATION_TIMEOUT",
                             "its executor did not subscribe".into(),
                         )
-                    })
-                }
+                    }),
             };
             overdue.extend(cause.map(|cause| (*id, cause)));
         }
         overdue.into_iter().for_each(|(id, cause)| self.destroy(id, cause));
         let mut busy: Vec<_> = self
-            .ledger
+            .state
             .tasks
             .values()
-            .filter(|it| it.is_live())
-            .map(|it| it.task.container)
+            .filter(|entry| entry.is_live())
+            .map(|entry| entry.task.container)
             .collect();
         busy.sort_unstable();
-        let is_done = |it: &Container| {
-            it.executor.kind != ExecutorKind::Custom && busy.binary_search(&it.id).is_err()
+        let is_done = |container: &Container| {
+            container.executor.kind != ExecutorKind::Custom
+                && busy.binary_search(&container.id).is_err()
         };
         self.shut_down_all(
             is_done,
@@ -261,13 +278,13 @@ impl<R: Rules> Agent<R> {
             ("REASON_EXECUTOR_TERMINATED", format!("its executor {how}").into())
         });
         let live = self
-            .ledger
+            .state
             .live_in(id)
-            .map(|it| (it.task.key.clone(), is_shut_down || it.kill.is_some()));
+            .map(|entry| (entry.task.key.clone(), is_shut_down || entry.kill.is_some()));
         for (key, is_killed) in live.collect::<Vec<_>>() {
             self.declare(&key, if is_killed { State::Killed } else { State::Failed }, &cause);
         }
-        self.record(Fact::Exited(id));
-        self.tell(ToMaster::Exited { container: id, status });
+        self.record(Change::Exited(id));
+        self.send_to_master(ToMaster::Exited { container: id, status });
     }
 }

@@ -13,14 +13,14 @@ use crate::{
 /// Number of update uuids kept per task, to detect duplicates.
 const MAX_SEEN: usize = 128;
 
-/// A fact in the journal.
+/// A record in the journal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Record(pub(super) Fact);
+pub struct Record(pub(super) Change);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Fact {
+pub(super) enum Change {
     /// The full state, which replaces all earlier records.
-    Checkpoint(Arc<Ledger>),
+    Checkpoint(Arc<DurableState>),
     /// The agent starts over under this id.
     Named(AgentId),
     Started,
@@ -38,7 +38,7 @@ pub(super) enum Fact {
 
 /// A task, until its end is acknowledged.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Held {
+pub(super) struct TaskState {
     pub(super) task: Arc<Task>,
     pub(super) json: Json,
     /// The first task of its group.
@@ -50,7 +50,7 @@ pub(super) struct Held {
     pub(super) kill: Option<Option<u64>>,
 }
 
-impl Held {
+impl TaskState {
     pub(super) fn is_live(&self) -> bool {
         !self.status.state.is_terminal()
     }
@@ -62,32 +62,32 @@ impl Held {
 }
 
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub(super) struct Ledger {
+pub(super) struct DurableState {
     pub(super) id: Option<AgentId>,
     pub(super) cluster: Option<u64>,
     pub(super) starts: u64,
     /// The containers, each with its `FrameworkInfo`.
     pub(super) containers: BTreeMap<ContainerId, (Arc<Container>, Json)>,
-    pub(super) tasks: BTreeMap<TaskKey, Held>,
+    pub(super) tasks: BTreeMap<TaskKey, TaskState>,
 }
 
-impl Ledger {
-    pub(super) fn apply(&mut self, fact: Fact) {
-        match fact {
-            Fact::Checkpoint(ledger) => *self = Arc::unwrap_or_clone(ledger),
-            Fact::Named(id) => {
+impl DurableState {
+    pub(super) fn apply(&mut self, change: Change) {
+        match change {
+            Change::Checkpoint(state) => *self = Arc::unwrap_or_clone(state),
+            Change::Named(id) => {
                 *self = Self { id: Some(id), starts: self.starts, ..Self::default() }
             }
-            Fact::Started => self.starts += 1,
-            Fact::Admitted(cluster) => self.cluster = Some(cluster),
-            Fact::Launched { launch, at_ms, is_started } => {
+            Change::Started => self.starts += 1,
+            Change::Admitted(cluster) => self.cluster = Some(cluster),
+            Change::Launched { launch, at_ms, is_started } => {
                 if is_started {
                     let container = launch.container.clone();
                     self.containers.insert(container.id, (container, launch.framework.clone()));
                 }
                 let first = launch.tasks.first().filter(|_| launch.is_group);
                 for (task, json) in launch.tasks.iter().cloned() {
-                    let held = Held {
+                    let entry = TaskState {
                         task,
                         json,
                         group: first.map(|(first, _)| first.key.1.clone()),
@@ -96,32 +96,34 @@ impl Ledger {
                         seen: VecDeque::new(),
                         kill: None,
                     };
-                    self.tasks.entry(held.task.key.clone()).or_insert(held);
+                    self.tasks.entry(entry.task.key.clone()).or_insert(entry);
                 }
             }
-            Fact::Updated(key, status) => {
-                let Some(held) = self.tasks.get_mut(&key) else { return };
-                held.seen.truncate(MAX_SEEN - 1);
-                held.seen.push_front(status.uuid.unwrap_or_default());
-                held.status = Arc::new(status.brief());
-                held.pending.push_back(status);
+            Change::Updated(key, status) => {
+                let Some(entry) = self.tasks.get_mut(&key) else { return };
+                entry.seen.truncate(MAX_SEEN - 1);
+                entry.seen.push_front(status.uuid.unwrap_or_default());
+                entry.status = Arc::new(status.brief());
+                entry.pending.push_back(status);
             }
-            Fact::Acknowledged(key) => {
-                let Some(held) = self.tasks.get_mut(&key) else { return };
-                held.pending.pop_front();
-                if held.pending.is_empty() && !held.is_live() {
+            Change::Acknowledged(key) => {
+                let Some(entry) = self.tasks.get_mut(&key) else { return };
+                entry.pending.pop_front();
+                if entry.pending.is_empty() && !entry.is_live() {
                     self.tasks.remove(&key);
                 }
             }
-            Fact::Killed(key, grace_ms) => {
-                self.tasks.entry(key).and_modify(|held| held.kill = Some(grace_ms));
+            Change::Killed(key, grace_ms) => {
+                self.tasks.entry(key).and_modify(|entry| entry.kill = Some(grace_ms));
             }
-            Fact::Exited(container) => drop(self.containers.remove(&container)),
+            Change::Exited(container) => drop(self.containers.remove(&container)),
         }
     }
 
     /// The tasks of a container that have not ended.
-    pub(super) fn live_in(&self, container: ContainerId) -> impl Iterator<Item = &Held> {
-        self.tasks.values().filter(move |it| it.task.container == container && it.is_live())
+    pub(super) fn live_in(&self, container: ContainerId) -> impl Iterator<Item = &TaskState> {
+        self.tasks
+            .values()
+            .filter(move |entry| entry.task.container == container && entry.is_live())
     }
 }

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use synod_codec::encode;
 
-use super::{Master, Output, PROPOSAL_BYTES, Party};
+use super::{Master, Output, PROPOSAL_BYTES, Peer};
 use crate::registry::Change;
 use crate::{
     Admission, AgentId, AgentView, BUILT_IN, Event, Link, News, Registration, Report, Resources,
@@ -24,20 +24,23 @@ const MAX_ENDED: usize = 1_000;
 
 impl<R: Rules> Master<R> {
     /// Loads the agents, and the tasks recorded for them, from the registry into a new master.
-    pub(super) fn recall_agents(&mut self) {
+    pub(super) fn load_agents(&mut self) {
         let registry = self.cluster.registry.clone();
         let unreachable = self.unreachable();
-        let unknown =
-            self.status(State::Unknown, "REASON_MASTER_DISCONNECTED", "its agent is awaited");
+        let unknown = self.status(
+            State::Unknown,
+            "REASON_MASTER_DISCONNECTED",
+            "its agent has not registered with the new master yet",
+        );
         for (id, admission) in
-            registry.agents.iter().filter(|(_, it)| it.standing != Standing::Gone)
+            registry.agents.iter().filter(|(_, entry)| entry.standing != Standing::Gone)
         {
             self.cluster.agents.insert(id.clone(), Arc::default());
             self.cluster.awaited += usize::from(admission.standing == Standing::Admitted);
-            self.heard_ms.insert(id.clone(), self.cluster.now_ms);
+            self.last_received_ms.insert(id.clone(), self.cluster.now_ms);
             self.changed.insert(id.clone());
             for task in admission.tasks.iter().cloned() {
-                self.note(id, Report { task, status: unreachable.clone(), pending: None });
+                self.store_report(id, Report { task, status: unreachable.clone(), pending: None });
             }
         }
         let slots = registry.apps.values().flat_map(|app| app.slots.values());
@@ -46,21 +49,21 @@ impl<R: Rules> Master<R> {
                 .cluster
                 .agents
                 .get(&slot.agent)
-                .is_some_and(|it| !it.tasks.contains_key(&slot.task.key))
+                .is_some_and(|agent| !agent.tasks.contains_key(&slot.task.key))
             {
                 let (task, status) = (slot.task.clone(), unknown.clone());
-                self.note(&slot.agent, Report { task, status, pending: None });
+                self.store_report(&slot.agent, Report { task, status, pending: None });
             }
         }
     }
 
-    pub(super) fn hear_agent(&mut self, link: Link, message: &ToMaster) {
-        let id = match (self.parties.get(&link), message) {
+    pub(super) fn receive_from_agent(&mut self, link: Link, message: &ToMaster) {
+        let id = match (self.peers.get(&link), message) {
             (None, ToMaster::Register(registration)) => return self.register(link, registration),
-            (Some(Party::Agent(id)), _) => id.clone(),
-            (None | Some(Party::Scheduler(_)), _) => return,
+            (Some(Peer::Agent(id)), _) => id.clone(),
+            (None | Some(Peer::Scheduler(_)), _) => return,
         };
-        self.heard_ms.insert(id.clone(), self.cluster.now_ms);
+        self.last_received_ms.insert(id.clone(), self.cluster.now_ms);
         match message {
             ToMaster::Register(_) => {}
             ToMaster::Ping { trouble } => {
@@ -72,44 +75,50 @@ impl<R: Rules> Master<R> {
             }
             ToMaster::Report(report) => self.report(&id, report),
             ToMaster::Forgotten(key) => {
-                if self.cluster.agents[&id].tasks.get(key).is_some_and(|it| !it.is_live()) {
+                if self.cluster.agents[&id].tasks.get(key).is_some_and(|report| !report.is_live()) {
                     self.forget(&id, key);
                 }
             }
             ToMaster::Exited { container, status } => {
-                if let Some(it) = self.agent(&id).containers.remove(container) {
-                    let executor = Some((it.executor.id.clone(), *status));
-                    self.tell_scheduler(&it.framework, Event::Failure { agent: id, executor });
+                if let Some(exited) = self.agent(&id).containers.remove(container) {
+                    let executor = Some((exited.executor.id.clone(), *status));
+                    self.send_to_scheduler(
+                        &exited.framework,
+                        Event::Failure { agent: id, executor },
+                    );
                 }
             }
             ToMaster::Message { framework, executor, data } => {
                 let (executor, data) = (executor.clone(), data.clone());
-                self.tell_scheduler(framework, Event::Message { agent: id, executor, data });
+                self.send_to_scheduler(framework, Event::Message { agent: id, executor, data });
             }
         }
     }
 
     /// The rejection to send if this agent cannot be admitted.
-    fn objection(&self, Registration { id, cluster, info, .. }: &Registration) -> Option<ToAgent> {
+    fn rejection(&self, Registration { id, cluster, info, .. }: &Registration) -> Option<ToAgent> {
         let refused = |why: String| Some(ToAgent::Refused(why.into()));
         let mut bytes = Vec::new();
         encode(info, &mut bytes);
         if check_name("", id).is_err() || bytes.len() > MAX_INFO_BYTES {
-            return refused("its id, resources or attributes are too long".into());
+            return refused("the agent's id, resources or attributes are too long".into());
         }
         if cluster.is_some() && *cluster != self.cluster.registry.cluster {
             return refused("its directory belongs to another cluster".into());
         }
         match self.cluster.registry.agents.get(id) {
-            Some(it) if it.standing == Standing::Gone => Some(ToAgent::Gone),
+            Some(admission) if admission.standing == Standing::Gone => Some(ToAgent::Gone),
             // The agent was admitted once but is no longer recorded, so it was declared gone long
             // ago.
             None if cluster.is_some() => Some(ToAgent::Gone),
             _ if self.cluster.nodes.has_left(info) => {
                 refused("its node is not a member of the cluster".into())
             }
-            Some(it) if !info.resources.contains(&it.reserved.reserved_for(None)) => {
-                refused(format!("it no longer has what is reserved on it: {}", it.reserved))
+            Some(admission) if !info.resources.contains(&admission.reserved.reserved_for(None)) => {
+                refused(format!(
+                    "the agent no longer has the resources that are reserved on it: {}",
+                    admission.reserved
+                ))
             }
             Some(_) => None,
             None if self.cluster.agents.len() >= MAX_AGENTS => {
@@ -121,28 +130,30 @@ impl<R: Rules> Master<R> {
 
     fn register(&mut self, link: Link, registration: &Registration) {
         let Registration { id, session, info, .. } = registration;
-        if let Some(objection) = self.objection(registration) {
-            self.send(link, Output::Agent(objection));
+        if let Some(rejection) = self.rejection(registration) {
+            self.send(link, Output::Agent(rejection));
             return self.close(link);
         }
-        let latest = self.cluster.agents.get(id).and_then(|it| it.session);
+        let latest = self.cluster.agents.get(id).and_then(|agent| agent.session);
         if latest >= Some(*session) && self.rules.late_registrations_are_ignored() {
             return self.close(link);
         }
         self.cluster.awaited -= usize::from(self.cluster.awaits(id));
-        self.is_wanted |= self.cluster.awaited == 0 && !self.cluster.registry.quotas.is_empty();
+        self.needs_allocation |=
+            self.cluster.awaited == 0 && !self.cluster.registry.quotas.is_empty();
         self.cluster.agents.entry(id.clone()).or_default();
         self.disconnect_agent(id);
         let before = self.cluster.registry.agents.get(id).cloned();
-        let standing = before.as_ref().map(|it| it.standing);
+        let standing = before.as_ref().map(|admission| admission.standing);
         if standing != Some(Standing::Admitted)
-            || before.as_ref().is_some_and(|it| it.info != *info)
+            || before.as_ref().is_some_and(|admission| admission.info != *info)
         {
             let admission = Admission {
                 info: info.clone(),
                 standing: Standing::Admitted,
                 since_ms: self.cluster.now_ms,
-                reserved: before.map_or_else(Resources::default, |it| it.reserved.clone()),
+                reserved: before
+                    .map_or_else(Resources::default, |admission| admission.reserved.clone()),
                 tasks: Vec::new(),
             };
             self.record(Change::Agent(id.clone(), Arc::new(admission)));
@@ -150,12 +161,13 @@ impl<R: Rules> Master<R> {
         if latest.is_none() || standing != Some(Standing::Admitted) {
             self.publish(|| News::AgentAdded(id.clone(), info.clone()));
         }
-        self.parties.insert(link, Party::Agent(id.clone()));
-        self.heard_ms.insert(id.clone(), self.cluster.now_ms);
+        self.peers.insert(link, Peer::Agent(id.clone()));
+        self.last_received_ms.insert(id.clone(), self.cluster.now_ms);
         let agent = self.agent(id);
         (agent.link, agent.session) = (Some(link), Some(*session));
         agent.trouble.clone_from(&registration.trouble);
-        let cluster = self.cluster.registry.cluster.expect("a master founds the cluster");
+        let cluster =
+            self.cluster.registry.cluster.expect("a master records the cluster id when it starts");
         self.send(link, Output::Agent(ToAgent::Registered { cluster }));
         self.take_over(registration, standing == Some(Standing::Unreachable));
     }
@@ -167,18 +179,22 @@ impl<R: Rules> Master<R> {
         is_back: bool,
     ) {
         if !self.cluster.agents[id].tasks.is_empty() {
-            let there: BTreeSet<_> = tasks.iter().map(|it| &it.task.key).collect();
+            let there: BTreeSet<_> = tasks.iter().map(|report| &report.task.key).collect();
             let known = self.cluster.agents[id].tasks.keys();
             let missing: Vec<_> = known.filter(|key| !there.contains(key)).cloned().collect();
             let why = "it never reached its agent";
             let dropped = self.status(State::Dropped, "REASON_AGENT_DISCONNECTED", why);
-            missing.iter().for_each(|key| self.give_up(id, key, &dropped));
+            missing.iter().for_each(|key| self.abandon_task(id, key, &dropped));
         }
-        let running = containers.iter().map(|it| (it.id, it.clone())).collect();
-        for (container, it) in core::mem::replace(&mut self.agent(id).containers, running) {
+        let running =
+            containers.iter().map(|container| (container.id, container.clone())).collect();
+        for (container, old) in core::mem::replace(&mut self.agent(id).containers, running) {
             if !self.cluster.agents[id].containers.contains_key(&container) {
-                let executor = Some((it.executor.id.clone(), -1));
-                self.tell_scheduler(&it.framework, Event::Failure { agent: id.clone(), executor });
+                let executor = Some((old.executor.id.clone(), -1));
+                self.send_to_scheduler(
+                    &old.framework,
+                    Event::Failure { agent: id.clone(), executor },
+                );
             }
         }
         let is_counted = self.rules.returning_tasks_are_counted();
@@ -193,49 +209,59 @@ impl<R: Rules> Master<R> {
         let AgentView { kills, tasks: known, .. } = self.agent(id);
         kills.retain(|key, _| known.contains_key(key));
         for (task, grace_ms) in kills.clone() {
-            self.tell_agent(id, ToAgent::Kill { task, grace_ms });
+            self.send_to_agent(id, ToAgent::Kill { task, grace_ms });
         }
-        let owners =
-            tasks.iter().map(|it| &it.task.key.0).chain(containers.iter().map(|it| &it.framework));
+        let owners = tasks
+            .iter()
+            .map(|report| &report.task.key.0)
+            .chain(containers.iter().map(|container| &container.framework));
         for owner in owners.collect::<BTreeSet<_>>() {
             if &**owner != BUILT_IN && !self.cluster.frameworks.contains_key(owner) {
-                self.tell_agent(id, ToAgent::Teardown(owner.clone()));
+                self.send_to_agent(id, ToAgent::Teardown(owner.clone()));
             }
         }
     }
 
     fn report(&mut self, id: &AgentId, report: &Report) {
         let key = &report.task.key;
-        let before = self.note(id, report.clone());
+        let before = self.store_report(id, report.clone());
         if &*key.0 == BUILT_IN {
-            self.tend(id, key, &report.status);
+            self.handle_app_status(id, key, &report.status);
         }
         let Some(pending) = &report.pending else { return };
         if !self.cluster.frameworks.contains_key(&key.0) {
             // No scheduler will ever acknowledge this update.
             self.acknowledge(id, key, pending.uuid.unwrap_or_default());
-        } else if before.is_none_or(|it| it.pending != report.pending) {
+        } else if before.is_none_or(|before| before.pending != report.pending) {
             self.update(Some(id), key, pending.clone());
         }
     }
 
     pub(super) fn acknowledge(&mut self, id: &AgentId, key: &TaskKey, uuid: u128) {
-        let is_pending = |it: &Report| it.pending.as_ref().is_some_and(|it| it.uuid == Some(uuid));
-        if self.cluster.agents.get(id).and_then(|it| it.tasks.get(key)).is_some_and(is_pending) {
-            self.agent(id).tasks.entry(key.clone()).and_modify(|it| it.pending = None);
-            self.tell_agent(id, ToAgent::Acknowledge { task: key.clone(), uuid });
+        let is_pending = |report: &Report| {
+            report.pending.as_ref().is_some_and(|status| status.uuid == Some(uuid))
+        };
+        if self
+            .cluster
+            .agents
+            .get(id)
+            .and_then(|agent| agent.tasks.get(key))
+            .is_some_and(is_pending)
+        {
+            self.agent(id).tasks.entry(key.clone()).and_modify(|report| report.pending = None);
+            self.send_to_agent(id, ToAgent::Acknowledge { task: key.clone(), uuid });
         }
     }
 
     /// Stores the report of a task and returns the previous one.
-    pub(super) fn note(&mut self, id: &AgentId, report: Report) -> Option<Report> {
+    pub(super) fn store_report(&mut self, id: &AgentId, report: Report) -> Option<Report> {
         let key = report.task.key.clone();
         match self.cluster.agents[id].tasks.get(&key) {
             None => {
-                self.places.insert((key.clone(), id.clone()));
+                self.task_agents.insert((key.clone(), id.clone()));
                 self.publish(|| News::TaskAdded(id.clone(), report.clone()));
             }
-            Some(it) if it.status != report.status => {
+            Some(before) if before.status != report.status => {
                 self.publish(|| News::TaskUpdated(id.clone(), report.clone()));
             }
             Some(_) => {}
@@ -246,7 +272,7 @@ impl<R: Rules> Master<R> {
     fn forget(&mut self, id: &AgentId, key: &TaskKey) {
         self.agent(id).kills.remove(key);
         let Some(report) = self.agent(id).tasks.remove(key) else { return };
-        self.places.remove(&(key.clone(), id.clone()));
+        self.task_agents.remove(&(key.clone(), id.clone()));
         let ended = Arc::make_mut(&mut self.cluster.ended);
         ended.truncate(MAX_ENDED - 1);
         ended.push_front((id.clone(), Report { pending: None, ..report }));
@@ -256,7 +282,7 @@ impl<R: Rules> Master<R> {
     fn declare(&mut self, id: &AgentId, key: &TaskKey, status: &Arc<Status>) {
         let report = &self.cluster.agents[id].tasks[key];
         if report.is_live() {
-            self.note(
+            self.store_report(
                 id,
                 Report { task: report.task.clone(), status: status.clone(), pending: None },
             );
@@ -264,10 +290,10 @@ impl<R: Rules> Master<R> {
         }
     }
 
-    fn give_up(&mut self, id: &AgentId, key: &TaskKey, status: &Arc<Status>) {
+    fn abandon_task(&mut self, id: &AgentId, key: &TaskKey, status: &Arc<Status>) {
         self.declare(id, key, status);
         if &*key.0 == BUILT_IN {
-            self.tend(id, key, status);
+            self.handle_app_status(id, key, status);
         }
         self.forget(id, key);
     }
@@ -284,13 +310,13 @@ impl<R: Rules> Master<R> {
     pub(super) fn watch_agents(&mut self) {
         let (now_ms, policy) = (self.cluster.now_ms, self.cluster.policy);
         // The silence of a restarting agent counts from the end of the restart.
-        let silent = self.heard_ms.iter().filter(|(id, at)| {
+        let silent = self.last_received_ms.iter().filter(|(id, at)| {
             now_ms >= **at + policy.unreachable_ms || self.cluster.is_restarting(id)
         });
         for id in silent.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             let admission = self.cluster.admission(&id);
             if self.cluster.is_restarting(&id) {
-                self.heard_ms.insert(id, now_ms);
+                self.last_received_ms.insert(id, now_ms);
             } else if admission.standing == Standing::Admitted {
                 self.mark(&id, Standing::Unreachable);
             } else if now_ms >= admission.since_ms.saturating_add(policy.gone_ms) {
@@ -311,23 +337,27 @@ impl<R: Rules> Master<R> {
         self.status(
             State::GoneByOperator,
             "REASON_AGENT_REMOVED_BY_OPERATOR",
-            "its agent was given up",
+            "its agent was declared gone",
         )
     }
 
     /// Marks an agent as unreachable or gone.
     pub(super) fn mark(&mut self, id: &AgentId, standing: Standing) {
         self.cluster.awaited -= usize::from(self.cluster.awaits(id));
-        self.is_wanted = true;
+        self.needs_allocation = true;
         self.disconnect_agent(id);
         let (before, agent) = (self.cluster.admission(id).clone(), self.cluster.agents[id].clone());
         let mut bytes = Vec::new();
         // A disconnected scheduler must also learn of tasks whose end it has not received.
-        let is_away = |it: &Report| {
-            self.cluster.frameworks.get(&it.task.key.0).is_some_and(|it| it.link.is_none())
+        let is_away = |report: &Report| {
+            self.cluster
+                .frameworks
+                .get(&report.task.key.0)
+                .is_some_and(|report| report.link.is_none())
         };
-        let is_open = |it: &&Report| it.is_live() || standing == Standing::Gone && is_away(it);
-        let open = agent.tasks.values().filter(is_open).map(|it| it.task.clone());
+        let is_open =
+            |report: &&Report| report.is_live() || standing == Standing::Gone && is_away(report);
+        let open = agent.tasks.values().filter(is_open).map(|report| report.task.clone());
         let tasks = open.take_while(|task| {
             encode(task, &mut bytes);
             bytes.len() < PROPOSAL_BYTES
@@ -335,15 +365,15 @@ impl<R: Rules> Master<R> {
         let (since_ms, tasks) = (self.cluster.now_ms, tasks.collect());
         let admission = Arc::new(Admission { standing, since_ms, tasks, ..(*before).clone() });
         if standing == Standing::Gone {
-            for (key, ended) in agent.tasks.iter().filter(|(_, it)| !it.is_live()) {
+            for (key, ended) in agent.tasks.iter().filter(|(_, report)| !report.is_live()) {
                 self.update(Some(id), key, Arc::new(ended.status.brief()));
             }
             let gone = self.gone();
-            agent.tasks.keys().for_each(|key| self.give_up(id, key, &gone));
+            agent.tasks.keys().for_each(|key| self.abandon_task(id, key, &gone));
             self.agent(id).containers.clear();
             self.count(id);
             self.cluster.agents.remove(id);
-            self.heard_ms.remove(id);
+            self.last_received_ms.remove(id);
             self.changed.remove(id);
             self.make_room_for_gone();
         } else {
@@ -355,7 +385,7 @@ impl<R: Rules> Master<R> {
         if before.standing == Standing::Admitted {
             self.publish(|| News::AgentRemoved(id.clone()));
             for framework in self.cluster.frameworks.keys().cloned().collect::<Vec<_>>() {
-                self.tell_scheduler(
+                self.send_to_scheduler(
                     &framework,
                     Event::Failure { agent: id.clone(), executor: None },
                 );
@@ -364,9 +394,13 @@ impl<R: Rules> Master<R> {
     }
 
     fn make_room_for_gone(&mut self) {
-        let gone =
-            self.cluster.registry.agents.iter().filter(|(_, it)| it.standing == Standing::Gone);
-        let gone: Vec<_> = gone.map(|(id, it)| (it.since_ms, id)).collect();
+        let gone = self
+            .cluster
+            .registry
+            .agents
+            .iter()
+            .filter(|(_, admission)| admission.standing == Standing::Gone);
+        let gone: Vec<_> = gone.map(|(id, admission)| (admission.since_ms, id)).collect();
         if let Some((_, oldest)) = gone.iter().min().filter(|_| gone.len() >= MAX_GONE) {
             self.record(Change::ForgetAgent((*oldest).clone()));
         }

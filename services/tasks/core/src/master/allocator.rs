@@ -1,5 +1,5 @@
 //! Allocates free resources to the role with the lowest weighted dominant share, and within it to
-//! the framework with the lowest (Ghodsi et al., algorithm 1). Runs at the end of each turn, over
+//! the framework with the lowest (Ghodsi et al., algorithm 1). Runs at the end of each batch of inputs, over
 //! the agents that changed.
 
 use alloc::collections::BTreeMap;
@@ -44,12 +44,14 @@ impl<R: Rules> Master<R> {
         agent.free = free;
         let total = agent.link.map_or_else(Resources::default, |_| agent.total.quantities());
         self.cluster.total.add(&total);
-        held.iter().for_each(|(who, it)| self.cluster.held.entry(who.clone()).or_default().add(it));
+        for (holder, resources) in &held {
+            self.cluster.held.entry(holder.clone()).or_default().add(resources);
+        }
         let (total, held) = replace(&mut agent.counted, (total, held));
         self.cluster.total.subtract(&total);
-        for (who, less) in held {
-            let rest = self.cluster.held.remove(&who).unwrap_or_default().without(&less);
-            self.cluster.held.extend((!rest.is_empty()).then_some((who, rest)));
+        for (holder, less) in held {
+            let rest = self.cluster.held.remove(&holder).unwrap_or_default().without(&less);
+            self.cluster.held.extend((!rest.is_empty()).then_some((holder, rest)));
         }
     }
 
@@ -57,8 +59,8 @@ impl<R: Rules> Master<R> {
         let changed = take(&mut self.changed);
         changed.iter().for_each(|id| self.count(id));
         // Resources released at one agent free quota that the role may use at any agent.
-        self.is_wanted |= !changed.is_empty() && !self.cluster.registry.quotas.is_empty();
-        let mut agents: Vec<_> = match take(&mut self.is_wanted) {
+        self.needs_allocation |= !changed.is_empty() && !self.cluster.registry.quotas.is_empty();
+        let mut agents: Vec<_> = match take(&mut self.needs_allocation) {
             true => self.cluster.agents.keys().cloned().collect(),
             false => changed.into_iter().collect(),
         };
@@ -85,19 +87,24 @@ impl<R: Rules> Master<R> {
             });
         }
         self.changed.clear();
-        offers.into_iter().for_each(|(id, it)| self.tell_scheduler(&id, Event::Offers(it)));
+        offers
+            .into_iter()
+            .for_each(|(id, batch)| self.send_to_scheduler(&id, Event::Offers(batch)));
     }
 
     fn next_taker(&self, agent: &AgentId, waiting: &Waiting) -> Option<(Taker, Resources)> {
         let cluster = &self.cluster;
         let shares = |role: &Role, id: &FrameworkId| {
             let held = cluster.held.get(&(role.clone(), id.clone()));
-            (cluster.weighted_share(role), held.map_or(0, |it| it.dominant_share(&cluster.total)))
+            (
+                cluster.weighted_share(role),
+                held.map_or(0, |resources| resources.dominant_share(&cluster.total)),
+            )
         };
-        let frameworks = cluster.frameworks.iter().flat_map(|(id, it)| {
+        let frameworks = cluster.frameworks.iter().flat_map(|(id, framework)| {
             cluster.info(id).roles.iter().filter_map(move |role| {
                 let resources = cluster.offerable(id, role, agent).ok()?;
-                let rank = (it.is_sluggish, shares(role, id), it.served);
+                let rank = (framework.is_unresponsive, shares(role, id), framework.served);
                 Some((rank, Taker::Framework(id.clone(), role.clone()), resources))
             })
         });
@@ -107,7 +114,9 @@ impl<R: Rules> Master<R> {
             let rank = (false, shares(&app.spec.role, &BUILT_IN.into()), app.slots.len() as u64);
             Some((rank, Taker::App(name.clone()), resources))
         });
-        apps.chain(frameworks).min_by_key(|(rank, ..)| *rank).map(|(_, taker, it)| (taker, it))
+        apps.chain(frameworks)
+            .min_by_key(|(rank, ..)| *rank)
+            .map(|(_, taker, resources)| (taker, resources))
     }
 
     fn offer(
@@ -119,7 +128,7 @@ impl<R: Rules> Master<R> {
     ) -> Arc<Offer> {
         self.grants += 1;
         let offer = Arc::new(Offer {
-            id: format!("{:016x}-O{}", self.life, self.grants).into(),
+            id: format!("{:016x}-O{}", self.incarnation, self.grants).into(),
             framework: id.clone(),
             role,
             agent: agent.clone(),
@@ -136,7 +145,7 @@ impl<R: Rules> Master<R> {
     /// Removes an offer, if this framework holds it.
     pub(super) fn withdraw(&mut self, id: &FrameworkId, offer: &OfferId) -> Option<Arc<Offer>> {
         let roles = &self.cluster.info(id).roles;
-        self.is_wanted |= roles.iter().any(|role| {
+        self.needs_allocation |= roles.iter().any(|role| {
             matches!(
                 self.cluster.wants_offers(id, role),
                 Err(Obstacle::TooManyOffers | Obstacle::Sluggish)
@@ -148,7 +157,7 @@ impl<R: Rules> Master<R> {
 
     fn rescind(&mut self, offer: &Offer) {
         self.withdraw(&offer.framework, &offer.id);
-        self.tell_scheduler(&offer.framework, Event::Rescind(offer.id.clone()));
+        self.send_to_scheduler(&offer.framework, Event::Rescind(offer.id.clone()));
     }
 
     pub(super) fn rescind_at(&mut self, agent: &AgentId) {
@@ -174,7 +183,7 @@ impl<R: Rules> Master<R> {
     pub(super) fn watch_offers(&mut self) {
         let (now_ms, offer_ms) = (self.cluster.now_ms, self.cluster.policy.offer_ms);
         let waiting = self.waiting();
-        self.is_wanted |= !waiting.is_empty();
+        self.needs_allocation |= !waiting.is_empty();
         for id in self.cluster.frameworks.keys().cloned().collect::<Vec<_>>() {
             if self.cluster.frameworks[&id]
                 .filters
@@ -182,7 +191,7 @@ impl<R: Rules> Master<R> {
                 .any(|(until_ms, _)| *until_ms <= now_ms)
             {
                 self.framework(&id).filters.retain(|_, (until_ms, _)| *until_ms > now_ms);
-                self.is_wanted = true;
+                self.needs_allocation = true;
             }
             for offer in self.offers_of(&id) {
                 let blocks = |name| {
@@ -193,7 +202,7 @@ impl<R: Rules> Master<R> {
                 if age_ms >= offer_ms || age_ms >= CONTESTED_MS && waiting.keys().any(blocks) {
                     self.rescind(&offer);
                     self.filter(&offer, self.cluster.agents[&offer.agent].total.clone(), offer_ms);
-                    self.framework(&id).is_sluggish = true;
+                    self.framework(&id).is_unresponsive = true;
                 }
             }
         }

@@ -39,13 +39,17 @@ impl<R: Rules> Master<R> {
             Some(_) | None => {}
         }
         self.record(Change::Run(spec.clone()));
-        self.is_wanted = true;
+        self.needs_allocation = true;
         Ok(())
     }
 
     fn check_instances(&self, name: &AppName, instances: u32) -> Result<(), Refusal> {
-        let others =
-            self.cluster.registry.apps.iter().filter(|(it, app)| *it != name && !app.is_over());
+        let others = self
+            .cluster
+            .registry
+            .apps
+            .iter()
+            .filter(|(other, app)| *other != name && !app.is_over());
         let others: u64 = others.map(|(_, app)| u64::from(app.instances)).sum();
         if others + u64::from(instances) > MAX_INSTANCES {
             return Err(Refusal::Conflict(format!("all apps may have {MAX_INSTANCES} instances")));
@@ -62,7 +66,7 @@ impl<R: Rules> Master<R> {
             self.kill(&slot.task.key, Some(&slot.agent), None);
         }
         self.drain();
-        self.is_wanted = true;
+        self.needs_allocation = true;
         Ok(())
     }
 
@@ -82,12 +86,16 @@ impl<R: Rules> Master<R> {
         agent: &AgentId,
         resources: Resources,
     ) {
-        let instance = waiting.get_mut(name).and_then(VecDeque::pop_front).expect("it waits");
+        let instance = waiting
+            .get_mut(name)
+            .and_then(VecDeque::pop_front)
+            .expect("the app has a waiting instance");
         waiting.retain(|_, instances| !instances.is_empty());
         let registry = &self.cluster.registry;
         let (spec, before) =
             (registry.apps[name].spec.clone(), registry.apps[name].slots.get(&instance));
-        let failures = before.and_then(|it| Some(it.failures_after(it.end.as_ref()?))).unwrap_or(0);
+        let failures =
+            before.and_then(|slot| Some(slot.failures_after(slot.end.as_ref()?))).unwrap_or(0);
         let task = TaskSpec {
             id: format!("{name}.{instance}.{}", registry.launches + 1).into(),
             name: (**name).into(),
@@ -97,7 +105,7 @@ impl<R: Rules> Master<R> {
             flaw: None,
             json: spec.json.clone(),
         };
-        let launch = self.launch((&BUILT_IN.into(), &spec.role), agent, None, &[task], false);
+        let launch = self.launch(&BUILT_IN.into(), &spec.role, agent, None, &[task], false);
         let (task, agent, since_ms) =
             (launch.tasks[0].0.clone(), agent.clone(), self.cluster.now_ms);
         let slot = Slot { task, agent, since_ms, failures, end: None };
@@ -105,7 +113,7 @@ impl<R: Rules> Master<R> {
     }
 
     /// Handles the status of an app's task: records its end, or kills it if it is not wanted.
-    pub(super) fn tend(&mut self, agent: &AgentId, key: &TaskKey, status: &Status) {
+    pub(super) fn handle_app_status(&mut self, agent: &AgentId, key: &TaskKey, status: &Status) {
         if !status.state.is_terminal() {
             if !self.cluster.is_wanted(agent, key) {
                 self.kill(key, Some(agent), None);

@@ -23,7 +23,7 @@ impl<R: Rules> Master<R> {
         // A cancelled drain may leave tasks whose slots have moved on.
         were_draining.iter().for_each(|id| self.kill_unwanted(id));
         self.drain();
-        self.is_wanted = true;
+        self.needs_allocation = true;
     }
 
     fn draining_agents(&self) -> Vec<AgentId> {
@@ -48,7 +48,7 @@ impl<R: Rules> Master<R> {
             for container in agent.containers.keys().copied() {
                 let mut live = agent.tasks.values().filter(|report| report.is_live());
                 if !live.any(|report| report.task.container == container) {
-                    self.tell_agent(id, ToAgent::Shutdown(container));
+                    self.send_to_agent(id, ToAgent::Shutdown(container));
                 }
             }
         }
@@ -83,9 +83,9 @@ impl<R: Rules> Master<R> {
             Some(slot) if slot.end.is_none() => cluster.is_serving(slot),
             Some(_) | None => app.due_ms(instance).is_none(),
         });
-        let places = || cluster.agents.keys().map(|agent| cluster.placeable(&app.spec, agent));
-        let is_blocked = places().any(|place| matches!(place, Err(Obstacle::Quota(_))))
-            && places().all(|place| place.is_err())
+        let placements = || cluster.agents.keys().map(|agent| cluster.placeable(&app.spec, agent));
+        let is_blocked = placements().any(|placement| matches!(placement, Err(Obstacle::Quota(_))))
+            && placements().all(|placement| placement.is_err())
             && !self.is_moving(app);
         let slot = &app.slots[&instance];
         (is_steady && is_blocked).then(|| (slot.agent.clone(), slot.task.key.clone()))

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::mem::take;
 
-use super::{Master, Output, Party};
+use super::{Master, Output, Peer};
 use crate::registry::Change;
 use crate::{
     AgentId, BUILT_IN, Call, ContainerId, Event, ExecutorId, FrameworkId, FrameworkInfo, Link,
@@ -29,12 +29,12 @@ impl<R: Rules> Master<R> {
             None if self.cluster.frameworks.len() >= MAX_FRAMEWORKS => {
                 self.dismiss(link, "The cluster has too many frameworks");
             }
-            Some(it) if subscription.is_standby && it.standbys.len() >= MAX_STANDBYS => {
+            Some(known) if subscription.is_standby && known.standbys.len() >= MAX_STANDBYS => {
                 self.dismiss(link, "The framework has too many standbys");
             }
-            Some(it) if subscription.is_standby && it.link.is_some() => {
+            Some(known) if subscription.is_standby && known.link.is_some() => {
                 self.framework(&id).standbys.push_back((link, subscription.clone()));
-                self.parties.insert(link, Party::Scheduler(id));
+                self.peers.insert(link, Peer::Scheduler(id));
             }
             Some(_) | None => self.activate(&id, link, subscription),
         }
@@ -52,8 +52,8 @@ impl<R: Rules> Master<R> {
         }
         self.describe(id, &subscription.info, &subscription.suppressed);
         let framework = self.framework(id);
-        (framework.link, framework.is_sluggish) = (Some(link), false);
-        self.parties.insert(link, Party::Scheduler(id.clone()));
+        (framework.link, framework.is_unresponsive) = (Some(link), false);
+        self.peers.insert(link, Peer::Scheduler(id.clone()));
         self.send(link, Output::Event(Event::Subscribed(id.clone())));
         self.catch_up(id);
     }
@@ -75,13 +75,13 @@ impl<R: Rules> Master<R> {
         let framework = self.framework(id);
         framework.filters.clear();
         framework.suppressed = suppressed.iter().cloned().collect();
-        self.is_wanted = true;
+        self.needs_allocation = true;
     }
 
     pub(super) fn lose_scheduler(&mut self, id: &FrameworkId, link: Link) {
         let framework = self.framework(id);
         framework.standbys.retain(|(standby, _)| *standby != link);
-        if framework.link.take_if(|it| *it == link).is_none() {
+        if framework.link.take_if(|current| *current == link).is_none() {
             return;
         }
         if let Some((next, subscription)) = framework.standbys.pop_front() {
@@ -106,7 +106,7 @@ impl<R: Rules> Master<R> {
         if now_ms < since_ms + 2 * self.cluster.policy.unreachable_ms {
             return;
         }
-        let alone = self.cluster.frameworks.iter().filter(|(_, it)| it.link.is_none());
+        let alone = self.cluster.frameworks.iter().filter(|(_, view)| view.link.is_none());
         for id in alone.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             match self.cluster.registry.deadlines_ms.get(&id) {
                 Some(deadline_ms) if now_ms >= *deadline_ms => self.remove_framework(&id),
@@ -132,12 +132,12 @@ impl<R: Rules> Master<R> {
         self.cluster.frameworks.remove(id);
         self.record(Change::RemoveFramework(id.clone()));
         self.publish(|| News::FrameworkRemoved(id.clone(), info.clone()));
-        for (agent, it) in self.cluster.agents.clone() {
-            if it.uses().any(|(_, owner, _)| owner == id) {
-                self.tell_agent(&agent, ToAgent::Teardown(id.clone()));
+        for (agent, view) in self.cluster.agents.clone() {
+            if view.uses().any(|(_, owner, _)| owner == id) {
+                self.send_to_agent(&agent, ToAgent::Teardown(id.clone()));
             }
-            for (key, report) in it.tasks.iter().filter(|(key, _)| key.0 == *id) {
-                if let Some(uuid) = report.pending.as_ref().and_then(|it| it.uuid) {
+            for (key, report) in view.tasks.iter().filter(|(key, _)| key.0 == *id) {
+                if let Some(uuid) = report.pending.as_ref().and_then(|status| status.uuid) {
                     self.acknowledge(&agent, key, uuid);
                 }
             }
@@ -169,10 +169,10 @@ impl<R: Rules> Master<R> {
             Call::Revive(roles) => {
                 let framework = self.framework(id);
                 framework.suppressed.retain(|role| !is_among(roles, role));
-                if !framework.is_sluggish {
+                if !framework.is_unresponsive {
                     framework.filters.retain(|(_, role), _| !is_among(roles, role));
                 }
-                self.is_wanted = true;
+                self.needs_allocation = true;
             }
             Call::Suppress(roles) => {
                 let roles = info.roles.iter().filter(|role| is_among(roles, role));
@@ -183,7 +183,7 @@ impl<R: Rules> Master<R> {
             }
             Call::Shutdown { agent, executor } => {
                 if let Some(container) = self.container(agent, id, executor) {
-                    self.tell_agent(agent, ToAgent::Shutdown(container));
+                    self.send_to_agent(agent, ToAgent::Shutdown(container));
                 }
             }
             Call::Acknowledge { agent, task, uuid } => {
@@ -192,7 +192,7 @@ impl<R: Rules> Master<R> {
             Call::Reconcile(tasks) => self.reconcile(id, tasks),
             Call::Message { agent, executor, data } => {
                 if let Some(container) = self.container(agent, id, executor) {
-                    self.tell_agent(agent, ToAgent::Message { container, data: data.clone() });
+                    self.send_to_agent(agent, ToAgent::Message { container, data: data.clone() });
                 }
             }
             Call::Update { info, suppressed } => self.describe(id, info, suppressed),
@@ -215,7 +215,9 @@ impl<R: Rules> Master<R> {
     ) -> Option<ContainerId> {
         let mut containers = self.cluster.agents.get(agent)?.containers.values();
         containers
-            .find(|it| it.framework == *framework && it.executor.id == *executor)
-            .map(|it| it.id)
+            .find(|container| {
+                container.framework == *framework && container.executor.id == *executor
+            })
+            .map(|container| container.id)
     }
 }

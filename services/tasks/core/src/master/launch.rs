@@ -24,25 +24,32 @@ impl<R: Rules> Master<R> {
         refuse_ms: u64,
     ) {
         let offers: Vec<_> = named.iter().filter_map(|offer| self.withdraw(id, offer)).collect();
-        self.framework(id).is_sluggish &= offers.is_empty();
+        self.framework(id).is_unresponsive &= offers.is_empty();
         // An unused offer is always filtered briefly. Otherwise a framework with a low share could
         // keep it from all others.
         let unused_ms = refuse_ms.max(TICK_MS);
         if operations.is_empty() {
-            return offers.iter().for_each(|it| self.filter(it, it.resources.clone(), unused_ms));
+            return offers
+                .iter()
+                .for_each(|offer| self.filter(offer, offer.resources.clone(), unused_ms));
         }
         let alike = |first: &&Arc<Offer>| {
             offers.len() == named.len()
-                && offers.iter().all(|it| (&it.agent, &it.role) == (&first.agent, &first.role))
+                && offers
+                    .iter()
+                    .all(|offer| (&offer.agent, &offer.role) == (&first.agent, &first.role))
         };
         let Some(offer) = offers.first().filter(alike) else {
             let why = "its offers are no longer valid, or are not all of one agent and role";
             let dropped = self.status(State::Dropped, "REASON_INVALID_OFFERS", why);
             for task in operations.iter().flat_map(tasks_of) {
                 // The call may be a repeated one, whose task runs.
-                let is_unheard =
-                    self.cluster.agents.get(&task.agent).is_some_and(|it| it.session.is_none());
-                if is_unheard || self.knows(&(id.clone(), task.id.clone())) {
+                let is_unregistered = self
+                    .cluster
+                    .agents
+                    .get(&task.agent)
+                    .is_some_and(|agent| agent.session.is_none());
+                if is_unregistered || self.knows(&(id.clone(), task.id.clone())) {
                     self.reconcile(id, &[(task.id.clone(), Some(task.agent.clone()))]);
                 } else {
                     self.refuse(id, slice::from_ref(task), &dropped);
@@ -51,7 +58,7 @@ impl<R: Rules> Master<R> {
             return;
         };
         let mut pool = Resources::default();
-        offers.iter().for_each(|it| pool.add(&it.resources));
+        offers.iter().for_each(|each| pool.add(&each.resources));
         let offered = pool.quantities();
         for operation in operations {
             let (tasks, role) = (tasks_of(operation), Some(&offer.role));
@@ -73,7 +80,7 @@ impl<R: Rules> Master<R> {
             match self.check(offer, &mut pool, executor, tasks) {
                 Ok(()) => {
                     let is_group = matches!(operation, Operation::LaunchGroup(..));
-                    self.launch((id, &offer.role), &offer.agent, executor, tasks, is_group);
+                    self.launch(id, &offer.role, &offer.agent, executor, tasks, is_group);
                 }
                 Err(why) => self.refuse(id, tasks, &self.status(State::Error, reason, &why)),
             }
@@ -103,7 +110,7 @@ impl<R: Rules> Master<R> {
             false => Err(format!("it needs {needed}, and the offer has {rest} left")),
         };
         // Ends that are not acknowledged count against their own framework only.
-        let counts = |it: &&Report| it.is_live() || it.task.key.0 == *framework;
+        let counts = |report: &&Report| report.is_live() || report.task.key.0 == *framework;
         if view.tasks.values().filter(counts).count() + tasks.len() > MAX_TASKS {
             return Err(format!("an agent takes {MAX_TASKS} tasks, with those not acknowledged"));
         }
@@ -139,13 +146,14 @@ impl<R: Rules> Master<R> {
     /// Books tasks that were checked, and sends them off.
     pub(super) fn launch(
         &mut self,
-        (framework, role): (&FrameworkId, &Role),
+        framework: &FrameworkId,
+        role: &Role,
         agent: &AgentId,
         executor: Option<&ExecutorSpec>,
         specs: &[TaskSpec],
         is_group: bool,
     ) -> Arc<Launch> {
-        let running = executor.and_then(|it| self.container(agent, framework, &it.id));
+        let running = executor.and_then(|spec| self.container(agent, framework, &spec.id));
         let container = if let Some(running) = running {
             self.cluster.agents[agent].containers[&running].clone()
         } else {
@@ -170,16 +178,19 @@ impl<R: Rules> Master<R> {
                 role: role.clone(),
                 resources: spec.resources.clone(),
                 container: container.id,
-                executor: executor.map(|it| it.id.clone()),
+                executor: executor.map(|spec| spec.id.clone()),
             });
-            self.note(agent, Report { task: task.clone(), status: status.clone(), pending: None });
+            self.store_report(
+                agent,
+                Report { task: task.clone(), status: status.clone(), pending: None },
+            );
             tasks.push((task, spec.json.clone()));
         }
         let info = self.cluster.registry.frameworks.get(framework);
-        let framework = info.map_or_else(|| "{}".into(), |it| it.json.clone());
+        let framework = info.map_or_else(|| "{}".into(), |info| info.json.clone());
         let launch =
             Arc::new(Launch { container, is_new: running.is_none(), framework, tasks, is_group });
-        self.tell_agent(agent, ToAgent::Launch(launch.clone()));
+        self.send_to_agent(agent, ToAgent::Launch(launch.clone()));
         launch
     }
 }

@@ -22,7 +22,7 @@ impl<R: Rules> Master<R> {
         match order {
             Order::Weights(weights) => {
                 if weights.iter().any(|(_, weight)| *weight == 0) {
-                    return Err(Refusal::Invalid("a weight must be 0.001 at least".into()));
+                    return Err(Refusal::Invalid("a weight must be at least 0.001".into()));
                 }
                 let new = weights.iter().filter(|(role, _)| !registry.weights.contains_key(role));
                 (registry.weights.len() + new.count() <= MAX_ROLES)
@@ -30,23 +30,23 @@ impl<R: Rules> Master<R> {
                     .ok_or_else(too_many)?;
                 weights
                     .iter()
-                    .for_each(|(role, it)| self.record(Change::Weight(role.clone(), *it)));
+                    .for_each(|(role, weight)| self.record(Change::Weight(role.clone(), *weight)));
             }
             Order::Quotas(quotas) => {
                 let new = quotas.iter().filter(|(role, _)| !registry.quotas.contains_key(role));
                 (registry.quotas.len() + new.count() <= MAX_ROLES)
                     .then_some(())
                     .ok_or_else(too_many)?;
-                quotas
-                    .iter()
-                    .for_each(|(role, it)| self.record(Change::Quota(role.clone(), it.clone())));
+                quotas.iter().for_each(|(role, limits)| {
+                    self.record(Change::Quota(role.clone(), limits.clone()));
+                });
                 // Outstanding offers may exceed the new limits.
                 let is_hit = |id: &&_| {
                     self.cluster
                         .info(id)
                         .roles
                         .iter()
-                        .any(|it| quotas.iter().any(|(role, _)| role == it))
+                        .any(|named| quotas.iter().any(|(role, _)| role == named))
                 };
                 let hit: Vec<_> = self.cluster.frameworks.keys().filter(is_hit).cloned().collect();
                 hit.iter().for_each(|id| self.rescind_of(id));
@@ -56,7 +56,7 @@ impl<R: Rules> Master<R> {
                 if agent.link.is_none() {
                     return Err(Refusal::Conflict(format!("agent {id} is not connected")));
                 }
-                if resources.iter().any(|it| it.role.is_none()) {
+                if resources.iter().any(|resource| resource.role.is_none()) {
                     return Err(Refusal::Invalid("each resource must name a role".into()));
                 }
                 self.count(id);
@@ -87,7 +87,7 @@ impl<R: Rules> Master<R> {
             Order::Run(spec) => self.run(spec)?,
             Order::Scale(name, instances) => self.scale(name, *instances)?,
         }
-        self.is_wanted = true;
+        self.needs_allocation = true;
         Ok(())
     }
 
@@ -103,9 +103,9 @@ impl<R: Rules> Master<R> {
         all.add(reserved);
         // Role by role, so that two cannot have the same port.
         let mut rest = pool.clone();
-        let is_possible = reserved.iter().all(|it| {
-            let one: Resources = [it.clone()].into_iter().collect();
-            it.role.as_deref() != Some("*") && rest.take(&one.reserved_for(None))
+        let is_possible = reserved.iter().all(|resource| {
+            let one: Resources = [resource.clone()].into_iter().collect();
+            resource.role.as_deref() != Some("*") && rest.take(&one.reserved_for(None))
         });
         if !is_possible || all.iter().count() > MAX_RESERVATIONS {
             return false;

@@ -16,17 +16,17 @@ use crate::{
 
 /// Maximum open queries per framework. Further ones get no answer, as in Mesos, and the scheduler
 /// repeats them.
-const MAX_QUESTIONS: usize = 10_000;
+const MAX_QUERIES: usize = 10_000;
 
 #[derive(Default)]
-pub(super) struct Questions {
+pub(super) struct Queries {
     /// Frameworks that asked about all their tasks. However often they do, they are answered once in a tick.
     all: BTreeSet<FrameworkId>,
-    open: BTreeMap<FrameworkId, BTreeMap<TaskId, Question>>,
+    open: BTreeMap<FrameworkId, BTreeMap<TaskId, Query>>,
 }
 
 #[derive(Default)]
-struct Question {
+struct Query {
     agent: Option<AgentId>,
     /// Set if the task must be killed, with the optional grace period.
     kill: Option<Option<u64>>,
@@ -45,14 +45,14 @@ impl<R: Rules> Master<R> {
             Arc::make_mut(&mut status).state = State::Lost;
         }
         let report = agent.and_then(|agent| self.cluster.agents.get(agent)?.tasks.get(key));
-        let executor = report.and_then(|it| it.task.executor.clone());
+        let executor = report.and_then(|report| report.task.executor.clone());
         let (task, agent) = (key.1.clone(), agent.cloned());
-        self.tell_scheduler(&key.0, Event::Update { task, agent, executor, status });
+        self.send_to_scheduler(&key.0, Event::Update { task, agent, executor, status });
     }
 
     fn agents_of(&self, key: &TaskKey) -> Vec<AgentId> {
-        let from = self.places.range((key.clone(), AgentId::from(""))..);
-        from.take_while(|(it, _)| it == key).map(|(_, agent)| agent.clone()).collect()
+        let from = self.task_agents.range((key.clone(), AgentId::from(""))..);
+        from.take_while(|(task, _)| task == key).map(|(_, agent)| agent.clone()).collect()
     }
 
     pub(super) fn knows(&self, key: &TaskKey) -> bool {
@@ -60,7 +60,7 @@ impl<R: Rules> Master<R> {
     }
 
     fn tasks_of(&self, id: &FrameworkId) -> Vec<(AgentId, Report)> {
-        let from = self.places.range(((id.clone(), TaskId::from("")), AgentId::from(""))..);
+        let from = self.task_agents.range(((id.clone(), TaskId::from("")), AgentId::from(""))..);
         let own = from.take_while(|(key, _)| key.0 == *id);
         own.map(|(key, agent)| (agent.clone(), self.cluster.agents[agent].tasks[key].clone()))
             .collect()
@@ -75,8 +75,10 @@ impl<R: Rules> Master<R> {
             }
         }
         let (registry, gone) = (self.cluster.registry.clone(), self.gone());
-        for (agent, it) in registry.agents.iter().filter(|(_, it)| it.standing == Standing::Gone) {
-            for task in it.tasks.iter().filter(|task| task.key.0 == *id) {
+        for (agent, admission) in
+            registry.agents.iter().filter(|(_, admission)| admission.standing == Standing::Gone)
+        {
+            for task in admission.tasks.iter().filter(|task| task.key.0 == *id) {
                 if !self.knows(&task.key) {
                     self.update(Some(agent), &task.key, gone.clone());
                 }
@@ -85,42 +87,43 @@ impl<R: Rules> Master<R> {
     }
 
     pub(super) fn repeat_updates(&mut self) {
-        let pending = self.cluster.tasks().filter(|(_, it)| it.pending.is_some());
-        let pending: Vec<_> = pending.map(|(agent, it)| (agent.clone(), it.clone())).collect();
+        let pending = self.cluster.tasks().filter(|(_, report)| report.pending.is_some());
+        let pending: Vec<_> =
+            pending.map(|(agent, report)| (agent.clone(), report.clone())).collect();
         for (agent, Report { task, pending, .. }) in pending {
-            pending.into_iter().for_each(|it| self.update(Some(&agent), &task.key, it));
+            pending.into_iter().for_each(|status| self.update(Some(&agent), &task.key, status));
         }
     }
 
     pub(super) fn kill(&mut self, key: &TaskKey, agent: Option<&AgentId>, grace_ms: Option<u64>) {
-        self.ask(key, Question { agent: agent.cloned(), kill: Some(grace_ms) });
+        self.ask(key, Query { agent: agent.cloned(), kill: Some(grace_ms) });
     }
 
     pub(super) fn reconcile(&mut self, id: &FrameworkId, tasks: &[(TaskId, Option<AgentId>)]) {
         if tasks.is_empty() {
-            self.questions.all.insert(id.clone());
+            self.queries.all.insert(id.clone());
         }
         for (task, agent) in tasks {
-            self.ask(&(id.clone(), task.clone()), Question { agent: agent.clone(), kill: None });
+            self.ask(&(id.clone(), task.clone()), Query { agent: agent.clone(), kill: None });
         }
     }
 
-    pub(super) fn answer_questions(&mut self) {
-        for id in take(&mut self.questions.all) {
+    pub(super) fn answer_queries(&mut self) {
+        for id in take(&mut self.queries.all) {
             self.tasks_of(&id).iter().for_each(|(agent, report)| self.answer(agent, report));
         }
-        for (id, open) in take(&mut self.questions.open) {
-            open.into_iter().for_each(|(task, it)| self.ask(&(id.clone(), task), it));
+        for (id, open) in take(&mut self.queries.open) {
+            open.into_iter().for_each(|(task, query)| self.ask(&(id.clone(), task), query));
         }
     }
 
-    fn ask(&mut self, key: &TaskKey, Question { agent, kill }: Question) {
+    fn ask(&mut self, key: &TaskKey, Query { agent, kill }: Query) {
         let agents = self.agents_of(key);
         for id in &agents {
             let report = self.cluster.agents[id].tasks[key].clone();
             if let Some(grace_ms) = kill.filter(|_| report.is_live()) {
                 self.agent(id).kills.insert(key.clone(), grace_ms);
-                self.tell_agent(id, ToAgent::Kill { task: key.clone(), grace_ms });
+                self.send_to_agent(id, ToAgent::Kill { task: key.clone(), grace_ms });
             }
             if kill.is_none() || report.status.state == State::Unreachable {
                 self.answer(id, &report);
@@ -129,29 +132,29 @@ impl<R: Rules> Master<R> {
         if !agents.is_empty() {
             return;
         }
-        if agent.as_ref().map_or(self.cluster.awaited > 0, |it| self.cluster.awaits(it)) {
-            let open = self.questions.open.entry(key.0.clone()).or_default();
-            if open.len() < MAX_QUESTIONS {
-                let question = open.entry(key.1.clone()).or_default();
-                *question = Question { agent, kill: kill.or(question.kill) };
+        if agent.as_ref().map_or(self.cluster.awaited > 0, |id| self.cluster.awaits(id)) {
+            let open = self.queries.open.entry(key.0.clone()).or_default();
+            if open.len() < MAX_QUERIES {
+                let query = open.entry(key.1.clone()).or_default();
+                *query = Query { agent, kill: kill.or(query.kill) };
             }
             return;
         }
         if let Some(grace_ms) = kill {
             // An agent that has not registered with this master may still report the task.
-            let unheard = self.cluster.agents.iter().filter(|(id, it)| {
-                let is_meant = agent.as_ref().is_none_or(|named| named == *id);
-                is_meant && it.session.is_none() && it.kills.len() < MAX_QUESTIONS
+            let unregistered = self.cluster.agents.iter().filter(|(id, view)| {
+                let is_selected = agent.as_ref().is_none_or(|named| named == *id);
+                is_selected && view.session.is_none() && view.kills.len() < MAX_QUERIES
             });
-            for id in unheard.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            for id in unregistered.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
                 self.agent(&id).kills.insert(key.clone(), grace_ms);
             }
         }
-        let admission = agent.as_ref().and_then(|it| self.cluster.registry.agents.get(it));
-        let (state, why) = match admission.map(|it| it.standing) {
+        let admission = agent.as_ref().and_then(|id| self.cluster.registry.agents.get(id));
+        let (state, why) = match admission.map(|admission| admission.standing) {
             Some(Standing::Admitted) => (State::Gone, "its agent has no such task"),
             Some(Standing::Unreachable) => (State::Unreachable, "its agent is silent"),
-            Some(Standing::Gone) => (State::GoneByOperator, "its agent was given up"),
+            Some(Standing::Gone) => (State::GoneByOperator, "its agent was declared gone"),
             None => (State::Unknown, "no agent that can be reached has such a task"),
         };
         self.update(agent.as_ref(), key, self.status(state, "REASON_RECONCILIATION", why));
