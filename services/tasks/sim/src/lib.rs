@@ -1,0 +1,33 @@
+//! Simulation of the cluster manager. The production master and agent run in [`synod_sim`], which
+//! provides the network, the agents' disks, the clocks and the faults.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `trial` | [`run`]: the run of one seed |
+//! | `simulation` | [`Simulation`]: a cluster that a test controls step by step |
+//! | `node` | the engine of each node: the agent, or only a network endpoint |
+//! | `world` | the state around the engines, and the dispatch of their events |
+//! | `master` | the master's duties on a replica, and the log |
+//! | `machine`, `scheduler` | models of the programs that users bring: executors and schedulers |
+//! | `checker` | the invariants of [`synod_tasks`] |
+//!
+//! The log is modelled by its contract: a proposal is committed late, out of order, after the next
+//! leader has begun, or never, and a deposed leader learns of its successor late. The logs have
+//! their own simulations.
+
+mod checker;
+mod machine;
+mod master;
+mod node;
+mod scheduler;
+mod simulation;
+mod trial;
+mod world;
+
+pub use machine::Machine;
+pub use node::Connection;
+pub use scheduler::{Framework, Scheduler, executor, task};
+pub use simulation::{POLICY, Simulation, app, resources};
+pub use synod_tasks::{MEANINGS, RULES};
+pub use trial::{MIXES, POINTS, TRANSPORTS, run};
+pub use world::World;

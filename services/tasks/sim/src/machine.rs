@@ -1,0 +1,280 @@
+//! The machine around an agent: containers, and executors that outlive the agent.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_engine::{Incarnation, NodeId};
+use synod_tasks::agent::{Effect, ExecutorCall, Input};
+use synod_tasks::{
+    AgentId, AgentInfo, Container, ContainerId, Link, Resource, Resources, Source, State, Status,
+    Task, TaskId, ToExecutor, node_attributes,
+};
+
+use crate::node::Request;
+use crate::world::{EXECUTOR_ALARM, Host, World};
+
+/// The incarnation of every node's directory.
+pub(crate) const INCARNATION: Incarnation = Incarnation(7);
+/// The `wait` status of a process that was killed.
+const KILLED: i32 = 9;
+
+/// A machine that runs an agent.
+pub struct Machine {
+    /// Whether executors fail to subscribe.
+    pub blocks_subscriptions: bool,
+    /// Whether executors ignore kills and shutdowns.
+    pub ignores_kills: bool,
+    info: Arc<AgentInfo>,
+    /// All containers that were ever started. A real agent keeps a pid file for each.
+    started: BTreeSet<ContainerId>,
+    pub(crate) executors: BTreeMap<ContainerId, Executor>,
+    /// Inputs on their way from executors to the agent.
+    in_flight: VecDeque<Input>,
+    is_disk_full: bool,
+}
+
+pub(crate) struct Executor {
+    container: Arc<Container>,
+    link: Option<Link>,
+    running: BTreeMap<TaskId, Arc<Task>>,
+    unacknowledged_tasks: BTreeSet<TaskId>,
+    unacknowledged_updates: Vec<(TaskId, Status)>,
+}
+
+impl Executor {
+    fn new(container: Arc<Container>) -> Self {
+        let (running, unacknowledged_tasks, unacknowledged_updates) = Default::default();
+        Self { container, link: None, running, unacknowledged_tasks, unacknowledged_updates }
+    }
+
+    /// The agent's input for this call, if the executor has a stream.
+    fn call(&self, call: ExecutorCall) -> Option<Input> {
+        let name = (self.container.framework.clone(), self.container.executor.id.clone());
+        Some(Input::Executor(self.link?, name, call))
+    }
+}
+
+impl Machine {
+    pub(crate) fn new(number: usize, resources: &Resources) -> Self {
+        let info = AgentInfo {
+            hostname: format!("m{number}").into(),
+            resources: resources.iter().cloned().chain([Resource::ports(1, 100)]).collect(),
+            attributes: node_attributes(Self::node(number), INCARNATION)
+                .into_iter()
+                .chain([("rack".into(), number.to_string().into())])
+                .collect(),
+            isolation: "".into(),
+        };
+        Self {
+            blocks_subscriptions: false,
+            ignores_kills: false,
+            info: Arc::new(info),
+            started: BTreeSet::new(),
+            executors: BTreeMap::new(),
+            in_flight: VecDeque::new(),
+            is_disk_full: false,
+        }
+    }
+
+    /// The node of the machine with this number.
+    pub(crate) fn node(number: usize) -> NodeId {
+        NodeId(number as u64 + 1)
+    }
+
+    /// The tasks that run on this machine.
+    pub fn running(&self) -> impl Iterator<Item = &Arc<Task>> {
+        self.executors.values().flat_map(|executor| executor.running.values())
+    }
+
+    /// The number of executors that run on this machine.
+    #[must_use]
+    pub fn executor_count(&self) -> usize {
+        self.executors.len()
+    }
+
+    pub(crate) fn is_overbooked(&self) -> bool {
+        let mut free = self.info.resources.clone();
+        let containers = self.executors.values().map(|executor| &executor.container);
+        !containers
+            .map(|container| &container.executor.resources)
+            .chain(self.running().map(|task| &task.resources))
+            .all(|used| free.take(&used.reserved_for(None)))
+    }
+
+    fn subscriber(&mut self, link: Link) -> Option<&mut Executor> {
+        self.executors.values_mut().find(|executor| executor.link == Some(link))
+    }
+}
+
+impl World {
+    /// Changes the state of a running task. Returns the agent's input, if the executor has a
+    /// stream. Otherwise the update waits for the executor's next subscription.
+    pub(crate) fn change_task(
+        &mut self,
+        machine: usize,
+        task: &Task,
+        state: State,
+        now_ms: u64,
+    ) -> Option<Input> {
+        let uuid = Some(self.new_id().into());
+        let status = Status { uuid, ..Status::new(state, Source::Executor, now_ms) };
+        let executor = self.machines[machine].executors.get_mut(&task.container)?;
+        if state.is_terminal() {
+            executor.running.remove(&task.key.1);
+        }
+        executor.unacknowledged_updates.push((task.key.1.clone(), status.clone()));
+        executor.call(ExecutorCall::Update(task.key.1.clone(), status))
+    }
+}
+
+impl Host<'_, '_> {
+    pub(crate) fn start_machine(&mut self, number: usize) {
+        let is_reboot = self.chance(25);
+        let machine = &mut self.world.machines[number];
+        if is_reboot && !machine.executors.is_empty() {
+            machine.executors.clear();
+            self.context.reached("a reboot ended executors");
+        }
+        machine.executors.values_mut().for_each(|executor| executor.link = None);
+        machine.in_flight.clear();
+        machine.is_disk_full = false;
+        let info = machine.info.clone();
+        self.request(Request::StartAgent { info, now_ms: self.now_ms() });
+    }
+
+    pub(crate) fn tick_machine(&mut self, machine: usize) {
+        let is_full = self.context.disk_is_full();
+        if std::mem::replace(&mut self.world.machines[machine].is_disk_full, is_full) != is_full {
+            let trouble = is_full.then(|| "the disk is full".into());
+            self.request(Request::Agent(Input::Trouble(trouble)));
+        }
+        if self.chance(2) {
+            // The second request abandons a connection whose registration is still in flight.
+            self.request(Request::Reconnect);
+            self.request(Request::Reconnect);
+        }
+        let containers: Vec<_> = self.world.machines[machine].executors.keys().copied().collect();
+        if let Some(first) = containers.first().filter(|_| self.chance(1)) {
+            return self.end_executor(machine, *first);
+        }
+        containers.into_iter().for_each(|container| self.tick_executor(machine, container));
+    }
+
+    fn tick_executor(&mut self, machine: usize, container: ContainerId) {
+        let link = Link(self.world.new_id());
+        let Machine { executors, blocks_subscriptions, .. } = &mut self.world.machines[machine];
+        let executor = executors.get_mut(&container).expect("the caller has just listed it");
+        if executor.link.is_none() && !*blocks_subscriptions {
+            executor.link = Some(link);
+            let tasks = executor.unacknowledged_tasks.iter().cloned().collect();
+            let updates = executor.unacknowledged_updates.clone();
+            let input = executor.call(ExecutorCall::Subscribe(tasks, updates));
+            return self.send_to_agent(machine, input);
+        }
+        let first = executor.running.values().next().cloned();
+        if let Some(task) = first.filter(|_| self.chance(8)) {
+            let states = [State::Running, State::Finished, State::Failed];
+            let state = states[self.context.rng().below(3) as usize];
+            self.change_task(machine, &task, state);
+        }
+    }
+
+    fn change_task(&mut self, machine: usize, task: &Task, state: State) {
+        let input = self.world.change_task(machine, task, state, self.now_ms());
+        self.send_to_agent(machine, input);
+    }
+
+    fn send_to_agent(&mut self, machine: usize, input: Option<Input>) {
+        let Some(input) = input else { return };
+        self.world.machines[machine].in_flight.push_back(input);
+        let delay =
+            self.context.rng().duration(Duration::from_micros(100), Duration::from_millis(10));
+        self.context.alarm(delay, EXECUTOR_ALARM);
+    }
+
+    /// Delivers the oldest input in flight. A call is lost if its connection has been closed.
+    pub(crate) fn deliver_to_agent(&mut self, machine: usize) {
+        let machine = &mut self.world.machines[machine];
+        match machine.in_flight.pop_front() {
+            Some(Input::Executor(link, ..)) if machine.subscriber(link).is_none() => {}
+            Some(input) => self.request(Request::Agent(input)),
+            None => {}
+        }
+    }
+
+    fn end_executor(&mut self, machine: usize, container: ContainerId) {
+        self.world.machines[machine].executors.remove(&container);
+        self.send_to_agent(machine, Some(Input::Exited(container, KILLED, None)));
+    }
+
+    /// Performs an effect of the agent.
+    pub(crate) fn perform(&mut self, number: usize, agent: &AgentId, effect: Effect) {
+        let machine = &mut self.world.machines[number];
+        match effect {
+            Effect::Executor(link, event) => self.executor_receives(number, agent, link, event),
+            Effect::Close(link) => {
+                machine.subscriber(link).into_iter().for_each(|executor| executor.link = None);
+            }
+            Effect::Run(container, _) if machine.started.insert(container.id) => {
+                machine.executors.insert(container.id, Executor::new(container));
+            }
+            Effect::Run(container, _) if machine.executors.contains_key(&container.id) => {}
+            Effect::Run(container, _) => self.end_executor(number, container.id),
+            Effect::Destroy(container) => self.end_executor(number, container),
+            Effect::Reply(..) => {}
+            Effect::Master(_) | Effect::Disconnect(_) => unreachable!("the engine performs these"),
+        }
+    }
+
+    fn executor_receives(
+        &mut self,
+        machine: usize,
+        agent: &AgentId,
+        link: Link,
+        event: ToExecutor,
+    ) {
+        let is_broken = self.chance(1);
+        let ignores_kills = self.world.machines[machine].ignores_kills;
+        let Some(executor) = self.world.machines[machine].subscriber(link) else { return };
+        if is_broken {
+            executor.link = None;
+            return self.send_to_agent(machine, Some(Input::Closed(link)));
+        }
+        match event {
+            ToExecutor::Subscribed { .. } | ToExecutor::Message(_) => {}
+            ToExecutor::Kill { .. } | ToExecutor::Shutdown if ignores_kills => {}
+            ToExecutor::Launch { tasks, .. } => {
+                tasks.iter().for_each(|(task, _)| self.start_task(machine, agent, link, task));
+            }
+            ToExecutor::Kill { task, .. } => {
+                if let Some(task) = executor.running.get(&task).cloned() {
+                    self.change_task(machine, &task, State::Killed);
+                }
+            }
+            ToExecutor::Acknowledged { task, uuid } => {
+                executor.unacknowledged_updates.retain(|(_, status)| status.uuid != Some(uuid));
+                executor.unacknowledged_tasks.remove(&task);
+                let key = (executor.container.framework.clone(), task);
+                self.world.checker.agent_accepted(key, uuid);
+            }
+            ToExecutor::Shutdown => {
+                let container = executor.container.id;
+                self.end_executor(machine, container);
+            }
+        }
+    }
+
+    fn start_task(&mut self, machine: usize, agent: &AgentId, link: Link, task: &Arc<Task>) {
+        let World { machines, checker, .. } = &mut *self.world;
+        let executor = machines[machine].subscriber(link).expect("the launch came on this link");
+        executor.unacknowledged_tasks.insert(task.key.1.clone());
+        executor.running.insert(task.key.1.clone(), task.clone());
+        let result = checker.task_started(&task.key, agent, machine, machines);
+        self.check(result);
+        // Some tasks do not report at once that they run.
+        if !self.chance(30) {
+            self.change_task(machine, task, State::Running);
+        }
+    }
+}

@@ -1,0 +1,336 @@
+//! The master nodes: the production duties on a replica, the server's links, and a model of the log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_consensus::{Batch, Epoch, Event, Index, Payload, StateMachine};
+use synod_engine::{Instant, NodeId, Without};
+use synod_replica::{Callers, Effect, Outbox, Replica, Round, Run};
+use synod_tasks::master::{Input, Output};
+use synod_tasks::{Duty, DutyInput, Link, Nodes, Order, Replicated};
+
+use crate::app;
+use crate::node::Packet;
+use crate::trial::{APP, INSTANCES};
+use crate::world::{DUTIES_ALARM, FIRST_MASTER, FIRST_REQUEST_ALARM, Host, World};
+
+/// Time for which a leader may be down or paused before another node takes over.
+const ELECTION_TIMEOUT_MS: u64 = 1_000;
+
+/// The replicated log, as one list that all master nodes share.
+pub(crate) struct Log {
+    pub(crate) leader: NodeId,
+    epoch: Epoch,
+    /// The time of the leader's last tick.
+    heartbeat_ms: u64,
+    commands: Vec<Bytes>,
+}
+
+impl Log {
+    pub(crate) fn new(leader: NodeId) -> Self {
+        Self { leader, epoch: Epoch::default(), heartbeat_ms: 0, commands: Vec::new() }
+    }
+}
+
+/// A request of the duties that is on its way to a majority.
+enum LogRequest {
+    Propose(Bytes),
+    Confirm(Round),
+}
+
+pub(crate) struct MasterNode {
+    replica: Replica<Replicated<Without>, Duty<Without>>,
+    outbox: Outbox<(Link, Output)>,
+    callers: Callers<Replicated<Without>, ()>,
+    /// The epoch in which this node assumes that it leads.
+    epoch: Option<Epoch>,
+    /// The run of the duties that takes inputs.
+    run: Option<Run>,
+    /// The open connections, each with the client's node.
+    links: BTreeMap<Link, NodeId>,
+    sent_nodes: Arc<Nodes>,
+    /// The requests in flight with the epoch in which they were made, by alarm tag.
+    requests: BTreeMap<u64, (Option<Epoch>, LogRequest)>,
+    /// The time for which the alarm of the duties is set.
+    alarm_at: Option<Instant>,
+}
+
+impl MasterNode {
+    pub(crate) fn new(state: Replicated<Without>, applied: Index) -> Self {
+        Self {
+            replica: Replica::new(state, applied),
+            outbox: Outbox::default(),
+            callers: Callers::default(),
+            epoch: None,
+            run: None,
+            links: BTreeMap::new(),
+            sent_nodes: Arc::default(),
+            requests: BTreeMap::new(),
+            alarm_at: None,
+        }
+    }
+
+    /// Replaces the replica with one that is restored from a snapshot of it.
+    fn restore_snapshot(&mut self) {
+        let (state, applied) = (self.replica.state(), self.replica.applied());
+        let restored = state.restore(Replicated::<Without>::chunks(&state.freeze()));
+        *self = Self::new(restored.expect("a snapshot can be restored"), applied);
+    }
+
+    fn set_epoch(&mut self, epoch: Option<Epoch>) {
+        self.epoch = epoch;
+        self.replica.lead(epoch);
+    }
+}
+
+impl World {
+    /// Makes exactly these nodes drain.
+    pub(crate) fn set_draining(&mut self, nodes: &[u64]) {
+        self.checker.drained.extend(nodes.iter().map(|node| *node as usize - 1));
+        Arc::make_mut(&mut self.nodes).draining = nodes.iter().copied().map(NodeId).collect();
+    }
+}
+
+impl Host<'_, '_> {
+    fn master_index(&self) -> usize {
+        (self.context.node().0 - FIRST_MASTER) as usize
+    }
+
+    fn master(&mut self) -> &mut MasterNode {
+        let index = self.master_index();
+        &mut self.world.masters[index]
+    }
+
+    fn now(&self) -> Instant {
+        Instant::START + self.context.now()
+    }
+
+    /// Whether this node really leads, as opposed to assuming so.
+    fn is_leader(&self) -> bool {
+        self.world.masters[self.master_index()].epoch == Some(self.world.log.epoch)
+    }
+
+    pub(crate) fn start_master(&mut self) {
+        self.master().restore_snapshot();
+        if self.world.log.leader == self.context.node() {
+            self.become_leader();
+        }
+    }
+
+    pub(crate) fn become_leader(&mut self) {
+        let (leader, now_ms) = (self.context.node(), self.now_ms());
+        let log = &mut self.world.log;
+        (log.leader, log.epoch, log.heartbeat_ms) = (leader, Epoch(log.epoch.0 + 1), now_ms);
+        let epoch = log.epoch;
+        self.close_links();
+        // Requests of the previous epoch stay in flight.
+        let requests = std::mem::take(&mut self.master().requests);
+        self.master().restore_snapshot();
+        self.master().requests = requests;
+        self.master().set_epoch(Some(epoch));
+        self.catch_up();
+    }
+
+    pub(crate) fn tick_master(&mut self) {
+        let is_leader = self.is_leader();
+        if is_leader {
+            self.world.log.heartbeat_ms = self.now_ms();
+        }
+        if self.now_ms() > self.world.log.heartbeat_ms + ELECTION_TIMEOUT_MS || self.chance(1) {
+            self.become_leader();
+        } else if is_leader {
+            self.operate();
+        } else if self.master().epoch.is_some() && !self.chance(70) {
+            self.master().set_epoch(None);
+            self.catch_up();
+        }
+    }
+
+    /// Takes the random actions of an operator.
+    fn operate(&mut self) {
+        let mut inputs = Vec::new();
+        if self.chance(25) {
+            inputs.push(Input::Look(Link(0)));
+        }
+        if self.chance(2) {
+            let instances = self.context.rng().below(4) as u32;
+            inputs.push(Input::Order(Link(0), Order::Run(app(APP, INSTANCES).into())));
+            inputs.push(Input::Order(Link(0), Order::Scale(APP.into(), instances)));
+        }
+        // Drains are rare, since a drained machine is exempt from the check for doubled instances.
+        if self.world.nodes.draining.is_empty() && self.chance(1) && self.chance(40) {
+            self.world.set_draining(&[1]);
+            self.context.reached("a node drained");
+        } else if self.chance(3) {
+            self.world.set_draining(&[]);
+        }
+        if let Some(run) = self.master().run.filter(|_| self.chance(1)) {
+            self.master().replica.restart_duties(run);
+        }
+        self.send_to_master(inputs);
+    }
+
+    pub(crate) fn master_receives(&mut self, from: NodeId, input: Input) {
+        let master = self.master();
+        match input {
+            Input::Agent(link, synod_tasks::ToMaster::Register(_)) | Input::Subscribe(link, _) => {
+                if master.run.is_none() {
+                    return self.send(from, Packet::FromMaster(link, Output::Close));
+                }
+                master.links.insert(link, from);
+            }
+            Input::Agent(link, _) if !master.links.contains_key(&link) => return,
+            Input::Closed(link) if master.links.remove(&link).is_none() => return,
+            _ => {}
+        }
+        if self.master().run.is_some() && !self.is_leader() {
+            self.context.reached("a deposed leader received an input");
+        }
+        self.send_to_master(vec![input]);
+    }
+
+    pub(crate) fn master_loses(&mut self, peer: NodeId) {
+        let links = self.master().links.extract_if(.., |_, node| *node == peer);
+        let closed = links.map(|(link, _)| Input::Closed(link)).collect();
+        self.send_to_master(closed);
+    }
+
+    /// Passes a batch of inputs to the duties, after any change of the nodes. The inputs are lost if
+    /// the duties are not running.
+    pub(crate) fn send_to_master(&mut self, inputs: Vec<Input>) {
+        let (nodes, now) = (self.world.nodes.clone(), self.now());
+        let master = self.master();
+        let Some(run) = master.run else { return };
+        let has_changed = std::mem::replace(&mut master.sent_nodes, nodes.clone()) != nodes;
+        master.replica.set_time(now);
+        for input in has_changed.then_some(Input::Nodes(nodes)).into_iter().chain(inputs) {
+            // If the run has just ended, `run_duties` closes the links.
+            master.replica.receive(run, DutyInput::Master(input)).ok();
+        }
+        self.run_duties();
+    }
+
+    pub(crate) fn duties_are_due(&mut self) {
+        let now = self.now();
+        if self.master().alarm_at.take_if(|at| *at <= now).is_some() {
+            self.run_duties();
+        }
+    }
+
+    fn run_duties(&mut self) {
+        let (now, mut effects) = (self.now(), Vec::new());
+        let MasterNode { replica, outbox, alarm_at, .. } = self.master();
+        let next = outbox.attend(replica, now, |effect| effects.push(effect));
+        if let Some(next) = next.filter(|next| alarm_at.is_none_or(|at| *next < at)) {
+            *alarm_at = Some(next);
+            self.context.alarm(next.since(now), DUTIES_ALARM);
+        }
+        let mut started = None;
+        for effect in effects {
+            match effect {
+                Effect::Started(run) => started = Some(run),
+                Effect::Output((link, output)) => self.deliver(link, output),
+                Effect::Ended => self.close_links(),
+                Effect::Propose(_) if self.chance(5) => {}
+                Effect::Propose(command) => self.ask_log(LogRequest::Propose(command)),
+                Effect::Confirm(round) => self.ask_log(LogRequest::Confirm(round)),
+            }
+        }
+        started.into_iter().for_each(|run| self.start_run(run));
+    }
+
+    fn start_run(&mut self, run: Run) {
+        // A counter keeps incarnations distinct when a shrunk run draws only zeros.
+        let start = DutyInput::Start { incarnation: self.world.new_id(), now_ms: self.now_ms() };
+        let master = self.master();
+        master.replica.receive(run, start).expect("the run has just started");
+        (master.run, master.sent_nodes) = (Some(run), Arc::default());
+        self.send_to_master(Vec::new());
+    }
+
+    fn close_links(&mut self) {
+        self.master().run = None;
+        for (link, node) in std::mem::take(&mut self.master().links) {
+            self.send(node, Packet::FromMaster(link, Output::Close));
+        }
+    }
+
+    fn deliver(&mut self, link: Link, output: Output) {
+        let index = self.master_index();
+        let World { masters, checker, replies, is_random, .. } = &mut *self.world;
+        let MasterNode { replica, links, .. } = &mut masters[index];
+        let reached = |point| self.context.reached(point);
+        let result = checker.master_sent(link, &output, replica.state().registry(), reached);
+        let client = match output {
+            Output::Close => links.remove(&link),
+            _ => links.get(&link).copied(),
+        };
+        match client {
+            Some(node) => self.send(node, Packet::FromMaster(link, output)),
+            None if *is_random => {}
+            None => drop(replies.insert(link, output)),
+        }
+        self.check(result);
+    }
+
+    fn ask_log(&mut self, request: LogRequest) {
+        let longest = Duration::from_millis(if self.chance(1) { 1_500 } else { 10 });
+        let delay = self.context.rng().duration(Duration::from_micros(100), longest);
+        let tag = FIRST_REQUEST_ALARM + self.world.new_id();
+        let master = self.master();
+        master.requests.insert(tag, (master.epoch, request));
+        self.context.alarm(delay, tag);
+    }
+
+    /// Completes the request with this alarm tag, which has reached a majority.
+    pub(crate) fn log_answers(&mut self, tag: u64) {
+        let (epoch, request) =
+            self.master().requests.remove(&tag).expect("the alarm has a request");
+        let is_current = epoch == Some(self.world.log.epoch);
+        match request {
+            LogRequest::Propose(command) => {
+                self.world.log.commands.push(command);
+                if !is_current {
+                    self.context.reached("a proposal was committed under a later leader");
+                }
+                if self.is_leader() {
+                    self.catch_up();
+                }
+            }
+            // A deposed leader's read usually hangs, but it may be forwarded to the successor.
+            LogRequest::Confirm(round) => {
+                if epoch == self.master().epoch && (is_current || self.chance(30)) {
+                    self.confirm(round);
+                }
+            }
+        }
+    }
+
+    /// Completes the linearizable read for which the outputs of the duties wait.
+    fn confirm(&mut self, round: Round) {
+        let (now, index) = (self.now(), Index(self.world.log.commands.len() as u64));
+        let MasterNode { callers, outbox, .. } = self.master();
+        let (token, _) = callers.confirm(round);
+        let result = callers.hear(Event::ReadReady { index, tokens: vec![token] });
+        assert!(result.is_ok(), "the token belongs to a read");
+        callers.confirmations().for_each(|confirmation| outbox.confirmed(now, confirmation));
+        self.catch_up();
+    }
+
+    /// Applies all committed commands, and runs the duties.
+    fn catch_up(&mut self) {
+        let index = self.master_index();
+        let World { masters, log, .. } = &mut *self.world;
+        let replica = &mut masters[index].replica;
+        let commands = &log.commands[replica.applied().0 as usize..];
+        if !commands.is_empty() {
+            let payloads: Vec<_> = commands.iter().cloned().map(Payload::Command).collect();
+            let batch = Batch::new(replica.applied().next(), log.epoch, payloads);
+            let result = replica.commit(&batch, Vec::<(Index, ())>::new(), |(), _| ());
+            self.check(result);
+        }
+        self.run_duties();
+    }
+}

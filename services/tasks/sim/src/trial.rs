@@ -1,0 +1,190 @@
+//! The run of one seed: two master nodes, three machines, two frameworks and an app.
+//!
+//! The plan's mix breaks nodes, disks and links. The models add elections, drains, reboots, and
+//! executors and schedulers that die. Then all faults stop, and the cluster must recover.
+
+use std::time::Duration;
+
+use synod_engine::Without;
+use synod_sim::{Mix, Plan, Run, Transport, Verdict};
+use synod_tasks::master::{Input, Output};
+use synod_tasks::{BUILT_IN, Order, Policy};
+
+use crate::world::SCHEDULERS;
+use crate::{Simulation, app, resources};
+
+/// The mixes of faults that the cluster manager survives.
+pub const MIXES: &[Mix] = &[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::SLOW_DISKS];
+
+/// The supported transports. Agents and schedulers rely on ordered connections.
+pub const TRANSPORTS: &[Transport] = &[Transport::Sessions];
+
+/// Coverage points that a set of runs must reach.
+pub const POINTS: &[&str] = &[
+    "a task was reported running",
+    "a task finished",
+    "a task failed",
+    "a task was killed",
+    "a task was dropped",
+    "a task was unreachable",
+    "a task was gone with its agent",
+    "a replaced scheduler was refused",
+    "an update was repeated",
+    "a reboot ended executors",
+    "a node drained",
+    "a deposed leader received an input",
+    "a proposal was committed under a later leader",
+    "crash between write and sync",
+    "partition",
+];
+
+/// Timeouts that the longest partitions of the mixes exceed.
+const POLICY: Policy = Policy { unreachable_ms: 3_000, gone_ms: 4_000, offer_ms: 3_000 };
+/// The app that runs beside the frameworks.
+pub(crate) const APP: &str = "web";
+pub(crate) const INSTANCES: u32 = 2;
+/// Maximum seconds until all killed tasks have ended and the app is complete.
+const KILL_SECONDS: usize = 60;
+
+/// Runs the plan's seed with these `rules`.
+#[must_use]
+pub fn run(plan: Plan, rules: Without) -> Run {
+    let is_supported = TRANSPORTS.contains(&plan.transport);
+    let mut simulation =
+        Simulation::with_plan(plan, rules, POLICY, 2, &vec![resources(4, 1_000); 3]);
+    let result = match is_supported {
+        true => Verdict::guard(|| simulation.run_trial()),
+        false => Err(Verdict::Undecided("the cluster manager needs sessions".into())),
+    };
+    let mut run = simulation.sim.made();
+    if let Err(verdict) = result {
+        if let Some(decisions) = &mut run.decisions {
+            decisions.ended = verdict.name();
+        }
+        run.report.verdict = verdict;
+    }
+    run
+}
+
+impl Simulation {
+    fn run_trial(&mut self) {
+        {
+            let mut world = self.world_mut();
+            world.is_random = true;
+            for role in ["a", "b"] {
+                world.add_framework(role, Some(resources(1, 100)));
+            }
+            world.add_scheduler(0, true);
+            // A framework may be without a scheduler for long, and must not be removed.
+            for framework in &mut world.frameworks {
+                framework.info.failover_ms = u64::MAX;
+            }
+        }
+        self.sim.run_events();
+        if self.sim.verdict().is_sound() {
+            let missing = self.recover().and_then(|schedulers| self.kill_all(&schedulers));
+            if let Err(missing) = missing
+                && self.sim.verdict().is_sound()
+            {
+                self.sim.stuck(missing);
+            }
+        }
+    }
+
+    fn wait(&mut self, seconds: u64) {
+        self.sim.run_for(Duration::from_secs(seconds));
+    }
+
+    /// Stops all faults and launches. Each framework gets a new scheduler, which must learn exactly
+    /// which of its tasks run. Returns those schedulers, in the order of their frameworks.
+    fn recover(&mut self) -> Result<Vec<usize>, String> {
+        let frameworks = {
+            let mut world = self.world_mut();
+            world.is_random = false;
+            world.set_draining(&[]);
+            world.frameworks.iter_mut().for_each(|framework| framework.task_size = None);
+            world.frameworks.len()
+        };
+        self.sim.calm();
+        self.wait(1);
+        self.on(SCHEDULERS, |host| {
+            (0..host.world.schedulers.len()).for_each(|scheduler| host.kill_scheduler(scheduler));
+        });
+        // Clogged and late packets are still in flight, and agents may still time out.
+        self.wait(8);
+        let schedulers: Vec<_> =
+            (0..frameworks).map(|index| self.world_mut().add_scheduler(index, false)).collect();
+        // Long enough for the master to repeat all pending updates.
+        self.wait(12);
+        for &scheduler in &schedulers {
+            self.on(SCHEDULERS, move |host| host.reconcile(scheduler));
+        }
+        self.wait(2);
+        self.check_updates();
+        let (world, mut running) = (self.world(), self.running());
+        running.retain(|task| !task.starts_with(APP));
+        let live = world.frameworks.iter().flat_map(|framework| framework.live.keys());
+        let mut live: Vec<_> = live.map(ToString::to_string).collect();
+        live.sort();
+        match live == running {
+            true => Ok(schedulers),
+            false => Err(format!("the schedulers know of {live:?}, but {running:?} run")),
+        }
+    }
+
+    /// Kills all tasks of the frameworks. In the end, exactly the app's instances must run.
+    fn kill_all(&mut self, schedulers: &[usize]) -> Result<(), String> {
+        // In some runs, the first agent dies before its kills take effect, and nobody repeats them.
+        let is_interrupted = self.on(SCHEDULERS, |host| host.context.rng().chance(250_000));
+        self.world_mut().machines[0].ignores_kills = is_interrupted == Some(true);
+        for (framework, &scheduler) in schedulers.iter().enumerate() {
+            self.on(SCHEDULERS, move |host| {
+                for task in host.world.frameworks[framework].live.clone().into_keys() {
+                    host.kill(scheduler, task);
+                }
+            });
+        }
+        self.wait(2);
+        if std::mem::take(&mut self.world_mut().machines[0].ignores_kills) {
+            self.kill_agent(0);
+            self.start_agent(0);
+        }
+        for order in [Order::Run(app(APP, INSTANCES).into()), Order::Scale(APP.into(), INSTANCES)] {
+            self.ask(&|link| Input::Order(link, order.clone()));
+        }
+        let mut result = Ok(());
+        for _ in 0..KILL_SECONDS {
+            self.wait(1);
+            result = self.check_only_app_runs();
+            if result.is_ok() || !self.sim.verdict().is_sound() {
+                break;
+            }
+        }
+        self.wait(1);
+        self.check_updates();
+        result
+    }
+
+    fn check_only_app_runs(&mut self) -> Result<(), String> {
+        let Some(Output::View(view)) = self.ask(&Input::Look) else {
+            return Err("no master answers".into());
+        };
+        let known: Vec<_> = view.tasks().map(|(_, report)| &report.task.key).collect();
+        let running = self.running();
+        let is_done = [known.len(), running.len()] == [INSTANCES as usize; 2]
+            && known.iter().all(|key| &*key.0 == BUILT_IN)
+            && running.iter().all(|task| task.starts_with(APP));
+        match is_done {
+            true => Ok(()),
+            false => Err(format!(
+                "only {INSTANCES} instances should be left, but {running:?} run and the master lists {known:?}"
+            )),
+        }
+    }
+
+    fn check_updates(&mut self) {
+        self.on(SCHEDULERS, |host| host.check(host.world.checker.check_updates()));
+        // The simulator reports a violation with its next event.
+        self.wait(1);
+    }
+}

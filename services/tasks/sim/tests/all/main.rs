@@ -1,0 +1,11 @@
+//! Tests of the cluster manager in the simulator. `swarm` has the runs under random faults, and
+//! `duties` runs the master alone. The other modules are scripted scenarios.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod allocation;
+mod duties;
+mod lifecycle;
+mod partitions;
+mod recovery;
+mod swarm;

@@ -1,0 +1,63 @@
+//! Runs under random faults. `synod swarm tasks` makes more of them.
+
+use synod_engine::{Sometimes, Without};
+use synod_sim::{Chance, Plan, Transport, Verdict};
+use synod_tasks_sim::{MIXES, POINTS, RULES, run};
+
+/// The plan that `synod swarm tasks` uses for this seed.
+fn plan(seed: u64) -> Plan {
+    Plan { seed, mix: MIXES[seed as usize % MIXES.len()].clone(), ..Plan::default() }
+}
+
+#[test]
+fn runs_under_faults_are_sound_and_reach_every_point() {
+    let mut reached = Sometimes::default();
+    for seed in 0..48 {
+        let report = run(plan(seed), Without::default()).report;
+        assert!(report.verdict.is_sound(), "{report}");
+        reached.merge(&report.sometimes);
+    }
+    for point in POINTS {
+        assert!(reached.count(point) > 0, "no run reached: {point}");
+    }
+}
+
+#[test]
+fn a_seed_or_its_recording_gives_the_same_run() {
+    let first = run(Plan { chance: Chance::Recorded, ..plan(7) }, Without::default());
+    assert_eq!(first.report, run(plan(7), Without::default()).report);
+    let replay = plan(7).replaying(first.decisions.unwrap());
+    assert_eq!(first.report, run(replay, Without::default()).report);
+}
+
+#[test]
+fn short_runs_are_sound_and_datagrams_are_refused() {
+    for max_events in [0, 30, 300] {
+        let report = run(Plan { max_events, ..plan(1) }, Without::default()).report;
+        assert!(report.verdict.is_sound(), "{report}");
+    }
+    let datagrams = Plan { transport: Transport::Datagrams, ..plan(1) };
+    assert!(matches!(run(datagrams, Without::default()).report.verdict, Verdict::Undecided(_)));
+}
+
+#[test]
+fn each_missing_rule_is_found() {
+    let bugs = [
+        ("old_streams_are_fenced", "a replaced scheduler changes nothing"),
+        ("returning_tasks_are_counted", "no resource is allocated twice"),
+        ("late_registrations_are_ignored", "a task that is reported dropped never runs"),
+        ("outputs_wait_for_the_log", "a subscribed framework is in the registry"),
+        ("updates_are_kept", "every update arrives"),
+        ("known_tasks_are_not_launched", "a task is launched at most once"),
+    ];
+    assert_eq!(bugs.map(|(rule, _)| rule), RULES);
+    for (rule, invariant) in bugs {
+        let rules = Without::named(RULES, &[rule]).unwrap();
+        let violates = |seed: &u64| {
+            let verdict = run(plan(*seed), rules).report.verdict;
+            matches!(verdict, Verdict::Violated(violation) if violation.invariant == invariant)
+        };
+        let seed = (0..200).find(violates).unwrap_or_else(|| panic!("no run needs {rule}"));
+        println!("without {rule}, seed {seed} violates: {invariant}");
+    }
+}
