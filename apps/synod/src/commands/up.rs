@@ -12,7 +12,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{make_nonblocking, print_json};
 use synod_cli::{LogFormat, note, outln};
-use synod_cluster::config::Cluster;
+use synod_cluster::config::{AUTH, Cluster};
 use synod_cluster::discovery::DiscoveryFile;
 use synod_cluster::layout::CLUSTER_FILE;
 use synod_cluster::processes::{Ended, Program};
@@ -25,9 +25,12 @@ mod background;
 pub(crate) mod down;
 mod output;
 
+/// The word that stands for every service.
+const ALL: &str = "all";
+
 #[derive(Args, Debug)]
 pub(crate) struct UpArgs {
-    /// Services to host in addition to the current ones [default: kv]
+    /// Services to host in addition to the current ones, or `all` [default: kv]
     #[arg(value_name = "SERVICE", value_parser = service())]
     services: Vec<String>,
     /// Number of nodes [default: 3]; an existing cluster keeps its own
@@ -62,7 +65,14 @@ pub(crate) struct UpArgs {
 impl UpArgs {
     fn options(&self) -> LocalOptions {
         let Self { nodes, engine, port, restart, .. } = *self;
-        LocalOptions { services: self.services.clone(), nodes, engine, port, restart }
+        let mut services = self.services.clone();
+        if services.iter().any(|name| name == ALL) {
+            // Users and roles need TLS, and come with `--secure`.
+            let names = SERVICES.iter().map(|service| service.name).filter(|name| *name != AUTH);
+            services.retain(|name| name != ALL);
+            services.extend(names.map(str::to_owned));
+        }
+        LocalOptions { services, nodes, engine, port, restart }
     }
 
     /// Warns if `--port` is ignored because an existing cluster keeps its own ports.
@@ -79,9 +89,9 @@ impl UpArgs {
     }
 }
 
-/// A parser that accepts the name of any service.
+/// A parser that accepts the name of any service, and `all`.
 fn service() -> PossibleValuesParser {
-    PossibleValuesParser::new(SERVICES.iter().map(|service| service.name))
+    PossibleValuesParser::new(SERVICES.iter().map(|service| service.name).chain([ALL]))
 }
 
 pub(crate) async fn run(args: UpArgs, log_format: LogFormat) -> Result<Exit> {

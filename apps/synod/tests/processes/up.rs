@@ -340,6 +340,18 @@ async fn the_queue_is_added_to_a_cluster_and_outlives_a_node() {
 }
 
 #[test]
+fn all_stands_for_every_service_that_needs_no_tls() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut up = Up::start(dir.path(), &["--nodes", "1", "all", "queue"]);
+    let names = up.started["services"].as_array().unwrap().iter();
+    let mut names: Vec<_> = names.map(|name| name.as_str().unwrap()).collect();
+    names.sort_unstable();
+    assert_eq!(names, ["fs", "kv", "queue", "store", "tasks"]);
+    up.signal(Signal::TERM);
+    assert_eq!(up.ended(), Some(0));
+}
+
+#[test]
 fn ports_of_an_existing_cluster_stay_and_that_is_said() {
     let dir = tempfile::tempdir().unwrap();
     let _end = Background(dir.path(), &["synod-data"]);

@@ -1,7 +1,8 @@
-//! Services besides the store, each on every replicated log. To add one: [`Simulated`], and a line in [`TRIALS`].
+//! The simulations of services other than the key-value store. To add one, add a line to [`TRIALS`]:
+//! `on` for a state machine that implements [`Simulated`], `trial!` for a service with a `sim` crate.
 
 use synod_consensus::Scripted;
-use synod_sim::{Plan, Run, Transport};
+use synod_sim::{Plan, Run};
 use synod_trials::Trial;
 use synod_workload::queue::Tasks;
 
@@ -10,22 +11,37 @@ use super::subject::{MIXES, TRANSPORTS};
 use super::{finish, serve};
 use crate::engines::{MultiPaxos, Raft, Sound, Wired, Without, Zab};
 
+/// Builds the trial of a service from its `sim` crate.
+macro_rules! trial {
+    ($name:literal, $about:literal, $sim:ident) => {
+        Trial {
+            name: $name,
+            about: $about,
+            rules: $sim::RULES,
+            meanings: $sim::MEANINGS,
+            mixes: $sim::MIXES,
+            transports: $sim::TRANSPORTS,
+            points: $sim::POINTS,
+            sound: |plan, Sound| $sim::run(plan, Without::default()),
+            without: $sim::run,
+        }
+    };
+}
+
 /// The trials of all these services.
 pub(super) const TRIALS: &[Trial] = &[
     on::<Raft<Without>, Tasks>("queue", "The work queue on Raft"),
     on::<MultiPaxos<Without>, Tasks>("queue-paxos", "The work queue on Multi-Paxos"),
     on::<Zab<Without>, Tasks>("queue-zab", "The work queue on ZAB"),
-    Trial {
-        name: "store",
-        about: "The tunable store, with nodes that come, go and lose their disks",
-        rules: synod_store_sim::RULES,
-        meanings: synod_store_sim::MEANINGS,
-        mixes: synod_store_sim::MIXES,
-        transports: &[Transport::Sessions],
-        points: synod_store_sim::POINTS,
-        sound: |plan, Sound| synod_store_sim::run(plan, Without::default()),
-        without: synod_store_sim::run,
-    },
+    trial!(
+        "store",
+        "The tunable store, with nodes that join, leave and lose their disks",
+        synod_store_sim
+    ),
+    trial!("fs", "The file system: master, chunk servers and clients", synod_fs_sim),
+    trial!("tasks", "The cluster manager: masters, agents and frameworks", synod_tasks_sim),
+    trial!("job", "MapReduce: a coordinator and its workers", synod_mapreduce_sim),
+    trial!("vm", "The virtual machine: primary, backups and relay", synod_vm_sim),
 ];
 
 /// Builds the trial of a service on a log. Sound runs also use the log type with removable rules,
