@@ -21,7 +21,7 @@ pub(crate) enum Session {}
 #[allow(missing_docs, reason = "see the crate with its feature")]
 impl Tls {
     pub fn client(_: Files) -> io::Result<Self> {
-        let why = "this program was built without TLS, as `cargo up` builds it; `cargo build --release` has it";
+        let why = "this program was built without TLS; `cargo build --release` has it";
         Err(io::Error::new(io::ErrorKind::Unsupported, why))
     }
 
