@@ -223,8 +223,8 @@ impl<L: Message, E: Message> Message for Of<L, E> {
 impl<L: fmt::Display, E: fmt::Display> fmt::Display for Of<L, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Log(it) => it.fmt(f),
-            Self::Other(it) => it.fmt(f),
+            Self::Log(inner) => inner.fmt(f),
+            Self::Other(inner) => inner.fmt(f),
         }
     }
 }

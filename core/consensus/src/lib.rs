@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!   propose(token, command) ──▶ ┌─────────────────┐ ──▶ committed(batch, tokens) ─┐
-//!   change(token, wishes) ────▶ │  replicated log │ ──▶ read ready(index, tokens) ├─▶ one ordered
+//!   change(token, changes) ───▶ │  replicated log │ ──▶ read ready(index, tokens) ├─▶ one ordered
 //!   read(token) ──────────────▶ │                 │ ──▶ install(snapshot) ────────┘   queue: apply
 //!   transfer(token, node) ────▶ │                 │ ──▶ members(list), leadership(role)
 //!   applied(index) ───────────▶ └─────────────────┘ ──▶ refused(token), unknown(token)
@@ -28,6 +28,7 @@ extern crate alloc;
 
 mod batch;
 pub mod beside;
+mod deprecated;
 mod log;
 mod members;
 mod scripted;
@@ -38,9 +39,11 @@ pub use log::{
     Event, LogRecord, Outcome, Output, Peer, Refusal, ReplicatedLog, Request, Role, Snapshot,
     Status, Task,
 };
+#[doc(hidden)]
+pub use members::MemberRole as Seat;
 pub use members::{
     BadChange, Change, Contact, DEFAULT_PRIORITY, MAX_ADDRESS_BYTES, MAX_MEMBERS, Member,
-    Membership, Seat,
+    MemberRole, Membership,
 };
 pub use scripted::{Options, Scripted};
 pub use state_machine::{RestoreError, StateMachine};

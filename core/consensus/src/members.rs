@@ -38,7 +38,7 @@ pub struct Member {
     /// The member's id.
     pub node: NodeId,
     /// The member's role in the group.
-    pub seat: Seat,
+    pub seat: MemberRole,
     /// Leadership goes to the up-to-date member with the highest priority. A member with priority 0
     /// never leads. All priorities are equal by default.
     pub priority: u8,
@@ -49,7 +49,7 @@ pub struct Member {
 
 /// A member's role in its group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub enum Seat {
+pub enum MemberRole {
     /// Receives the log and counts in no quorum.
     Learner,
     /// Receives the log and votes.
@@ -64,7 +64,7 @@ pub enum Seat {
     Arbiter,
 }
 
-impl Seat {
+impl MemberRole {
     /// The role's name for display.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -99,13 +99,13 @@ impl Member {
     /// Creates a founding member.
     #[must_use]
     pub fn founder(node: NodeId) -> Self {
-        Self { node, seat: Seat::Voter, priority: DEFAULT_PRIORITY, contact: None }
+        Self { node, seat: MemberRole::Voter, priority: DEFAULT_PRIORITY, contact: None }
     }
 
     /// Whether `later` is this member with the same data directory, at any address. If no
     /// incarnation is recorded yet, any founder incarnation matches. Drivers know the right one and
     /// refuse others.
-    fn lives_on_as(&self, later: &Self) -> bool {
+    fn continues_as(&self, later: &Self) -> bool {
         match (&self.contact, &later.contact) {
             (Some(before), Some(after)) => before.incarnation == after.incarnation,
             (None, Some(after)) => !after.incarnation.is_newcomer(),
@@ -150,8 +150,8 @@ impl Membership {
     /// Looks up a member by id.
     #[must_use]
     pub fn member(&self, node: NodeId) -> Option<&Member> {
-        let place = self.0.binary_search_by_key(&node, |member| member.node).ok()?;
-        self.0.get(place)
+        let position = self.0.binary_search_by_key(&node, |member| member.node).ok()?;
+        self.0.get(position)
     }
 
     /// Whether `node` is a member.
@@ -163,19 +163,20 @@ impl Membership {
     /// Whether `node` votes and holds no log.
     #[must_use]
     pub fn is_arbiter(&self, node: NodeId) -> bool {
-        self.member(node).is_some_and(|member| member.seat == Seat::Arbiter)
+        self.member(node).is_some_and(|member| member.seat == MemberRole::Arbiter)
     }
 
     /// The voter sets whose majorities decide.
     #[must_use]
     pub fn quorum(&self) -> Quorum {
-        let seated = |wanted: &[Seat]| -> Voters {
+        let seated = |wanted: &[MemberRole]| -> Voters {
             let chosen = self.0.iter().filter(|member| wanted.contains(&member.seat));
             chosen.map(|member| member.node).collect()
         };
-        let incoming = seated(&[Seat::Voter, Seat::Arbiter, Seat::Incoming]);
+        let incoming = seated(&[MemberRole::Voter, MemberRole::Arbiter, MemberRole::Incoming]);
         if self.is_joint() {
-            let outgoing = [Seat::Voter, Seat::Arbiter, Seat::Outgoing, Seat::Demoted];
+            let outgoing =
+                [MemberRole::Voter, MemberRole::Arbiter, MemberRole::Outgoing, MemberRole::Demoted];
             Quorum::joint(incoming, seated(&outgoing))
         } else {
             Quorum::of(incoming)
@@ -191,7 +192,7 @@ impl Membership {
     /// The membership that a joint one leads to.
     #[must_use]
     pub fn after_joint(&self) -> Self {
-        let stays = self.0.iter().filter(|member| member.seat != Seat::Outgoing);
+        let stays = self.0.iter().filter(|member| member.seat != MemberRole::Outgoing);
         Self(stays.map(|member| Member { seat: member.seat.settled(), ..member.clone() }).collect())
     }
 
@@ -219,7 +220,7 @@ impl Contact {
     }
 }
 
-impl Seat {
+impl MemberRole {
     /// The role after a joint change completes.
     fn settled(self) -> Self {
         match self {
@@ -243,8 +244,8 @@ impl<'de> Deserialize<'de> for Membership {
 impl fmt::Display for Membership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("{")?;
-        for (place, member) in self.0.iter().enumerate() {
-            let comma = if place == 0 { "" } else { "," };
+        for (position, member) in self.0.iter().enumerate() {
+            let comma = if position == 0 { "" } else { "," };
             write!(f, "{comma}{}{}", member.node, member.seat)?;
         }
         f.write_str("}")
@@ -253,7 +254,7 @@ impl fmt::Display for Membership {
 
 /// A suffix for traces: `~` learner, `+` incoming, `-` outgoing, `/` demoted, `*` arbiter, none for
 /// a voter.
-impl fmt::Display for Seat {
+impl fmt::Display for MemberRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Voter => "",
@@ -278,7 +279,7 @@ mod tests {
         assert_eq!(Membership::new([founder(1), founder(1)]), None);
         assert_eq!(Membership::new([]), None);
         assert_eq!(Membership::new((1..=65).map(founder)), None);
-        let learner = Member { seat: Seat::Learner, ..founder(1) };
+        let learner = Member { seat: MemberRole::Learner, ..founder(1) };
         assert_eq!(Membership::new([learner.clone()]), None);
         let fine = Membership::new([founder(2), learner]).unwrap();
         assert_eq!(fine.to_string(), "{n1~,n2}");

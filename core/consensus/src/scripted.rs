@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use synod_engine::{Engine, Invariants, NodeId, Tells};
+use synod_engine::{Engine, Invariants, Narrate, NodeId};
 
 use crate::{Batch, Epoch, ReplicatedLog};
 
@@ -12,7 +12,7 @@ use crate::{Batch, Epoch, ReplicatedLog};
 pub type Options = BTreeMap<String, u64>;
 
 /// A replicated log that scenarios can set up and inspect, and that can describe its steps.
-pub trait Scripted: ReplicatedLog<Rules: Copy> + Tells {
+pub trait Scripted: ReplicatedLog<Rules: Copy> + Narrate {
     /// The protocol's name in scenarios, in files and on the command line.
     const NAME: &'static str;
 

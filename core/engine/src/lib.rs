@@ -54,8 +54,8 @@
 //!
 //! # Narratives
 //!
-//! An engine that implements [`Tells`] describes the outcome of each step in words. Drivers collect
-//! the sentences in a [`Tale`].
+//! An engine that implements [`Narrate`] describes the outcome of each step in words. Drivers collect
+//! the sentences in a [`Narrative`].
 //!
 //! Read on: [`Engine`], [`Input`], [`Effect`], [`Context`], [`HeldQueue`], [`Embeds`],
 //! [`Invariants`].
@@ -67,6 +67,7 @@ extern crate alloc;
 mod blob;
 mod config;
 mod context;
+mod deprecated;
 mod effect;
 mod embed;
 mod engine;
@@ -74,15 +75,17 @@ mod held;
 mod id;
 mod input;
 mod invariants;
+mod narrative;
 mod random;
 mod rules;
-mod tale;
 mod time;
 mod unchecked;
 
 pub use blob::Blob;
 pub use config::ConfigError;
 pub use context::Context;
+#[allow(deprecated, reason = "exports the former name")]
+pub use deprecated::Tale;
 pub use effect::{Effect, To, When};
 pub use embed::Embeds;
 pub use engine::{Class, Corrupt, Engine, Message, NoRecord, Record};
@@ -90,8 +93,10 @@ pub use held::{HeldQueue, Position};
 pub use id::{ClusterId, GroupId, Incarnation, NodeId, TaskId, Token};
 pub use input::{Input, LinkState};
 pub use invariants::{Invariants, Sometimes, Stepped, Violation};
+#[doc(hidden)]
+pub use narrative::Narrate as Tells;
+pub use narrative::{Narrate, Narrative, Scene, Span, all};
 pub use random::Random;
 pub use rules::{Sound, UnknownRule, Without};
-pub use tale::{Scene, Span, Tale, Tells, all};
 pub use time::Instant;
 pub use unchecked::Unchecked;

@@ -62,17 +62,17 @@ impl core::error::Error for UnknownRule<'_> {}
 /// ```
 #[macro_export]
 macro_rules! rules {
-    ($(#[$doc:meta])* $vis:vis trait $Rules:ident { $($(#[doc = $said:literal])+ fn $rule:ident;)+ }) => {
+    ($(#[$doc:meta])* $vis:vis trait $Rules:ident { $($(#[doc = $meaning:literal])+ fn $rule:ident;)+ }) => {
         $(#[$doc])*
         $vis trait $Rules: Copy + core::fmt::Debug + core::hash::Hash + Send + Sync + 'static {
-            $($(#[doc = $said])+ fn $rule(self) -> bool;)+
+            $($(#[doc = $meaning])+ fn $rule(self) -> bool;)+
         }
 
         /// The names of the rules, in the order of their numbers.
         $vis const RULES: &[&str] = &[$(stringify!($rule)),+];
 
         /// The description of each rule, in the order of `RULES`.
-        $vis const MEANINGS: &[&str] = &[$(concat!($($said),+)),+];
+        $vis const MEANINGS: &[&str] = &[$(concat!($($meaning),+)),+];
 
         impl $Rules for $crate::Sound {
             $(#[inline] fn $rule(self) -> bool { true })+

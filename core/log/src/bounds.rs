@@ -79,10 +79,10 @@ impl Default for Bounds {
 }
 
 impl Bounds {
-    /// Changes the setting named `knob`, for scenario scripts. Returns whether scripts support that
+    /// Changes the setting named `name`, for scenario scripts. Returns whether scripts support that
     /// setting.
-    pub fn turn(&mut self, knob: &str, value: u64) -> bool {
-        match knob {
+    pub fn set(&mut self, name: &str, value: u64) -> bool {
+        match name {
             "snapshot_every" => self.snapshot_every = value,
             "keep_log_bytes" => self.keep_log_bytes = value as usize,
             "max_cached_log_bytes" => self.max_cached_log_bytes = value as usize,
@@ -161,32 +161,42 @@ mod tests {
     #[test]
     fn every_knob_is_refused_from_its_bound_on() {
         type Set = fn(&mut Bounds, u64);
-        let knobs: [(&str, Set, u64, u64); 12] = [
-            ("max_append_bytes", |it, to| it.max_append_bytes = to as usize, 1, 0),
-            ("max_in_flight_appends", |it, to| it.max_in_flight_appends = to as usize, 1, 0),
-            ("max_in_flight_bytes", |it, to| it.max_in_flight_bytes = to as usize, 1, 0),
-            ("max_command_bytes", |it, to| it.max_command_bytes = to as usize, 1, 0),
+        let settings: [(&str, Set, u64, u64); 12] = [
+            ("max_append_bytes", |bounds, to| bounds.max_append_bytes = to as usize, 1, 0),
+            (
+                "max_in_flight_appends",
+                |bounds, to| bounds.max_in_flight_appends = to as usize,
+                1,
+                0,
+            ),
+            ("max_in_flight_bytes", |bounds, to| bounds.max_in_flight_bytes = to as usize, 1, 0),
+            ("max_command_bytes", |bounds, to| bounds.max_command_bytes = to as usize, 1, 0),
             (
                 "max_uncommitted_bytes",
-                |it, to| it.max_uncommitted_bytes = to as usize,
+                |bounds, to| bounds.max_uncommitted_bytes = to as usize,
                 2 << 20,
                 (2 << 20) - 1,
             ),
-            ("max_unapplied_entries", |it, to| it.max_unapplied_entries = to, 1, 0),
-            ("max_unapplied_bytes", |it, to| it.max_unapplied_bytes = to as usize, 1, 0),
-            ("max_pending_reads", |it, to| it.max_pending_reads = to as usize, 1, 0),
-            ("snapshot_every ", |it, to| it.snapshot_every = to, 1, 0),
-            ("snapshot_growth", |it, to| it.snapshot_growth = to as u32, 1, 0),
-            ("snapshot_every_bytes", |it, to| it.snapshot_every_bytes = to as usize, 1, 0),
-            ("max_log_bytes", |it, to| it.max_log_bytes = to as usize, (256 << 20) + 1, 256 << 20),
+            ("max_unapplied_entries", |bounds, to| bounds.max_unapplied_entries = to, 1, 0),
+            ("max_unapplied_bytes", |bounds, to| bounds.max_unapplied_bytes = to as usize, 1, 0),
+            ("max_pending_reads", |bounds, to| bounds.max_pending_reads = to as usize, 1, 0),
+            ("snapshot_every ", |bounds, to| bounds.snapshot_every = to, 1, 0),
+            ("snapshot_growth", |bounds, to| bounds.snapshot_growth = to as u32, 1, 0),
+            ("snapshot_every_bytes", |bounds, to| bounds.snapshot_every_bytes = to as usize, 1, 0),
+            (
+                "max_log_bytes",
+                |bounds, to| bounds.max_log_bytes = to as usize,
+                (256 << 20) + 1,
+                256 << 20,
+            ),
         ];
-        for (knob, set, passes, refused) in knobs {
+        for (name, set, passes, refused) in settings {
             let mut bounds = Bounds { snapshot_every_bytes: 256 << 20, ..Bounds::default() };
             set(&mut bounds, passes);
-            assert_eq!(bounds.check(), Ok(()), "{knob} {passes}");
+            assert_eq!(bounds.check(), Ok(()), "{name} {passes}");
             set(&mut bounds, refused);
-            let fault = bounds.check().expect_err(knob).to_string();
-            assert!(fault.starts_with(knob), "{knob} {refused}: {fault}");
+            let fault = bounds.check().expect_err(name).to_string();
+            assert!(fault.starts_with(name), "{name} {refused}: {fault}");
         }
     }
 

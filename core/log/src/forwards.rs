@@ -17,7 +17,7 @@ use synod_engine::{NodeId, Random, Token};
 use crate::{Bounds, Forwarded};
 
 /// Heartbeat intervals after which an answer is considered lost.
-const PATIENCE_HEARTBEATS: u32 = 20;
+const TIMEOUT_HEARTBEATS: u32 = 20;
 /// Bytes counted for each pending proposal in addition to its command.
 const OVERHEAD_BYTES: usize = 64;
 /// Maximum number of lanes per follower that a leader remembers in one term. A follower starts a
@@ -78,8 +78,8 @@ impl Forwards {
     /// Cancels a proposal. Returns whether it was still unsent, in which case it never takes
     /// effect.
     pub fn cancel(&mut self, token: Token) -> bool {
-        let place = self.gathered.iter().position(|(gathered, _)| *gathered == token);
-        let cancelled = place.and_then(|place| self.gathered.remove(place));
+        let position = self.gathered.iter().position(|(gathered, _)| *gathered == token);
+        let cancelled = position.and_then(|position| self.gathered.remove(position));
         if let Some((_, command)) = &cancelled {
             self.size_bytes -= command.len() + OVERHEAD_BYTES;
         }
@@ -120,17 +120,20 @@ impl Forwards {
         let (mut refused, mut late) = (Vec::new(), Vec::new());
         let answers = if self.lane == Some(lane) { answers } else { Vec::new() };
         for (number, answer) in (first..).zip(answers) {
-            let place = self.unanswered.binary_search_by_key(&number, |it| it.number);
-            let Some(it) = place.ok().and_then(|place| self.unanswered.remove(place)) else {
+            let position =
+                self.unanswered.binary_search_by_key(&number, |proposal| proposal.number);
+            let Some(proposal) =
+                position.ok().and_then(|position| self.unanswered.remove(position))
+            else {
                 continue;
             };
-            self.size_bytes -= it.size_bytes;
+            self.size_bytes -= proposal.size_bytes;
             match answer {
                 Ok(index) if index > commit => {
-                    late.extend(self.placed.insert(index, it.token));
+                    late.extend(self.placed.insert(index, proposal.token));
                 }
-                Ok(_) => late.push(it.token),
-                Err(refusal) => refused.push(Event::Refused { token: it.token, refusal }),
+                Ok(_) => late.push(proposal.token),
+                Err(refusal) => refused.push(Event::Refused { token: proposal.token, refusal }),
             }
         }
         refused.into_iter().chain(late.into_iter().map(unknown))
@@ -163,8 +166,10 @@ impl Forwards {
     /// answer has timed out.
     pub fn heartbeat_passed(&mut self) -> impl Iterator<Item = Event> + use<> {
         self.is_timed = false;
-        self.unanswered.iter_mut().for_each(|it| it.age += 1);
-        self.lose_first(self.unanswered.partition_point(|it| it.age > PATIENCE_HEARTBEATS))
+        self.unanswered.iter_mut().for_each(|proposal| proposal.age += 1);
+        self.lose_first(
+            self.unanswered.partition_point(|proposal| proposal.age > TIMEOUT_HEARTBEATS),
+        )
     }
 
     /// Ends all unanswered proposals with an unknown outcome, after the leader or the link to it
@@ -175,8 +180,8 @@ impl Forwards {
 
     fn lose_first(&mut self, count: usize) -> impl Iterator<Item = Event> + use<> {
         let lost: Vec<_> = self.unanswered.drain(..count).collect();
-        self.size_bytes -= lost.iter().map(|it| it.size_bytes).sum::<usize>();
-        lost.into_iter().map(|it| unknown(it.token))
+        self.size_bytes -= lost.iter().map(|proposal| proposal.size_bytes).sum::<usize>();
+        lost.into_iter().map(|proposal| unknown(proposal.token))
     }
 
     /// Ends all proposals when the node stops following this leader. Unsent ones are refused. Sent
@@ -185,7 +190,8 @@ impl Forwards {
         let Self { gathered, unanswered, placed, .. } = core::mem::take(self);
         let refusal = Refusal::NotLeader { leader };
         let refused = move |(token, _)| Event::Refused { token, refusal };
-        let sent = unanswered.into_iter().map(|it| it.token).chain(placed.into_values());
+        let sent =
+            unanswered.into_iter().map(|proposal| proposal.token).chain(placed.into_values());
         gathered.into_iter().map(refused).chain(sent.map(unknown))
     }
 }
@@ -220,12 +226,12 @@ impl Lanes {
     /// they, or later ones, were already accepted.
     pub fn take(&mut self, peer: NodeId, lane: u64, first: u64, count: u64) -> bool {
         let used = self.used.entry(peer).or_default();
-        let place = used.iter().rposition(|it| it.name == lane);
-        if place.is_some_and(|place| first < used[place].next) {
+        let position = used.iter().rposition(|used_lane| used_lane.name == lane);
+        if position.is_some_and(|position| first < used[position].next) {
             return false;
         }
-        match place {
-            Some(place) => drop(used.remove(place)),
+        match position {
+            Some(position) => drop(used.remove(position)),
             None if used.len() >= MAX_LANES => drop(used.pop_front()),
             None => {}
         }
@@ -317,7 +323,7 @@ mod tests {
         assert_eq!(forwards.committed(Index(7)), [(Index(7), Token(1))]);
         assert!(forwards.starts_timer() && !forwards.starts_timer());
         let mut pass = || (all(forwards.heartbeat_passed()), forwards.starts_timer());
-        assert!((0..PATIENCE_HEARTBEATS).all(|_| pass() == (vec![], true)), "not before its time");
+        assert!((0..TIMEOUT_HEARTBEATS).all(|_| pass() == (vec![], true)), "not before its time");
         assert_eq!(pass(), (vec![ended(4)], false));
         let not_leader = Refusal::NotLeader { leader: Some(NodeId(2)) };
         assert_eq!(all(forwards.end(Some(NodeId(2)))), [refused(5, not_leader)]);

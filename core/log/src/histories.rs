@@ -34,7 +34,7 @@ struct History {
     chain: Vec<u64>,
     /// The epoch of the last entry appended to `chain`.
     last_epoch: Epoch,
-    told: Index,
+    delivered: Index,
 }
 
 impl History {
@@ -43,8 +43,8 @@ impl History {
         if index == self.base {
             return Some(self.base_chain);
         }
-        let place = index.0.checked_sub(self.base.0 + 1)?;
-        self.chain.get(place as usize).copied()
+        let offset = index.0.checked_sub(self.base.0 + 1)?;
+        self.chain.get(offset as usize).copied()
     }
 
     fn last(&self) -> Index {
@@ -68,7 +68,7 @@ impl Histories {
     /// Whether some log ever held an entry of this epoch at `index`.
     #[must_use]
     pub fn knows(&self, index: Index, epoch: Epoch) -> bool {
-        let known = index.previous().and_then(|place| self.entries.get(place.0 as usize));
+        let known = index.previous().and_then(|offset| self.entries.get(offset.0 as usize));
         known.is_some_and(|known| known.iter().any(|(other, _)| *other == epoch))
     }
 
@@ -101,11 +101,11 @@ impl Histories {
         for (index, payload) in batch.iter() {
             previous = link(previous, epoch, payload);
             node.chain.push(previous);
-            let place = index.0 as usize - 1;
-            if self.entries.len() <= place {
-                self.entries.resize_with(place + 1, Vec::new);
+            let offset = index.0 as usize - 1;
+            if self.entries.len() <= offset {
+                self.entries.resize_with(offset + 1, Vec::new);
             }
-            let known = &mut self.entries[place];
+            let known = &mut self.entries[offset];
             match known.iter().find(|(known, _)| *known == epoch) {
                 None => known.push((epoch, previous)),
                 Some((_, chain)) if *chain == previous => {}
@@ -122,7 +122,7 @@ impl Histories {
     /// # Errors
     /// The snapshot's last entry is not committed.
     pub fn rebase(&mut self, id: NodeId, base: Index) -> Result<(), String> {
-        let chain = base.previous().map(|place| self.committed.get(place.0 as usize));
+        let chain = base.previous().map(|offset| self.committed.get(offset.0 as usize));
         let base_chain = match chain {
             None => 0,
             Some(Some((chain, _))) => *chain,
@@ -142,12 +142,12 @@ impl Histories {
     /// # Errors
     /// The entries do not follow the last report, are not in the node's log, or differ from those
     /// that other nodes reported.
-    pub fn told(&mut self, id: NodeId, batch: &Batch, epoch: Epoch) -> Result<(), String> {
+    pub fn delivered(&mut self, id: NodeId, batch: &Batch, epoch: Epoch) -> Result<(), String> {
         let node = self.nodes.entry(id).or_default();
-        if batch.first() != node.told.next() {
-            return Err(format!("{id} was told {batch} after {}", node.told));
+        if batch.first() != node.delivered.next() {
+            return Err(format!("{id} was told {batch} after {}", node.delivered));
         }
-        node.told = batch.last();
+        node.delivered = batch.last();
         for index in (batch.first().0..=batch.last().0).map(Index) {
             let Some(chain) = node.at(index) else {
                 return Err(format!("{id} was told {index}, which its log lacks"));
@@ -168,16 +168,16 @@ impl Histories {
 
     /// Records that a node's user has everything up to `index`, from a snapshot or from before a
     /// restart. Returns whether the index advanced.
-    pub fn told_to(&mut self, id: NodeId, index: Index) -> bool {
+    pub fn delivered_to(&mut self, id: NodeId, index: Index) -> bool {
         let node = self.nodes.entry(id).or_default();
-        core::mem::replace(&mut node.told, index) < index
+        core::mem::replace(&mut node.delivered, index) < index
     }
 
     /// The last entry that was committed before `epoch`, if a node's log lacks it.
     #[must_use]
     pub fn lacks(&self, id: NodeId, epoch: Epoch) -> Option<Index> {
-        let place = self.committed.iter().rposition(|(_, committed_in)| *committed_in < epoch)?;
-        let (last, expected) = (Index(place as u64 + 1), self.committed[place].0);
+        let offset = self.committed.iter().rposition(|(_, committed_in)| *committed_in < epoch)?;
+        let (last, expected) = (Index(offset as u64 + 1), self.committed[offset].0);
         let node = self.nodes.get(&id);
         let has = node.is_some_and(|node| last <= node.base || node.at(last) == Some(expected));
         (!has).then_some(last)
@@ -192,9 +192,9 @@ impl Histories {
 /// The index that a leader assigned to each forwarded proposal, by epoch, follower, lane and
 /// number.
 #[derive(Clone, Hash, Debug, Default)]
-pub struct Places(BTreeMap<(Epoch, NodeId, u64, u64), Index>);
+pub struct ForwardedIndexes(BTreeMap<(Epoch, NodeId, u64, u64), Index>);
 
-impl Places {
+impl ForwardedIndexes {
     /// Records a leader's answers to the proposals of a follower's lane, from number `first` on.
     ///
     /// # Errors
@@ -237,7 +237,8 @@ mod tests {
     const TWO: NodeId = NodeId(2);
 
     fn batch(first: u64, epoch: u64, commands: &[&'static str]) -> Batch {
-        let payloads: Vec<_> = commands.iter().map(|it| Payload::Command((*it).into())).collect();
+        let payloads: Vec<_> =
+            commands.iter().map(|command| Payload::Command((*command).into())).collect();
         Batch::new(Index(first), Epoch(epoch), payloads)
     }
 
@@ -246,7 +247,7 @@ mod tests {
         let mut all = Histories::default();
         all.extend(ONE, &batch(1, 1, &["a"])).unwrap();
         all.extend(TWO, &batch(1, 1, &["a", "b"])).unwrap();
-        all.told(ONE, &batch(1, 1, &["a"]), Epoch(1)).unwrap();
+        all.delivered(ONE, &batch(1, 1, &["a"]), Epoch(1)).unwrap();
         all
     }
 
@@ -267,12 +268,18 @@ mod tests {
     #[test]
     fn a_user_is_told_each_entry_once_as_its_log_has_it_and_as_all_others_are() {
         let all = histories();
-        assert!(all.clone().told(ONE, &batch(1, 1, &["a"]), Epoch(1)).is_err(), "again");
-        assert!(all.clone().told(ONE, &batch(2, 1, &["b"]), Epoch(1)).is_err(), "not in its log");
+        assert!(all.clone().delivered(ONE, &batch(1, 1, &["a"]), Epoch(1)).is_err(), "again");
+        assert!(
+            all.clone().delivered(ONE, &batch(2, 1, &["b"]), Epoch(1)).is_err(),
+            "not in its log"
+        );
         let mut other = all;
         other.cut(TWO, Index(1));
         other.extend(TWO, &batch(1, 2, &["z"])).unwrap();
-        assert!(other.told(TWO, &batch(1, 2, &["z"]), Epoch(2)).is_err(), "another is committed");
+        assert!(
+            other.delivered(TWO, &batch(1, 2, &["z"]), Epoch(2)).is_err(),
+            "another is committed"
+        );
     }
 
     #[test]
@@ -297,16 +304,19 @@ mod tests {
     #[test]
     fn a_snapshot_tells_a_user_as_much_as_its_entries_would() {
         let mut all = histories();
-        assert_eq!([all.told_to(TWO, Index(1)), all.told_to(TWO, Index(1))], [true, false]);
-        assert_eq!(all.told(TWO, &batch(2, 1, &["b"]), Epoch(1)), Ok(()));
+        assert_eq!(
+            [all.delivered_to(TWO, Index(1)), all.delivered_to(TWO, Index(1))],
+            [true, false]
+        );
+        assert_eq!(all.delivered(TWO, &batch(2, 1, &["b"]), Epoch(1)), Ok(()));
     }
 
     #[test]
     fn a_forwarded_proposal_has_one_place() {
-        let mut places = Places::default();
+        let mut indexes = ForwardedIndexes::default();
         let mut answered = |lane, first, indices: &[u64]| {
             let answers: Vec<_> = indices.iter().map(|index| Ok(Index(*index))).collect();
-            places.answered((Epoch(1), TWO, lane), first, &answers).is_ok()
+            indexes.answered((Epoch(1), TWO, lane), first, &answers).is_ok()
         };
         assert!(answered(1, 1, &[5, 6]) && answered(1, 2, &[6, 7]), "an answer comes twice");
         assert!(answered(2, 1, &[8]), "another lane");

@@ -99,8 +99,10 @@ impl Promises {
         let Some(lease) = self.lease else { return };
         let Promise { node, round, lasting } = promise;
         let lasting = lasting.min(self.lasting);
-        let Ok(place) = self.sent.binary_search_by_key(&round, |(sent, _)| *sent) else { return };
-        let since = if rules.counts_from_send { self.sent[place].1 } else { now };
+        let Ok(position) = self.sent.binary_search_by_key(&round, |(sent, _)| *sent) else {
+            return;
+        };
+        let since = if rules.counts_from_send { self.sent[position].1 } else { now };
         let lasting = if rules.allows_for_drift { lease.certain(lasting) } else { lasting };
         let until = self.until.entry(node).or_insert(Instant::START);
         *until = (*until).max(since + lasting);

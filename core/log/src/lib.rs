@@ -15,20 +15,20 @@
 //! | [`Written`] | which records hold which entries, for checkpoints and for reading back | every node |
 //! | [`Members`] | the memberships in the log, and the index at which each takes effect | every node |
 //! | [`Snapshotting`] | when a snapshot is due | every node |
-//! | [`Unapplied`] | what is committed and not taken in by the state machine: the bound between them | every node |
+//! | [`Unapplied`] | committed entries that the state machine has not applied, and their limit | every node |
 //! | [`Backoff`] | how much longer than configured an election may take | every node |
-//! | [`Proposals`] | what the own user, and followers, asked to append | a leader |
-//! | [`Window`] | what is under way to one follower | a leader, for each follower |
+//! | [`Proposals`] | commands that the local user and followers proposed | a leader |
+//! | [`Window`] | the appends in flight to one follower | a leader, for each follower |
 //! | [`Presence`] | whether a follower answers, and is still a member | a leader, for each follower |
-//! | [`Pursuit`] | whether a follower keeps up with what is written | a leader, for each follower |
+//! | [`CatchUp`] | whether a follower has caught up with the log | a leader, for each follower |
 //! | [`Reads`] | reads that wait for a round of confirmations | a leader |
-//! | [`Promises`], [`Lease`] | until when nobody else can be elected | a leader |
-//! | [`Lanes`] | what followers forwarded, so that nothing is taken twice | a leader |
-//! | [`Transfer`], [`Takeover`] | who leads in its place, asked for or by priority | a leader |
-//! | [`Forwards`] | what the own user proposed here, for the leader | a follower |
-//! | [`Questions`], [`ReadId`] | reads of the own user, for the leader | a follower |
-//! | [`tell()`], [`entry()`], [`Words`] | how steps that are alike in all of them are told in sentences | stories |
-//! | [`Histories`], [`Places`] | what all logs held and what was committed; where forwarded proposals went | invariants |
+//! | [`Promises`], [`Lease`] | the time until which no other node can be elected | a leader |
+//! | [`Lanes`] | deduplication of forwarded proposals | a leader |
+//! | [`Transfer`], [`Takeover`] | leadership transfer, on request or by priority | a leader |
+//! | [`Forwards`] | local proposals that are forwarded to the leader | a follower |
+//! | [`FollowerReads`], [`ReadId`] | local reads that wait for a read index from the leader | a follower |
+//! | [`narrate()`], [`entry()`], [`Words`] | sentences for the steps that all logs share | narratives |
+//! | [`Histories`], [`ForwardedIndexes`] | the contents of all logs, the committed entries, and the indexes of forwarded proposals | invariants |
 //!
 //! An epoch is a period with at most one leader: Raft's term, Multi-Paxos's ballot, ZAB's epoch. A
 //! safety rule (see `rules!` in the engine contract) is an argument here and a named rule in each
@@ -40,21 +40,22 @@ extern crate alloc;
 
 mod backoff;
 mod bounds;
+mod catch_up;
+mod deprecated;
+mod follower_reads;
 mod forwards;
 mod histories;
 mod lease;
 mod log;
 mod members;
+mod narrate;
 mod part;
 mod presence;
 mod proposals;
-mod pursuit;
-mod questions;
 mod reads;
 mod runs;
 mod snapshotting;
 mod succession;
-mod tell;
 mod timing;
 mod unapplied;
 mod window;
@@ -62,21 +63,23 @@ mod written;
 
 pub use backoff::Backoff;
 pub use bounds::Bounds;
+pub use catch_up::CatchUp;
+#[allow(deprecated, reason = "exports the former names")]
+pub use deprecated::{Heir, Places, Pursuit, Questions, tell};
+pub use follower_reads::{FollowerReads, ReadId, ReadIds, ReadResult};
 pub use forwards::{Answer, Forwards, Lanes, Parcel, Receipt};
-pub use histories::{Histories, Places};
+pub use histories::{ForwardedIndexes, Histories};
 pub use lease::{Lease, LeaseRules, Promise, Promises};
 pub use log::{EntryId, Log};
 pub use members::Members;
+pub use narrate::{Words, cut, entry, holders, narrate};
 pub use part::Part;
 pub use presence::Presence;
 pub use proposals::{Forwarded, Owner, Proposals};
-pub use pursuit::Pursuit;
-pub use questions::{Questions, ReadId, ReadIds, ReadResult};
 pub use reads::{ReadAnswer, Reads};
 pub use runs::Runs;
 pub use snapshotting::{Behind, Built, Cause, SnapshotBounds, Snapshotting, Wanted};
-pub use succession::{Heir, Standing, Successor, Takeover, Transfer};
-pub use tell::{Words, cut, entry, holders, tell};
+pub use succession::{Standing, Successor, Takeover, TakeoverTarget, Transfer};
 pub use timing::{MAX_TIMEOUT_MS, Timing};
 pub use unapplied::Unapplied;
 pub use window::Window;

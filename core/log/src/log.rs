@@ -197,13 +197,14 @@ impl Log {
     #[must_use]
     pub fn first_of_epoch_at(&self, index: Index) -> Option<EntryId> {
         let epoch = self.epoch_at(index)?;
-        let begins = |place: usize| self.epochs.get(place).filter(|begin| begin.epoch == epoch);
-        let place = self.epochs.partition_point(|begin| begin.epoch < epoch);
-        let first = match begins(place) {
+        let begins =
+            |position: usize| self.epochs.get(position).filter(|begin| begin.epoch == epoch);
+        let position = self.epochs.partition_point(|begin| begin.epoch < epoch);
+        let first = match begins(position) {
             Some(begin) => Some(begin.index.max(self.base.index.next())),
             None => {
-                let place = self.runs.batches.partition_point(|batch| batch.epoch() < epoch);
-                self.runs.batches.get(place).map(Batch::first)
+                let position = self.runs.batches.partition_point(|batch| batch.epoch() < epoch);
+                self.runs.batches.get(position).map(Batch::first)
             }
         };
         let index = first.map_or(index, |first| first.min(index));
@@ -215,9 +216,9 @@ impl Log {
     pub fn last_of_epoch(&self, epoch: Epoch) -> Option<EntryId> {
         let after = self.runs.batches.partition_point(|batch| batch.epoch() <= epoch);
         let last = match after.checked_sub(1) {
-            Some(place) => EntryId {
-                epoch: self.runs.batches[place].epoch(),
-                index: self.runs.batches[place].last(),
+            Some(position) => EntryId {
+                epoch: self.runs.batches[position].epoch(),
+                index: self.runs.batches[position].last(),
             },
             None => self.last_evicted_of(epoch).unwrap_or(self.base),
         };

@@ -6,7 +6,7 @@
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 
-use synod_consensus::{Batch, Change, Index, Member, Membership, Refusal, Seat};
+use synod_consensus::{Batch, Change, Index, Member, MemberRole, Membership, Refusal};
 use synod_engine::NodeId;
 use synod_quorum::Quorum;
 
@@ -72,7 +72,7 @@ impl Members {
         standing: impl Fn(NodeId) -> Option<Standing> + Clone,
     ) -> impl Iterator<Item = Successor> + Clone {
         let may_lead = move |member: &&Member| {
-            let votes = matches!(member.seat, Seat::Voter | Seat::Incoming);
+            let votes = matches!(member.seat, MemberRole::Voter | MemberRole::Incoming);
             votes && member.priority > 0 && member.node != leader
         };
         self.current().iter().filter(may_lead).filter_map(move |member| {
@@ -81,7 +81,7 @@ impl Members {
         })
     }
 
-    /// Computes the membership after the changes in `wishes`. New voters must have caught up with
+    /// Computes the membership after the changes in `changes`. New voters must have caught up with
     /// the log of `leader`, which ends at `last`. Enough voters must respond to commit the change
     /// (Raft's thesis §4.2.1). Arbiters need not catch up, and do not count for the commit.
     ///
@@ -89,21 +89,22 @@ impl Members {
     /// [`Refusal::BadChange`], [`Refusal::NotCaughtUp`], or [`Refusal::TooFewVoters`].
     pub fn changed(
         &self,
-        wishes: &[Change],
+        changes: &[Change],
         (leader, last): (NodeId, Index),
         standing: impl Fn(NodeId) -> Option<Standing>,
     ) -> Result<Membership, Refusal> {
-        let next = self.current().changed(wishes).map_err(Refusal::BadChange)?;
+        let next = self.current().changed(changes).map_err(Refusal::BadChange)?;
         let holds_log = |node: &NodeId| !next.is_arbiter(*node);
         let comes = |node: &NodeId| !self.quorum.contains(*node) && holds_log(node);
         for node in next.quorum().incoming().iter().filter(comes) {
             let standing = standing(node);
-            if !standing.is_some_and(|it| it.caught_up) {
-                let matched = standing.map_or(0, |it| it.matched.0);
+            if !standing.is_some_and(|standing| standing.caught_up) {
+                let matched = standing.map_or(0, |standing| standing.matched.0);
                 return Err(Refusal::NotCaughtUp { node, behind: last.0.saturating_sub(matched) });
             }
         }
-        let answers = |node| node == leader || standing(node).is_some_and(|it| it.is_heard);
+        let answers =
+            |node| node == leader || standing(node).is_some_and(|standing| standing.is_heard);
         if !next.quorum().is_quorum(|node| holds_log(&node) && answers(node)) {
             return Err(Refusal::TooFewVoters);
         }
@@ -213,7 +214,7 @@ mod tests {
             founder(1),
             Member { priority: 7, ..founder(2) },
             Member { priority: 0, ..founder(3) },
-            Member { seat: Seat::Learner, ..founder(4) },
+            Member { seat: MemberRole::Learner, ..founder(4) },
         ];
         let mut known = from(0, 1);
         known.adopt(Index(2), Arc::new(Membership::new(members).unwrap()));
@@ -228,7 +229,9 @@ mod tests {
         assert_eq!([2, 3, 9].map(|node| members.priority(NodeId(node))), [7, 0, 0]);
         let successors = |leader| {
             let knows = |node| (node != NodeId(9)).then_some(AT_NINE);
-            members.successors(NodeId(leader), knows).map(|it| (it.node.0, it.priority))
+            members
+                .successors(NodeId(leader), knows)
+                .map(|successor| (successor.node.0, successor.priority))
         };
         assert!(successors(1).eq([(2, 7)]));
         assert!(successors(2).eq([(1, 1)]));
@@ -238,8 +241,8 @@ mod tests {
     #[test]
     fn voters_change_once_learners_have_caught_up_and_enough_answer() {
         let members = mixed();
-        let changed = |wish, standing: fn(NodeId) -> Option<Standing>| {
-            let next = members.changed(&[wish], (NodeId(1), Index(20)), standing);
+        let changed = |change, standing: fn(NodeId) -> Option<Standing>| {
+            let next = members.changed(&[change], (NodeId(1), Index(20)), standing);
             next.map(|next| next.quorum().incoming().len())
         };
         let promote = Change::Promote(NodeId(4));
@@ -248,8 +251,8 @@ mod tests {
         let lags = |_| Some(Standing { caught_up: false, ..AT_NINE });
         assert_eq!(changed(promote.clone(), lags), behind(11));
         assert_eq!(changed(promote.clone(), |_| None), behind(20));
-        let deaf = |_| Some(Standing { is_heard: false, ..AT_NINE });
-        assert_eq!(changed(promote, deaf), Err(Refusal::TooFewVoters));
+        let unresponsive = |_| Some(Standing { is_heard: false, ..AT_NINE });
+        assert_eq!(changed(promote, unresponsive), Err(Refusal::TooFewVoters));
         let only_two = |node| (node == NodeId(2)).then_some(AT_NINE);
         assert_eq!(changed(Change::Remove(NodeId(3)), only_two), Ok(2));
         let unchanged = Err(Refusal::BadChange(synod_consensus::BadChange::Unchanged));
@@ -263,10 +266,10 @@ mod tests {
             address: String::new(),
             client_address: String::new(),
         };
-        let wish = Change::AddArbiter { node: NodeId(3), contact };
+        let add_arbiter = Change::AddArbiter { node: NodeId(3), contact };
         let members = from(0, 2);
         let change = |standing: fn(NodeId) -> Option<Standing>| {
-            members.changed(core::slice::from_ref(&wish), (NodeId(1), Index(20)), standing)
+            members.changed(core::slice::from_ref(&add_arbiter), (NodeId(1), Index(20)), standing)
         };
         let all = change(|node| (node == NodeId(2)).then_some(AT_NINE)).unwrap();
         assert_eq!(all.quorum().incoming().len(), 3);

@@ -52,7 +52,7 @@ impl Part {
     /// incarnation that lost its data do not carry over. A member without a contact matches only a
     /// founding node.
     #[must_use]
-    pub fn is_this_life(&self, member: &Member) -> bool {
+    pub fn is_this_incarnation(&self, member: &Member) -> bool {
         let Some(incarnation) = self.incarnation else { return true };
         match &member.contact {
             Some(contact) => contact.incarnation == incarnation,
@@ -76,8 +76,8 @@ mod tests {
             part.check().map_err(|fault| fault.to_string())
         };
         assert_eq!([check(3, 3), check(1, 64)], [Ok(()), Ok(())]);
-        for stranger in [check(4, 3), check(1, 65)] {
-            assert!(stranger.unwrap_err().starts_with("initial_voters"));
+        for invalid in [check(4, 3), check(1, 65)] {
+            assert!(invalid.unwrap_err().starts_with("initial_voters"));
         }
     }
 
@@ -88,7 +88,8 @@ mod tests {
         let contact = Contact { incarnation: Incarnation(7), address, client_address };
         let admitted = Member { contact: Some(contact), ..founded.clone() };
         let founder = Part::founder(NodeId(1), [NodeId(1)]);
-        let is = |part: &Part| [part.is_this_life(&founded), part.is_this_life(&admitted)];
+        let is =
+            |part: &Part| [part.is_this_incarnation(&founded), part.is_this_incarnation(&admitted)];
         assert_eq!(is(&founder), [true, true], "nobody keeps account of lives");
         assert_eq!(is(&founder.reborn(Incarnation(7))), [false, true]);
         assert_eq!(is(&founder.reborn(Incarnation(8))), [false, false]);

@@ -4,18 +4,18 @@ use synod_consensus::{Index, Member};
 use synod_engine::Incarnation;
 
 /// Number of heartbeats still sent to a removed member, unless it acknowledges its removal sooner.
-const FAREWELL_HEARTBEATS: u32 = 40;
+const REMOVAL_GRACE_HEARTBEATS: u32 = 40;
 
 /// A leader's state for one follower, apart from replication progress.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Presence {
     /// The incarnation of the follower's directory, if the membership has it. This state does not
     /// apply to another incarnation.
-    life: Option<Incarnation>,
+    incarnation: Option<Incarnation>,
     /// Whether the follower responded since the last quorum check.
-    heard: bool,
+    responded: bool,
     /// Whether the follower responded in the interval before the last quorum check.
-    heard_before: bool,
+    responded_before: bool,
     leaving: Option<Leaving>,
 }
 
@@ -31,32 +31,32 @@ struct Leaving {
 impl Presence {
     /// Creates the state of a member that has not responded yet.
     pub fn of(member: &Member) -> Self {
-        Self { life: life(member), ..Self::default() }
+        Self { incarnation: incarnation(member), ..Self::default() }
     }
 
     /// Whether this state belongs to `member`: the same incarnation, and not removed since.
     pub fn is(&self, member: &Member) -> bool {
-        self.life == life(member) && !self.is_leaving()
+        self.incarnation == incarnation(member) && !self.is_leaving()
     }
 
     /// Records a response from the follower.
-    pub fn hear(&mut self) {
-        self.heard = true;
+    pub fn record_response(&mut self) {
+        self.responded = true;
     }
 
     /// Whether the follower responded since the last quorum check.
-    pub fn was_heard(&self) -> bool {
-        self.heard
+    pub fn responded_since_check(&self) -> bool {
+        self.responded
     }
 
     /// Whether the follower responded in the current or the previous quorum check interval.
-    pub fn is_heard(&self) -> bool {
-        self.heard || self.heard_before
+    pub fn is_responsive(&self) -> bool {
+        self.responded || self.responded_before
     }
 
     /// Starts a new quorum check interval.
     pub fn checked(&mut self) {
-        self.heard_before = core::mem::take(&mut self.heard);
+        self.responded_before = core::mem::take(&mut self.responded);
     }
 
     /// Records that the entry at `since` removed the follower.
@@ -74,11 +74,11 @@ impl Presence {
     pub fn has_left(&mut self, knows: Index) -> bool {
         let Some(leaving) = &mut self.leaving else { return false };
         leaving.age += 1;
-        knows >= leaving.since || leaving.age > FAREWELL_HEARTBEATS
+        knows >= leaving.since || leaving.age > REMOVAL_GRACE_HEARTBEATS
     }
 }
 
-fn life(member: &Member) -> Option<Incarnation> {
+fn incarnation(member: &Member) -> Option<Incarnation> {
     member.contact.as_ref().map(|contact| contact.incarnation)
 }
 
@@ -113,9 +113,9 @@ mod tests {
             if check {
                 presence.checked();
             } else {
-                presence.hear();
+                presence.record_response();
             }
-            (presence.was_heard(), presence.is_heard())
+            (presence.responded_since_check(), presence.is_responsive())
         };
         assert_eq!(seen(true), (false, false));
         assert_eq!(seen(false), (true, true));
@@ -133,7 +133,7 @@ mod tests {
         assert!(presence.is_leaving());
         let mut silent = presence.clone();
         assert!(!presence.has_left(Index(7)) && presence.has_left(Index(8)));
-        let patience = (1..).find(|_| silent.has_left(Index(7)));
-        assert_eq!(patience, Some(FAREWELL_HEARTBEATS + 1));
+        let heartbeats = (1..).find(|_| silent.has_left(Index(7)));
+        assert_eq!(heartbeats, Some(REMOVAL_GRACE_HEARTBEATS + 1));
     }
 }

@@ -55,9 +55,9 @@ impl Proposals {
     /// Cancels a proposal. Returns whether it was not appended yet, in which case it never takes
     /// effect.
     pub fn cancel(&mut self, token: Token) -> bool {
-        let is_it = |(owner, _): &(Owner, Payload)| *owner == Owner::User(token);
-        let Some(place) = self.gathered.iter().position(is_it) else { return false };
-        let (_, payload) = self.gathered.remove(place);
+        let is_own = |(owner, _): &(Owner, Payload)| *owner == Owner::User(token);
+        let Some(position) = self.gathered.iter().position(is_own) else { return false };
+        let (_, payload) = self.gathered.remove(position);
         self.gathered_bytes -= payload.size_bytes();
         true
     }

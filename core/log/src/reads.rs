@@ -1,5 +1,5 @@
 //! Linearizable reads without log entries: one round of confirmations that the leader still leads answers
-//! all that wait (Raft's thesis §6.4, "ReadIndex"). A follower's side is [`Questions`](crate::Questions).
+//! all that wait (Raft's thesis §6.4, "ReadIndex"). A follower's side is [`FollowerReads`](crate::Questions).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -117,8 +117,8 @@ impl Reads {
     pub fn cancel(&mut self, token: Token) -> bool {
         let rounds = self.rounds.iter_mut().map(|round| &mut round.readers.tokens);
         let found = rounds.chain([&mut self.waiting.tokens]).any(|tokens| {
-            let place = tokens.iter().position(|waiting| *waiting == token);
-            place.map(|place| tokens.remove(place)).is_some()
+            let position = tokens.iter().position(|waiting| *waiting == token);
+            position.map(|position| tokens.remove(position)).is_some()
         });
         if found {
             self.len -= 1;

@@ -33,12 +33,12 @@ impl Runs {
     /// The batch that holds `index`.
     #[must_use]
     pub fn at(&self, index: Index) -> Option<&Batch> {
-        self.batches.get(self.place(index)).filter(|batch| batch.first() <= index)
+        self.batches.get(self.position(index)).filter(|batch| batch.first() <= index)
     }
 
     /// The batches that end at `index` or later.
     pub fn reaching(&self, index: Index) -> impl Iterator<Item = &Batch> {
-        self.batches.range(self.place(index)..)
+        self.batches.range(self.position(index)..)
     }
 
     /// The entries from `from` on that fit into one message: all of one epoch, at least one entry,
@@ -89,11 +89,11 @@ impl Runs {
         if self.last().is_none_or(|last| last.last() < batch.first()) {
             return self.batches.push_back(batch);
         }
-        let mut place = self.place(batch.first());
+        let mut position = self.position(batch.first());
         let mut before = None;
-        while let Some(old) = self.batches.get(place).filter(|old| old.first() <= batch.last()) {
+        while let Some(old) = self.batches.get(position).filter(|old| old.first() <= batch.last()) {
             let old = old.clone();
-            self.batches.remove(place);
+            self.batches.remove(position);
             self.size_bytes -= old.size_bytes();
             let front = batch.first().previous().and_then(|last| old.slice(old.first()..=last));
             let back = old.slice(batch.last().next()..=old.last());
@@ -101,15 +101,15 @@ impl Runs {
                 [&front, &back].into_iter().flatten().map(Batch::size_bytes).sum::<usize>();
             before = before.or(front);
             if let Some(back) = back {
-                self.batches.insert(place, back);
+                self.batches.insert(position, back);
                 break;
             }
         }
         if let Some(front) = before {
-            self.batches.insert(place, front);
-            place += 1;
+            self.batches.insert(position, front);
+            position += 1;
         }
-        self.batches.insert(place, batch);
+        self.batches.insert(position, batch);
     }
 
     /// Removes the entries from `from` on.
@@ -145,7 +145,7 @@ impl Runs {
 
     /// The position of the first batch that ends at `index` or later. The search starts at the end,
     /// where nearly all lookups are. A full binary search would cause cache misses.
-    fn place(&self, index: Index) -> usize {
+    fn position(&self, index: Index) -> usize {
         let count = self.batches.len();
         let (mut low, mut high, mut step) = (0, count, 1);
         while step <= count {
@@ -192,12 +192,12 @@ mod tests {
         let pairs: Vec<_> = (1..=39).step_by(2).map(|first| (first, first + 1)).collect();
         let runs = runs(&pairs);
         for index in 1..=40 {
-            assert_eq!(runs.place(Index(index)) as u64, (index - 1) / 2);
+            assert_eq!(runs.position(Index(index)) as u64, (index - 1) / 2);
             let left = (40 - index) as usize * Payload::Noop.size_bytes();
             assert_eq!(runs.size_behind(Index(index)), left);
         }
-        assert_eq!((runs.place(Index(0)), runs.place(Index(41))), (0, 20));
-        assert_eq!(Runs::default().place(Index(1)), 0);
+        assert_eq!((runs.position(Index(0)), runs.position(Index(41))), (0, 20));
+        assert_eq!(Runs::default().position(Index(1)), 0);
     }
 
     #[test]
@@ -207,12 +207,12 @@ mod tests {
         assert_eq!((runs.size_bytes(), runs.at(Index(5))), (11 * noop, None));
         runs.truncate(Index(11));
         runs.compact(Index(2));
-        let left: Vec<_> = runs.iter().map(|it| (it.first().0, it.last().0)).collect();
+        let left: Vec<_> = runs.iter().map(|batch| (batch.first().0, batch.last().0)).collect();
         assert_eq!((left, runs.size_bytes()), (vec![(3, 4), (6, 9), (10, 10)], 7 * noop));
         assert_eq!(runs.evict(Index(3), 0), None, "it reaches beyond");
         assert_eq!(runs.evict(Index(9), 7 * noop), None, "it fits");
         let evicted = [5, 5, 0, 0].map(|max| runs.evict(Index(9), max * noop));
-        let evicted = evicted.map(|batch| batch.map(|it| it.first().0));
+        let evicted = evicted.map(|batch| batch.map(|batch| batch.first().0));
         assert_eq!((evicted, runs.size_bytes()), ([Some(3), None, Some(6), None], noop));
     }
 

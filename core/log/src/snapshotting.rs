@@ -241,7 +241,10 @@ mod tests {
         };
         assert_eq!([due(109, 63), due(110, 63)], [[false, false], [true, false]]);
         assert_eq!([due(209, 63), due(210, 63)], [[true, false], [true, true]]);
-        assert_eq!([due(11, 64), due(11, 543), due(11, 544)].map(|it| it[1]), [false, false, true]);
+        assert_eq!(
+            [due(11, 64), due(11, 543), due(11, 544)].map(|results| results[1]),
+            [false, false, true]
+        );
         assert_eq!(due(10, 5000), [false, false], "it would hold nothing new");
     }
 

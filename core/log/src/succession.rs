@@ -44,12 +44,12 @@ impl Successor {
     /// Chooses among the responsive successors, given that the leader's log ends at `last`. Prefers
     /// an up-to-date member, then a higher priority, then a longer log.
     pub fn best(successors: impl Iterator<Item = Self>, last: Index) -> Option<NodeId> {
-        let heard = successors.filter(|it| it.standing.is_heard);
-        let best = heard.max_by_key(|Self { priority, standing, .. }| {
+        let responsive = successors.filter(|successor| successor.standing.is_heard);
+        let best = responsive.max_by_key(|Self { priority, standing, .. }| {
             let is_up_to_date = standing.caught_up || standing.matched == last;
             (is_up_to_date, *priority, standing.matched)
         });
-        best.map(|it| it.node)
+        best.map(|successor| successor.node)
     }
 }
 
@@ -82,7 +82,7 @@ impl Transfer {
             return Err(Refusal::Busy);
         }
         let chosen = match named {
-            Some(named) => successors.any(|it| it.node == named).then_some(named),
+            Some(named) => successors.any(|successor| successor.node == named).then_some(named),
             None => Successor::best(successors, last),
         };
         chosen.ok_or(Refusal::NoSuccessor)
@@ -161,29 +161,31 @@ impl Transfer {
 
 /// A takeover candidate: a voter with a higher priority than the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Heir {
+pub struct TakeoverTarget {
     node: NodeId,
     /// The number of voters with an even higher priority.
     above: u64,
 }
 
-impl Heir {
+impl TakeoverTarget {
     /// Finds the responsive, caught-up voter with the highest priority above the leader's `own`.
     pub fn among(successors: impl Iterator<Item = Successor> + Clone, own: u8) -> Option<Self> {
         let better = successors.clone().filter(|Successor { priority, standing, .. }| {
             *priority > own && standing.is_heard && standing.caught_up
         });
-        let heir = better.max_by_key(|it| (it.priority, it.standing.matched))?;
-        let above = successors.filter(|it| it.priority > heir.priority).count() as u64;
-        Some(Self { node: heir.node, above })
+        let target =
+            better.max_by_key(|successor| (successor.priority, successor.standing.matched))?;
+        let above =
+            successors.filter(|successor| successor.priority > target.priority).count() as u64;
+        Some(Self { node: target.node, above })
     }
 }
 
 /// Tracks how long a takeover candidate has waited.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Takeover {
-    heir: Option<NodeId>,
-    /// Heartbeats for which `heir` has been the best candidate.
+    target: Option<NodeId>,
+    /// Heartbeats for which `target` has been the best candidate.
     heartbeats: u64,
     /// Failed takeovers in this epoch.
     failures: u32,
@@ -195,16 +197,16 @@ impl Takeover {
     /// has failed.
     pub fn heartbeat(
         &mut self,
-        heir: Option<Heir>,
+        target: Option<TakeoverTarget>,
         wait: u64,
         transfer: Option<&Transfer>,
     ) -> Option<NodeId> {
-        let Some(Heir { node, above }) = heir else {
-            (self.heir, self.heartbeats) = (None, 0);
+        let Some(TakeoverTarget { node, above }) = target else {
+            (self.target, self.heartbeats) = (None, 0);
             return None;
         };
-        if self.heir != Some(node) {
-            (self.heir, self.heartbeats) = (Some(node), 0);
+        if self.target != Some(node) {
+            (self.target, self.heartbeats) = (Some(node), 0);
         }
         self.heartbeats += 1;
         let wait = (wait * (1 + above)) << self.failures.min(MAX_DOUBLINGS);
@@ -232,8 +234,8 @@ mod tests {
         Successor { node: NodeId(node), priority, standing }
     }
 
-    fn silent(it: Successor) -> Successor {
-        Successor { standing: Standing { is_heard: false, ..it.standing }, ..it }
+    fn silent(successor: Successor) -> Successor {
+        Successor { standing: Standing { is_heard: false, ..successor.standing }, ..successor }
     }
 
     fn refused(refusal: Refusal) -> Option<Event> {
@@ -301,7 +303,8 @@ mod tests {
     #[test]
     fn an_heir_is_heard_and_has_caught_up_and_waits_for_better_ones() {
         let among = |successors: &[Successor]| {
-            Heir::among(successors.iter().copied(), 1).map(|heir| (heir.node.0, heir.above))
+            TakeoverTarget::among(successors.iter().copied(), 1)
+                .map(|target| (target.node.0, target.above))
         };
         let equal = successor(2, 1, 9, true);
         assert_eq!(among(&[equal]), None);
@@ -317,24 +320,24 @@ mod tests {
 
     #[test]
     fn an_heir_takes_over_after_a_wait_that_grows_with_rank_and_failures() {
-        let heir = |node, above| Some(Heir { node: NodeId(node), above });
-        let takes_over = |takeover: &mut Takeover, heir| {
-            (1..).find(|_| takeover.heartbeat(heir, 3, None).is_some()).unwrap()
+        let target = |node, above| Some(TakeoverTarget { node: NodeId(node), above });
+        let takes_over = |takeover: &mut Takeover, target| {
+            (1..).find(|_| takeover.heartbeat(target, 3, None).is_some()).unwrap()
         };
         let mut takeover = Takeover::default();
-        let waits: Vec<u64> = (0..9).map(|_| takes_over(&mut takeover, heir(2, 0))).collect();
+        let waits: Vec<u64> = (0..9).map(|_| takes_over(&mut takeover, target(2, 0))).collect();
         assert_eq!(waits, [3, 6, 12, 24, 48, 96, 192, 192, 192], "it failed each time");
-        assert_eq!(takes_over(&mut Takeover::default(), heir(2, 2)), 9);
+        assert_eq!(takes_over(&mut Takeover::default(), target(2, 2)), 9);
 
         let mut takeover = Takeover::default();
-        let mut beat = |heir, transfer| takeover.heartbeat(heir, 3, transfer);
+        let mut beat = |target, transfer| takeover.heartbeat(target, 3, transfer);
         let own = Transfer::to(NodeId(3), None);
-        for other in [heir(3, 0), None] {
-            assert_eq!([beat(heir(2, 0), None), beat(heir(2, 0), None)], [None, None]);
+        for other in [target(3, 0), None] {
+            assert_eq!([beat(target(2, 0), None), beat(target(2, 0), None)], [None, None]);
             assert_eq!(beat(other, None), None, "it is not the best any more");
         }
-        assert_eq!([beat(heir(2, 0), None), beat(heir(2, 0), None)], [None, None]);
-        assert_eq!([beat(heir(2, 0), Some(&own)), beat(heir(2, 0), Some(&own))], [None, None]);
-        assert_eq!(beat(heir(2, 0), None), Some(NodeId(2)));
+        assert_eq!([beat(target(2, 0), None), beat(target(2, 0), None)], [None, None]);
+        assert_eq!([beat(target(2, 0), Some(&own)), beat(target(2, 0), Some(&own))], [None, None]);
+        assert_eq!(beat(target(2, 0), None), Some(NodeId(2)));
     }
 }

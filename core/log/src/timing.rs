@@ -98,25 +98,30 @@ mod tests {
     fn every_knob_is_refused_from_its_bound_on() {
         type Set = fn(&mut Timing, u64);
         let day_ms = 86_400_000;
-        let knobs: [(&str, Set, u64, u64); 5] = [
-            ("heartbeat_ms", |it, to| it.heartbeat_ms = to, 1, 0),
-            ("election_timeout_min_ms", |it, to| it.election_timeout_min_ms = to, 100, 99),
-            ("election_timeout_max_ms", |it, to| it.election_timeout_max_ms = to, 301, 300),
+        let settings: [(&str, Set, u64, u64); 5] = [
+            ("heartbeat_ms", |timing, to| timing.heartbeat_ms = to, 1, 0),
+            ("election_timeout_min_ms", |timing, to| timing.election_timeout_min_ms = to, 100, 99),
+            ("election_timeout_max_ms", |timing, to| timing.election_timeout_max_ms = to, 301, 300),
             (
                 "election_timeout_max_ms",
-                |it, to| it.election_timeout_max_ms = to,
+                |timing, to| timing.election_timeout_max_ms = to,
                 day_ms,
                 day_ms + 1,
             ),
-            ("lease", |it, to| it.lease = Some(Lease { max_drift_percent: to as u8 }), 50, 51),
+            (
+                "lease",
+                |timing, to| timing.lease = Some(Lease { max_drift_percent: to as u8 }),
+                50,
+                51,
+            ),
         ];
-        for (knob, set, passes, refused) in knobs {
+        for (name, set, passes, refused) in settings {
             let mut timing = Timing::default();
             set(&mut timing, passes);
-            assert_eq!(timing.check(), Ok(()), "{knob} {passes}");
+            assert_eq!(timing.check(), Ok(()), "{name} {passes}");
             set(&mut timing, refused);
-            let fault = timing.check().expect_err(knob).to_string();
-            assert!(fault.starts_with(knob), "{knob} {refused}: {fault}");
+            let fault = timing.check().expect_err(name).to_string();
+            assert!(fault.starts_with(name), "{name} {refused}: {fault}");
         }
     }
 

@@ -102,16 +102,16 @@ impl Written {
 
     /// The first and last of the records that hold the entries from `from` on, about `max_bytes` of them.
     pub fn holding(&self, from: Index, max_bytes: usize) -> Option<(u64, u64)> {
-        let place = self.stretches.partition_point(|stretch| stretch.last < from);
-        let (mut size_bytes, mut end) = (0, place);
+        let position = self.stretches.partition_point(|stretch| stretch.last < from);
+        let (mut size_bytes, mut end) = (0, position);
         while let Some(stretch) = self.stretches.get(end)
-            && (end == place || size_bytes + stretch.size_bytes <= max_bytes)
+            && (end == position || size_bytes + stretch.size_bytes <= max_bytes)
         {
             size_bytes += stretch.size_bytes;
             end += 1;
         }
         let last = self.stretches.get(end).map_or(self.count, |next| next.number - 1);
-        self.stretches.get(place).map(|stretch| (stretch.number, last))
+        self.stretches.get(position).map(|stretch| (stretch.number, last))
     }
 
     /// Records that the log was discarded: no record holds entries.

@@ -31,11 +31,11 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
             let Some(what) = next(&state).filter(|_| !is_over && state.broken.is_none()) else {
                 break;
             };
-            let it = Move { what, stalls: false };
-            commands.extend(self.commands(&state, it));
+            let slot = Move { what, stalls: false };
+            commands.extend(self.commands(&state, slot));
             let mut turn = Turn::new(self, state, 0);
             turn.is_timed = true;
-            turn.make(it);
+            turn.make(slot);
             state = turn.state;
         }
         state.left = self.budget;
@@ -90,7 +90,7 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
 }
 
 fn is_reached<E: Explored, I>(goal: fn(&[(NodeId, &E)]) -> bool, state: &State<E, I>) -> bool {
-    let up = state.nodes.iter().filter_map(|it| Some((it.id, it.node.engine.as_ref()?)));
+    let up = state.nodes.iter().filter_map(|slot| Some((slot.id, slot.node.engine.as_ref()?)));
     let up: Vec<_> = up.collect();
     up.len() == state.nodes.len() && goal(&up)
 }
@@ -111,7 +111,7 @@ fn next<E: Explored, I>(state: &State<E, I>) -> Option<What> {
     }
     let timers = nodes.flat_map(|at| {
         let timers = state.nodes[at].node.timers.values().enumerate();
-        timers.map(move |(place, due)| (*due, at, place))
+        timers.map(move |(position, due)| (*due, at, position))
     });
-    timers.min().map(|(_, at, place)| What::Fire(at, place))
+    timers.min().map(|(_, at, position)| What::Fire(at, position))
 }

@@ -19,7 +19,7 @@ pub(crate) trait Cluster: Send + Sync {
     fn moves(&self, moment: &Moment, moves: &mut Vec<Move>);
 
     /// The state after a move, and the coverage points reached; see [`Scope::after`].
-    fn after(&self, moment: &Moment, it: Move) -> Option<(Moment, Sometimes)>;
+    fn after(&self, moment: &Moment, next: Move) -> Option<(Moment, Sometimes)>;
 
     /// Whether the goal is reached from this state. `None` if more faults can happen, or if the
     /// state is not sampled for this check.
@@ -75,8 +75,8 @@ impl<E: Explored, I: Folds<E>> Cluster for Scope<E, I> {
         self.moves(moment.state(), moves);
     }
 
-    fn after(&self, moment: &Moment, it: Move) -> Option<(Moment, Sometimes)> {
-        let turn = self.after(moment.state(), it)?;
+    fn after(&self, moment: &Moment, next: Move) -> Option<(Moment, Sometimes)> {
+        let turn = self.after(moment.state(), next)?;
         Some((Moment::of(turn.state), turn.reached))
     }
 
@@ -89,7 +89,7 @@ impl<E: Explored, I: Folds<E>> Cluster for Scope<E, I> {
         let goes_on = || {
             let mut moves = Vec::new();
             self.moves(state, &mut moves);
-            moves.into_iter().any(|it| self.after(state, it).is_some())
+            moves.into_iter().any(|next| self.after(state, next).is_some())
         };
         // A protocol that sends messages forever always has a move left.
         let is_over = state.left == Budget::NONE || !goes_on();

@@ -44,26 +44,28 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
                 moves.push(Move { what, stalls: true });
             }
         };
-        for (place, flight) in state.flights.iter().enumerate() {
-            let before = &state.flights[..place];
+        for (position, flight) in state.flights.iter().enumerate() {
+            let before = &state.flights[..position];
             let waits = match self.network {
-                Network::Links | Network::Lanes => before.iter().any(|it| it.is_ahead_of(flight)),
+                Network::Links | Network::Lanes => {
+                    before.iter().any(|earlier| earlier.is_ahead_of(flight))
+                }
                 // Of two identical datagrams, only the first needs exploring.
-                Network::Datagrams => before.iter().any(|it| it.print == flight.print),
+                Network::Datagrams => before.iter().any(|earlier| earlier.print == flight.print),
             };
             if waits {
                 continue;
             }
             let receiver = &*state.nodes[usize::from(flight.link.1)].node;
             if receiver.engine.is_some() {
-                may(What::Deliver(place), Some(receiver));
+                may(What::Deliver(position), Some(receiver));
             }
             if self.network == Network::Datagrams {
                 if left.duplicates > 0 && receiver.engine.is_some() {
-                    may(What::Repeat(place), Some(receiver));
+                    may(What::Repeat(position), Some(receiver));
                 }
                 if left.losses > 0 {
-                    may(What::Lose(place), None);
+                    may(What::Lose(position), None);
                 }
             }
         }
@@ -75,9 +77,9 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
             };
             if left.timeouts > 0 {
                 let first = node.timers.values().min();
-                for (place, due) in node.timers.values().enumerate() {
+                for (position, due) in node.timers.values().enumerate() {
                     if !self.is_timed || Some(due) == first {
-                        may(What::Fire(at, place), Some(node));
+                        may(What::Fire(at, position), Some(node));
                     }
                 }
             }
@@ -98,23 +100,24 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
 
     /// The state after a move. Returns `None` for a redundant move: a disk stalled with nothing
     /// written, or a datagram was ignored, which is equivalent to it being late.
-    pub(crate) fn after(&self, state: &State<E, I>, it: Move) -> Option<Turn<'_, E, I>> {
+    pub(crate) fn after(&self, state: &State<E, I>, step: Move) -> Option<Turn<'_, E, I>> {
         let mut turn = Turn::new(self, state.clone(), 0);
-        let at = turn.make(it);
+        let at = turn.make(step);
         let node = &*turn.state.nodes[at].node;
         let wrote_nothing = node.unsynced.as_ref().is_some_and(Vec::is_empty);
-        if it.stalls && wrote_nothing {
+        if step.stalls && wrote_nothing {
             return None;
         }
         let all_changed = turn.state.now != state.now
             || turn.state.left.timeouts != state.left.timeouts && turn.state.left.timeouts == 0
-            || matches!(it.what, What::Crash(_) | What::Restart(_));
+            || matches!(step.what, What::Crash(_) | What::Restart(_));
         turn.state.reprint(self, (!all_changed).then_some(at));
         if turn.state.memory == state.memory {
             // The checker's state is unchanged, so both states share one copy.
             turn.state.invariants = Arc::clone(&state.invariants);
         }
-        let is_datagram = self.network == Network::Datagrams && matches!(it.what, What::Deliver(_));
+        let is_datagram =
+            self.network == Network::Datagrams && matches!(step.what, What::Deliver(_));
         let is_vain = is_datagram && turn.state.has_ignored(state, at);
         (!is_vain).then_some(turn)
     }
@@ -125,8 +128,8 @@ impl<E: Explored, I: Folds<E>> Turn<'_, E, I> {
     pub(crate) fn make(&mut self, Move { what, stalls }: Move) -> usize {
         let state = &mut self.state;
         let at = match what {
-            What::Deliver(place) | What::Repeat(place) | What::Lose(place) => {
-                usize::from(state.flights[place].link.1)
+            What::Deliver(position) | What::Repeat(position) | What::Lose(position) => {
+                usize::from(state.flights[position].link.1)
             }
             What::Fire(at, _) | What::Ask(at, _) => at,
             What::Crash(at) | What::Restart(at) | What::Sync(at) => at,
@@ -136,23 +139,23 @@ impl<E: Explored, I: Folds<E>> Turn<'_, E, I> {
             state.node(at).unsynced = Some(Vec::new());
         }
         let done = match what {
-            What::Deliver(place) => {
-                let flight = state.flights.remove(place);
+            What::Deliver(position) => {
+                let flight = state.flights.remove(position);
                 self.deliver(at, flight.link.0, Arc::unwrap_or_clone(flight.message))
             }
-            What::Repeat(place) => {
+            What::Repeat(position) => {
                 state.left.duplicates -= 1;
-                let flight = state.flights[place].clone();
+                let flight = state.flights[position].clone();
                 self.deliver(at, flight.link.0, (*flight.message).clone())
             }
-            What::Lose(place) => {
+            What::Lose(position) => {
                 state.left.losses -= 1;
-                state.flights.remove(place);
+                state.flights.remove(position);
                 Ok(())
             }
-            What::Fire(_, place) => {
+            What::Fire(_, position) => {
                 state.left.timeouts = state.left.timeouts.saturating_sub(1);
-                self.fire(at, place)
+                self.fire(at, position)
             }
             What::Ask(_, number) => {
                 state.asked |= 1 << number;
@@ -182,10 +185,10 @@ impl<E: Explored, I: Folds<E>> Turn<'_, E, I> {
     }
 
     /// Fires a timer. In timed mode, advances the clock to its deadline unless that has passed.
-    fn fire(&mut self, at: usize, place: usize) -> Result<(), Violation> {
+    fn fire(&mut self, at: usize, position: usize) -> Result<(), Violation> {
         let timers = &mut self.state.node(at).timers;
         let (timer, due) =
-            timers.iter().nth(place).map(|(timer, due)| (*timer, *due)).expect("it is set");
+            timers.iter().nth(position).map(|(timer, due)| (*timer, *due)).expect("it is set");
         timers.remove(&timer);
         if self.is_timed {
             self.state.now = self.state.now.max(due);

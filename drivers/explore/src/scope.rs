@@ -161,8 +161,8 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
         self.started(None).0
     }
 
-    /// Like `first`, but also appends the nodes' start actions to `said`, if given.
-    pub(crate) fn started(&self, said: Option<Vec<String>>) -> (State<E, I>, Option<Vec<String>>) {
+    /// Like `first`, but also appends the nodes' start actions to `lines`, if given.
+    pub(crate) fn started(&self, lines: Option<Vec<String>>) -> (State<E, I>, Option<Vec<String>>) {
         let slot = |(id, config): &(NodeId, E::Config)| {
             let survivor = Some(Arc::new(E::new(config.clone())));
             let node = Node {
@@ -186,9 +186,9 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
             print: 0,
         };
         let mut turn = Turn::new(self, state, 0);
-        turn.said = said;
+        turn.lines = lines;
         turn.found().expect("nothing is broken before anything happened");
         turn.state.reprint(self, None);
-        (turn.state, turn.said)
+        (turn.state, turn.lines)
     }
 }

@@ -71,8 +71,8 @@ impl Model for Search {
         }
     }
 
-    fn next_state(&self, moment: &Moment, it: Move) -> Option<Moment> {
-        let (next, reached) = self.cluster.after(moment, it)?;
+    fn next_state(&self, moment: &Moment, step: Move) -> Option<Moment> {
+        let (next, reached) = self.cluster.after(moment, step)?;
         if reached.iter().next().is_some() {
             self.reached.lock().expect("nobody panics with it").merge(&reached);
         }

@@ -112,7 +112,7 @@ impl<E: Explored> Node<E> {
                 Timers::Timed => {
                     // For overdue timers, only the order matters.
                     let mut timers: Vec<_> =
-                        self.timers.iter().map(|(it, due)| (due, it)).collect();
+                        self.timers.iter().map(|(earlier, due)| (due, earlier)).collect();
                     timers.sort_unstable();
                     let mut before = None;
                     for (due, timer) in timers {
@@ -175,7 +175,8 @@ impl<E: Explored, I: Hash> State<E, I> {
         let flights = self.flights.iter().enumerate().map(|(at, flight)| match scope.network {
             Network::Datagrams => flight.print,
             Network::Links | Network::Lanes => {
-                let before = self.flights[..at].iter().filter(|it| it.is_ahead_of(flight));
+                let before =
+                    self.flights[..at].iter().filter(|earlier| earlier.is_ahead_of(flight));
                 print(|hasher| (before.count(), flight.print).hash(hasher))
             }
         });

@@ -82,9 +82,9 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
     /// The commands for `moves`, and the failure that they lead to, if any.
     pub(crate) fn trail(&self, moves: &[Move]) -> (Vec<String>, Option<End>) {
         let (mut state, mut commands) = self.begin();
-        for it in moves {
-            commands.extend(self.commands(&state, *it));
-            state = self.after(&state, *it).expect("it was found so").state;
+        for step in moves {
+            commands.extend(self.commands(&state, *step));
+            state = self.after(&state, *step).expect("it was found so").state;
         }
         (commands, self.end(&state))
     }
@@ -96,22 +96,23 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
         while at < commands.len() && state.broken.is_none() {
             let mut moves = Vec::new();
             self.moves(&state, &mut moves);
-            let as_commands = |it: &Move| self.commands(&state, *it);
+            let as_commands = |step: &Move| self.commands(&state, *step);
             // `hold` and what follows it are one move.
-            let fits = |it: &&Move| commands[at..].starts_with(&as_commands(it));
-            let Some(it) = moves.iter().filter(fits).max_by_key(|it| as_commands(it).len()) else {
-                let moves = moves.iter().filter(|it| !it.stalls);
+            let fits = |step: &&Move| commands[at..].starts_with(&as_commands(step));
+            let Some(step) = moves.iter().filter(fits).max_by_key(|step| as_commands(step).len())
+            else {
+                let moves = moves.iter().filter(|step| !step.stalls);
                 let mut possible: Vec<_> = moves.flat_map(as_commands).collect();
                 possible.sort();
                 possible.dedup();
                 return Err(Impossible { command: at, possible });
             };
             let mut turn = Turn::new(self, state.clone(), 0);
-            turn.said = Some(Vec::new());
-            turn.make(*it);
-            let words = as_commands(it);
+            turn.lines = Some(Vec::new());
+            turn.make(*step);
+            let words = as_commands(step);
             at += words.len();
-            told.push((words.join(", "), turn.said.take().unwrap_or_default()));
+            told.push((words.join(", "), turn.lines.take().unwrap_or_default()));
             state = turn.state;
         }
         Ok(Followed { told, end: self.end(&state) })
@@ -120,24 +121,25 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
     /// A move as commands.
     pub(crate) fn commands(&self, state: &State<E, I>, Move { what, stalls }: Move) -> Vec<String> {
         let id = |at: usize| state.nodes[at].id;
-        let flight = |place: usize| {
-            let link = state.flights[place].link;
-            let before = state.flights[..place].iter().filter(|flight| flight.link == link).count();
+        let flight = |position: usize| {
+            let link = state.flights[position].link;
+            let before =
+                state.flights[..position].iter().filter(|flight| flight.link == link).count();
             format!("{}->{} #{}", id(link.0.into()), id(link.1.into()), before + 1)
         };
         let (at, mut commands) = match what {
-            What::Deliver(it) => {
-                (state.flights[it].link.1.into(), vec![format!("deliver {}", flight(it))])
+            What::Deliver(step) => {
+                (state.flights[step].link.1.into(), vec![format!("deliver {}", flight(step))])
             }
-            What::Repeat(it) => {
-                let both = ["duplicate", "deliver"].map(|how| format!("{how} {}", flight(it)));
-                (state.flights[it].link.1.into(), both.to_vec())
+            What::Repeat(step) => {
+                let both = ["duplicate", "deliver"].map(|how| format!("{how} {}", flight(step)));
+                (state.flights[step].link.1.into(), both.to_vec())
             }
-            What::Lose(it) => {
-                (state.flights[it].link.1.into(), vec![format!("drop {}", flight(it))])
+            What::Lose(step) => {
+                (state.flights[step].link.1.into(), vec![format!("drop {}", flight(step))])
             }
-            What::Fire(at, place) => {
-                let timer = state.nodes[at].node.timers.keys().nth(place).expect("it is set");
+            What::Fire(at, position) => {
+                let timer = state.nodes[at].node.timers.keys().nth(position).expect("it is set");
                 (at, vec![format!("tick {} {timer:?}", id(at)).to_lowercase()])
             }
             What::Ask(at, number) => {

@@ -18,11 +18,11 @@ pub(crate) struct Turn<'a, E: Explored, I> {
     inbox: VecDeque<Input<E>>,
     effects: Vec<Effect<E>>,
     /// Whether a node is starting, so that its links are not open yet.
-    hears_nobody: bool,
+    is_isolated: bool,
     random: Random,
     pub(crate) reached: Sometimes,
     /// A line-by-line description of the turn, if requested.
-    pub(crate) said: Option<Vec<String>>,
+    pub(crate) lines: Option<Vec<String>>,
     /// Whether firing a timer advances the clock.
     pub(crate) is_timed: bool,
 }
@@ -39,11 +39,11 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
             state,
             inbox: VecDeque::new(),
             effects: Vec::new(),
-            hears_nobody: false,
+            is_isolated: false,
             random: Random::new(seed),
             is_timed: scope.is_timed,
             reached: Sometimes::default(),
-            said: None,
+            lines: None,
         }
     }
 
@@ -68,17 +68,17 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
         let engine = Arc::unwrap_or_clone(engine.expect("what is down can start again"));
         let engine = node.engine.insert(engine);
         Arc::make_mut(&mut self.state.invariants).recovered(id, engine)?;
-        self.hears_nobody = true;
+        self.is_isolated = true;
         self.take(at, Input::Start)?;
-        self.hears_nobody = false;
+        self.is_isolated = false;
         Ok(())
     }
 
     /// Notifies both ends of all links of a node.
-    fn links_of(&mut self, it: usize, state: LinkState) -> Sound {
-        (0..self.state.nodes.len()).try_for_each(|at| match at == it {
-            true => (0..self.state.nodes.len()).try_for_each(|peer| self.link(it, peer, state)),
-            false => self.link(at, it, state),
+    fn links_of(&mut self, slot: usize, state: LinkState) -> Sound {
+        (0..self.state.nodes.len()).try_for_each(|at| match at == slot {
+            true => (0..self.state.nodes.len()).try_for_each(|peer| self.link(slot, peer, state)),
+            false => self.link(at, slot, state),
         })
     }
 
@@ -148,7 +148,7 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
     /// Checks the invariants that span all nodes.
     pub(crate) fn checkpoint(&mut self) -> Sound {
         let State { nodes, invariants, .. } = &mut self.state;
-        let mut up = nodes.iter().filter_map(|it| Some((it.id, it.node.engine.as_ref()?)));
+        let mut up = nodes.iter().filter_map(|slot| Some((slot.id, slot.node.engine.as_ref()?)));
         Arc::make_mut(invariants).checkpoint(&mut up)
     }
 
@@ -171,8 +171,8 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
         let node = Arc::make_mut(&mut self.state.nodes[at].node);
         match effect {
             Effect::Persist(record) => {
-                if let Some(said) = &mut self.said {
-                    said.push(format!("{id} writes {record}"));
+                if let Some(lines) = &mut self.lines {
+                    lines.push(format!("{id} writes {record}"));
                 }
                 match &mut node.unsynced {
                     Some(unsynced) => unsynced.push(record),
@@ -251,13 +251,13 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
             }
             Effect::Send { to: To::Node(to), message, .. } => {
                 // Messages to non-members are dropped.
-                if let Some(peer) = self.place(to) {
+                if let Some(peer) = self.position(to) {
                     self.send(at, peer, Arc::new(message));
                 }
             }
             Effect::Emit { event, .. } => {
-                if let Some(said) = &mut self.said {
-                    said.push(format!("{id} {event}"));
+                if let Some(lines) = &mut self.lines {
+                    lines.push(format!("{id} {event}"));
                 }
                 self.inbox.extend((self.scope.applied)(&event).map(Input::Applied));
             }
@@ -274,11 +274,11 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
 
     fn send(&mut self, from: usize, to: usize, message: Arc<E::Message>) {
         let is_lost = self.scope.network != Network::Datagrams
-            && (self.hears_nobody || self.state.nodes[to].node.engine.is_none());
-        if let Some(said) = &mut self.said {
+            && (self.is_isolated || self.state.nodes[to].node.engine.is_none());
+        if let Some(lines) = &mut self.lines {
             let (from, to) = (self.state.nodes[from].id, self.state.nodes[to].id);
             let lost = if is_lost { " (lost)" } else { "" };
-            said.push(format!("{from} -> {to} {message}{lost}"));
+            lines.push(format!("{from} -> {to} {message}{lost}"));
         }
         if !is_lost {
             let link = (from as u8, to as u8);
@@ -286,7 +286,7 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
         }
     }
 
-    fn place(&self, id: NodeId) -> Option<usize> {
+    fn position(&self, id: NodeId) -> Option<usize> {
         self.state.nodes.iter().position(|slot| slot.id == id)
     }
 }

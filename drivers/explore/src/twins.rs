@@ -17,7 +17,7 @@ impl Exploration {
         while let Some((moment, path)) = queue.pop_front() {
             let mut moves = Vec::new();
             cluster.moves(&moment, &mut moves);
-            let after = |it| Some((it, cluster.after(&moment, it)?.0));
+            let after = |step| Some((step, cluster.after(&moment, step)?.0));
             let next: Vec<_> = moves.into_iter().filter_map(after).collect();
             let prints: BTreeSet<u64> = next.iter().map(|(_, moment)| moment.print).collect();
             let is_room = seen.len() < states;
@@ -28,12 +28,12 @@ impl Exploration {
                         return Some([before, &path].map(|moves| cluster.trail(moves).0));
                     }
                 }
-                Entry::Vacant(place) => {
+                Entry::Vacant(position) => {
                     if is_room {
-                        let longer = |it| path.iter().copied().chain([it]).collect();
-                        queue.extend(next.into_iter().map(|(it, moment)| (moment, longer(it))));
+                        let longer = |step| path.iter().copied().chain([step]).collect();
+                        queue.extend(next.into_iter().map(|(step, moment)| (moment, longer(step))));
                     }
-                    place.insert((path, prints));
+                    position.insert((path, prints));
                 }
             }
         }

@@ -1,5 +1,5 @@
 //! All tests of the detector, in one program.
 
 mod paper;
+mod scenarios;
 mod simulation;
-mod stories;

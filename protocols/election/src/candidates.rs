@@ -69,8 +69,8 @@ impl Candidates {
     #[must_use]
     pub fn epoch_after(&self, known: Epoch, node: NodeId) -> Epoch {
         let size = self.0.len() as u64;
-        let place = self.below(node).len() as u64;
-        Epoch(self.block(known) * size + place + 1)
+        let position = self.below(node).len() as u64;
+        Epoch(self.block(known) * size + position + 1)
     }
 
     /// The number of the block that this epoch is in, from 1 on.

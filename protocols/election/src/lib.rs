@@ -14,11 +14,11 @@
 //! durably promised to follow no other. Raft's election makes such promises and is part of its log
 //! (`protocols/raft`). ZAB embeds [`fle`] and collects the promises in its discovery phase.
 //!
-//! The standalone elections share the trait [`Elects`]. Each [`Reign`] (period of leadership) has
+//! The standalone elections share the trait [`Elects`]. Each [`Leadership`] (period of leadership) has
 //! an epoch that is higher than earlier ones and unique to its leader, so it can fence the leader's
 //! actions.
 //!
-//! Read on: `reign.rs`, `candidates.rs`, `past.rs`, then an algorithm.
+//! Read on: `leadership.rs`, `candidates.rs`, `past.rs`, then an algorithm.
 
 #![no_std]
 
@@ -26,14 +26,17 @@ extern crate alloc;
 
 pub mod bully;
 mod candidates;
+mod deprecated;
 pub mod failover;
 pub mod fle;
+mod leadership;
 pub mod maximum;
 mod past;
 mod promises;
-mod reign;
 pub mod ring;
 
 pub use candidates::Candidates;
+#[allow(deprecated, reason = "exports the former name")]
+pub use deprecated::Reign;
+pub use leadership::{Elects, Event, Leadership, Request};
 pub use past::Begun;
-pub use reign::{Elects, Event, Reign, Request};

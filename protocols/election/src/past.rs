@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 use synod_consensus::Epoch;
 use synod_engine::{Context, Engine};
 
-use crate::{Event, Reign};
+use crate::{Event, Leadership};
 
 /// The only record type: this node knows that this leadership has begun. Each record supersedes the
 /// previous one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub struct Begun(pub Reign);
+pub struct Begun(pub Leadership);
 
 /// The highest epoch that this node knows of. An epoch in which it leads or follows is durable
 /// before it is reported to peers or to the user.
@@ -27,20 +27,24 @@ impl Past {
     }
 
     /// Raises the highest known epoch to `epoch`.
-    pub(crate) fn hear(&mut self, epoch: Epoch) {
+    pub(crate) fn observe(&mut self, epoch: Epoch) {
         self.known = self.known.max(epoch);
     }
 
     /// Reports a new leader to the user, after persisting it if `is_durable`.
-    pub(crate) fn begin<E>(&mut self, context: &mut Context<'_, E>, reign: Reign, is_durable: bool)
-    where
+    pub(crate) fn begin<E>(
+        &mut self,
+        context: &mut Context<'_, E>,
+        leadership: Leadership,
+        is_durable: bool,
+    ) where
         E: Engine<Record = Begun, Event = Event>,
     {
-        self.hear(reign.epoch);
+        self.observe(leadership.epoch);
         if is_durable {
-            context.persist(Begun(reign));
+            context.persist(Begun(leadership));
         }
-        context.emit(Event::Led(reign));
+        context.emit(Event::Led(leadership));
     }
 }
 

@@ -8,35 +8,37 @@ use alloc::string::String;
 use synod_consensus::Epoch;
 use synod_engine::{NodeId, Violation};
 
-use crate::{Event, Reign};
+use crate::{Event, Leadership};
 
 /// Checks "One leader per epoch" and "Epochs rise".
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Reigns {
+pub(crate) struct LeadershipCheck {
     leaders: BTreeMap<Epoch, NodeId>,
-    last: BTreeMap<NodeId, Reign>,
+    last: BTreeMap<NodeId, Leadership>,
     leaders_return: bool,
 }
 
-impl Reigns {
+impl LeadershipCheck {
     /// A checker that lets a returning leader resume its epoch if it was not replaced.
     pub(crate) fn where_leaders_return() -> Self {
         Self { leaders_return: true, ..Self::default() }
     }
 
     /// Checks an event that the user of `node` received.
-    pub(crate) fn told(&mut self, node: NodeId, event: Event) -> Result<(), Violation> {
-        let Event::Led(reign) = event else { return Ok(()) };
-        let leader = *self.leaders.entry(reign.epoch).or_insert(reign.leader);
-        ensure(leader == reign.leader, "One leader per epoch", || {
-            format!("{node} is led by {reign}, and that epoch is {leader}'s")
+    pub(crate) fn check_event(&mut self, node: NodeId, event: Event) -> Result<(), Violation> {
+        let Event::Led(leadership) = event else { return Ok(()) };
+        let leader = *self.leaders.entry(leadership.epoch).or_insert(leadership.leader);
+        ensure(leader == leadership.leader, "One leader per epoch", || {
+            format!("{node} is led by {leadership}, and that epoch is {leader}'s")
         })?;
-        if let Some(last) = self.last.insert(node, reign) {
+        if let Some(last) = self.last.insert(node, leadership) {
             // A follower may follow the same leader again. A leader needs a new epoch, unless
             // leaders may return.
-            let again = reign.leader != node || self.leaders_return;
-            let rises = last.epoch < reign.epoch || (last == reign && again);
-            ensure(rises, "Epochs rise", || format!("{node} was led by {last}, then by {reign}"))?;
+            let again = leadership.leader != node || self.leaders_return;
+            let rises = last.epoch < leadership.epoch || (last == leadership && again);
+            ensure(rises, "Epochs rise", || {
+                format!("{node} was led by {last}, then by {leadership}")
+            })?;
         }
         Ok(())
     }
@@ -54,31 +56,36 @@ pub(crate) fn ensure(
 mod tests {
     use super::*;
 
-    fn told(reigns: &mut Reigns, node: u64, leader: u64, epoch: u64) -> Option<&'static str> {
-        let reign = Reign { epoch: Epoch(epoch), leader: NodeId(leader) };
-        let result = reigns.told(NodeId(node), Event::Led(reign));
+    fn check_event(
+        leaderships: &mut LeadershipCheck,
+        node: u64,
+        leader: u64,
+        epoch: u64,
+    ) -> Option<&'static str> {
+        let leadership = Leadership { epoch: Epoch(epoch), leader: NodeId(leader) };
+        let result = leaderships.check_event(NodeId(node), Event::Led(leadership));
         result.err().map(|violation| violation.invariant)
     }
 
     #[test]
     fn an_epoch_that_two_lead_and_one_that_falls_are_found() {
-        let mut reigns = Reigns::default();
-        assert_eq!(told(&mut reigns, 1, 3, 5), None);
-        assert_eq!(reigns.told(NodeId(1), Event::Leaderless), Ok(()));
-        assert_eq!(told(&mut reigns, 1, 3, 5), None, "led again");
-        assert_eq!(told(&mut reigns, 2, 4, 5), Some("One leader per epoch"));
-        assert_eq!(told(&mut reigns, 2, 2, 4), None, "another node may hear late");
-        assert_eq!(told(&mut reigns, 1, 2, 4), Some("Epochs rise"));
+        let mut leaderships = LeadershipCheck::default();
+        assert_eq!(check_event(&mut leaderships, 1, 3, 5), None);
+        assert_eq!(leaderships.check_event(NodeId(1), Event::Leaderless), Ok(()));
+        assert_eq!(check_event(&mut leaderships, 1, 3, 5), None, "led again");
+        assert_eq!(check_event(&mut leaderships, 2, 4, 5), Some("One leader per epoch"));
+        assert_eq!(check_event(&mut leaderships, 2, 2, 4), None, "another node may hear late");
+        assert_eq!(check_event(&mut leaderships, 1, 2, 4), Some("Epochs rise"));
     }
 
     #[test]
     fn who_led_leads_again_in_another_epoch_but_where_leaders_return() {
-        let mut reigns = Reigns::default();
-        assert_eq!(told(&mut reigns, 3, 3, 5), None);
-        assert_eq!(told(&mut reigns, 3, 3, 5), Some("Epochs rise"));
-        assert_eq!(told(&mut reigns, 3, 3, 8), None);
-        let mut reigns = Reigns::where_leaders_return();
-        assert_eq!(told(&mut reigns, 3, 3, 5), None);
-        assert_eq!(told(&mut reigns, 3, 3, 5), None);
+        let mut leaderships = LeadershipCheck::default();
+        assert_eq!(check_event(&mut leaderships, 3, 3, 5), None);
+        assert_eq!(check_event(&mut leaderships, 3, 3, 5), Some("Epochs rise"));
+        assert_eq!(check_event(&mut leaderships, 3, 3, 8), None);
+        let mut leaderships = LeadershipCheck::where_leaders_return();
+        assert_eq!(check_event(&mut leaderships, 3, 3, 5), None);
+        assert_eq!(check_event(&mut leaderships, 3, 3, 5), None);
     }
 }

@@ -145,8 +145,8 @@ mod tests {
         assert_eq!(config.check(), Ok(()));
         config.max_packet_bytes = config.max_rumor_bytes;
         assert!(config.check().unwrap_err().to_string().starts_with("max_packet_bytes"));
-        let stranger = Config::new(NodeId(9), [1, 2].map(NodeId));
-        assert!(stranger.check().unwrap_err().to_string().starts_with("members"));
+        let non_member = Config::new(NodeId(9), [1, 2].map(NodeId));
+        assert!(non_member.check().unwrap_err().to_string().starts_with("members"));
     }
 
     #[test]

@@ -15,30 +15,30 @@ pub struct Sanity {
     max_packet_bytes: usize,
     started: BTreeMap<RumorId, Bytes>,
     /// The rumors that each node has received since its last restart and has not evicted.
-    heard: BTreeMap<NodeId, BTreeSet<RumorId>>,
+    received: BTreeMap<NodeId, BTreeSet<RumorId>>,
 }
 
 impl Sanity {
     /// Creates a checker for nodes with these limits.
     #[must_use]
     pub fn new(max_rumors: usize, max_packet_bytes: usize) -> Self {
-        Self { max_rumors, max_packet_bytes, started: BTreeMap::new(), heard: BTreeMap::new() }
+        Self { max_rumors, max_packet_bytes, started: BTreeMap::new(), received: BTreeMap::new() }
     }
 
-    fn heard(&mut self, node: NodeId, rumor: &Rumor) -> Result<(), Violation> {
+    fn received(&mut self, node: NodeId, rumor: &Rumor) -> Result<(), Violation> {
         let id = rumor.id;
         if self.started.get(&id) != Some(&rumor.content) {
             let detail = format!("{node} heard {id}, which {} did not start so", id.origin);
             return Err(Violation { invariant: "Nothing is made up", detail });
         }
-        if !self.heard.entry(node).or_default().insert(id) {
+        if !self.received.entry(node).or_default().insert(id) {
             let detail = format!("{id} was news to {node} twice");
             return Err(Violation { invariant: "Heard once", detail });
         }
         Ok(())
     }
 
-    fn told(&self, node: NodeId, rumors: &[Rumor]) -> Result<(), Violation> {
+    fn sent(&self, node: NodeId, rumors: &[Rumor]) -> Result<(), Violation> {
         let size_bytes: usize = rumors.iter().map(Rumor::size_bytes).sum();
         if size_bytes > self.max_packet_bytes {
             let detail = format!("{node} sends {size_bytes} bytes of rumors in one message");
@@ -59,17 +59,17 @@ impl<R: Rules> Invariants<Gossip<R>> for Sanity {
                 Effect::Send {
                     message: Message::Call { rumors, .. } | Message::Answer { rumors },
                     ..
-                } => self.told(step.node, rumors)?,
+                } => self.sent(step.node, rumors)?,
                 Effect::Emit { event: Event::Started { rumor, .. }, .. } => {
                     self.started.insert(rumor.id, rumor.content.clone());
-                    self.heard.entry(step.node).or_default().insert(rumor.id);
+                    self.received.entry(step.node).or_default().insert(rumor.id);
                 }
                 Effect::Emit { event: Event::Forgot(id), .. } => {
-                    self.heard.entry(step.node).or_default().remove(id);
+                    self.received.entry(step.node).or_default().remove(id);
                     sometimes.reached("a rumor was forgotten");
                 }
                 Effect::Emit { event: Event::Heard(rumor), .. } => {
-                    self.heard(step.node, rumor)?;
+                    self.received(step.node, rumor)?;
                     sometimes.reached("a rumor was heard");
                 }
                 _ => {}
@@ -84,7 +84,7 @@ impl<R: Rules> Invariants<Gossip<R>> for Sanity {
     }
 
     fn recovered(&mut self, node: NodeId, _engine: &Gossip<R>) -> Result<(), Violation> {
-        self.heard.remove(&node);
+        self.received.remove(&node);
         Ok(())
     }
 
@@ -96,8 +96,8 @@ impl<R: Rules> Invariants<Gossip<R>> for Sanity {
         Gossip<R>: 'a,
     {
         for (node, engine) in nodes {
-            let mut heard = self.heard.get(&node).into_iter().flatten();
-            if let Some(lost) = heard.find(|id| !engine.knows(**id)) {
+            let mut received = self.received.get(&node).into_iter().flatten();
+            if let Some(lost) = received.find(|id| !engine.knows(**id)) {
                 let detail = format!("{node} has forgotten {lost} though there was room");
                 return Err(Violation { invariant: "Heard once", detail });
             }

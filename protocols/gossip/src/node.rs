@@ -9,7 +9,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use synod_engine::{Context, Corrupt, Engine, Input, Instant, NoRecord, NodeId, Sound, Token};
 
-use crate::rumors::{Hearing, Rumors};
+use crate::rumors::{Reception, Rumors};
 use crate::{
     Config, Direction, Event, Judgement, Message, Refusal, Request, Rules, Rumor, RumorId, Timer,
     Verdict, View,
@@ -94,12 +94,12 @@ impl<R: Rules> Gossip<R> {
         }
         let id = RumorId { origin: self.config.node, number: context.random().bits() };
         let rumor = Rumor { id, content };
-        let event = match self.rumors.hear(&self.config, rumor.clone()) {
-            Hearing::First { forgot } => {
+        let event = match self.rumors.receive(&self.config, rumor.clone()) {
+            Reception::First { forgot } => {
                 forgot.into_iter().for_each(|id| context.emit(Event::Forgot(id)));
                 Event::Started { token, rumor }
             }
-            Hearing::NoRoom | Hearing::Again | Hearing::Known => {
+            Reception::NoRoom | Reception::Again | Reception::Known => {
                 Event::Refused { token, refusal: Refusal::Busy }
             }
         };
@@ -116,7 +116,7 @@ impl<R: Rules> Gossip<R> {
             Direction::Pull => (false, true),
             Direction::PushPull => (true, true),
         };
-        let rumors = if push { self.rumors.tell(&self.config, &[]) } else { Vec::new() };
+        let rumors = if push { self.rumors.select(&self.config, &[]) } else { Vec::new() };
         if pull || !rumors.is_empty() {
             context.send(partner, Message::Call { rumors, pull });
         }
@@ -132,9 +132,9 @@ impl<R: Rules> Gossip<R> {
         pull: bool,
     ) {
         if pull {
-            let told = self.rumors.tell(&self.config, &rumors);
-            if !told.is_empty() {
-                context.send(from, Message::Answer { rumors: told });
+            let selected = self.rumors.select(&self.config, &rumors);
+            if !selected.is_empty() {
+                context.send(from, Message::Answer { rumors: selected });
             }
             rumors.iter().for_each(|rumor| self.rumors.judged(rumor.id, false));
         }
@@ -146,15 +146,15 @@ impl<R: Rules> Gossip<R> {
         let mut verdicts = Vec::new();
         for rumor in rumors {
             let id = rumor.id;
-            match self.rumors.hear(&self.config, rumor.clone()) {
-                Hearing::First { forgot } => {
+            match self.rumors.receive(&self.config, rumor.clone()) {
+                Reception::First { forgot } => {
                     forgot.into_iter().for_each(|id| context.emit(Event::Forgot(id)));
                     context.emit(Event::Heard(rumor));
                     verdicts.push(Verdict { id, news: true });
                 }
-                Hearing::Again => verdicts.push(Verdict { id, news: true }),
-                Hearing::Known => verdicts.push(Verdict { id, news: false }),
-                Hearing::NoRoom => {}
+                Reception::Again => verdicts.push(Verdict { id, news: true }),
+                Reception::Known => verdicts.push(Verdict { id, news: false }),
+                Reception::NoRoom => {}
             }
         }
         if self.config.judgement == Judgement::Feedback && !verdicts.is_empty() {

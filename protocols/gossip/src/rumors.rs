@@ -62,12 +62,12 @@ struct Hot {
     fresh: bool,
     /// Consecutive rounds of useless sends.
     useless: u32,
-    told: Told,
+    sent: Sent,
 }
 
 /// The outcome of sending a rumor in the current round.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Told {
+enum Sent {
     /// Not sent, or no feedback received.
     Nobody,
     /// Sent only to nodes that knew it, or sent blindly.
@@ -78,7 +78,7 @@ enum Told {
 
 /// The outcome of receiving a rumor.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Hearing {
+pub(crate) enum Reception {
     /// The rumor is new. `forgot` is the rumor evicted to make room, if any.
     First { forgot: Option<RumorId> },
     /// The rumor first arrived earlier in the current round.
@@ -91,34 +91,35 @@ pub(crate) enum Hearing {
 
 impl Rumors {
     /// Stores a rumor, if there is room.
-    pub(crate) fn hear<R: Rules>(&mut self, config: &Config<R>, rumor: Rumor) -> Hearing {
+    pub(crate) fn receive<R: Rules>(&mut self, config: &Config<R>, rumor: Rumor) -> Reception {
         if let Some(hot) = self.hot.get(&rumor.id) {
-            return if hot.fresh { Hearing::Again } else { Hearing::Known };
+            return if hot.fresh { Reception::Again } else { Reception::Known };
         }
         if self.cold.contains(&rumor.id) {
-            return Hearing::Known;
+            return Reception::Known;
         }
         if rumor.content.len() > config.max_rumor_bytes {
-            return Hearing::NoRoom;
+            return Reception::NoRoom;
         }
         let full = self.hot.len() + self.cold.len() >= config.max_rumors
             && config.rules.memory_is_bounded();
         let forgot = if full { self.oldest.pop_front() } else { None };
         match forgot {
             Some(oldest) => self.cold.remove(&oldest),
-            None if full => return Hearing::NoRoom,
+            None if full => return Reception::NoRoom,
             None => false,
         };
         let id = rumor.id;
-        self.hot.insert(id, Hot { rumor, fresh: true, useless: 0, told: Told::Nobody });
-        Hearing::First { forgot }
+        self.hot.insert(id, Hot { rumor, fresh: true, useless: 0, sent: Sent::Nobody });
+        Reception::First { forgot }
     }
 
     /// Selects the rumors for one message, fewest useless rounds first, as many as fit. Skips those
     /// in `except` and those received in this round.
-    pub(crate) fn tell<R: Rules>(&mut self, config: &Config<R>, except: &[Rumor]) -> Vec<Rumor> {
-        let is_told = |hot: &Hot| !hot.fresh && !except.iter().any(|told| told.id == hot.rumor.id);
-        let mut ready: Vec<_> = self.hot.values_mut().filter(|hot| is_told(hot)).collect();
+    pub(crate) fn select<R: Rules>(&mut self, config: &Config<R>, except: &[Rumor]) -> Vec<Rumor> {
+        let is_eligible =
+            |hot: &Hot| !hot.fresh && !except.iter().any(|excluded| excluded.id == hot.rumor.id);
+        let mut ready: Vec<_> = self.hot.values_mut().filter(|hot| is_eligible(hot)).collect();
         ready.sort_by_key(|hot| hot.useless);
         let mut size_bytes = 0;
         let fitting = ready.into_iter().take_while(|hot| {
@@ -126,19 +127,19 @@ impl Rumors {
             size_bytes <= config.max_packet_bytes || !config.rules.packets_are_bounded()
         });
         let blind = config.judgement == Judgement::Blind;
-        let told = fitting.map(|hot| {
+        let sent = fitting.map(|hot| {
             if blind {
-                hot.told = Told::Useless;
+                hot.sent = Sent::Useless;
             }
             hot.rumor.clone()
         });
-        told.collect()
+        sent.collect()
     }
 
     /// Records whether a rumor was new to a peer.
     pub(crate) fn judged(&mut self, id: RumorId, news: bool) {
         if let Some(hot) = self.hot.get_mut(&id).filter(|hot| !hot.fresh) {
-            hot.told = if news || hot.told == Told::Useful { Told::Useful } else { Told::Useless };
+            hot.sent = if news || hot.sent == Sent::Useful { Sent::Useful } else { Sent::Useless };
         }
     }
 
@@ -176,13 +177,13 @@ impl Rumors {
 impl Hot {
     /// Applies the round's outcome. Returns whether the rumor stays hot.
     fn stays_hot(&mut self, stop: Stop, random: &mut Random) -> bool {
-        match (core::mem::replace(&mut self.told, Told::Nobody), stop) {
-            (Told::Nobody, _) => true,
-            (Told::Useful, _) => {
+        match (core::mem::replace(&mut self.sent, Sent::Nobody), stop) {
+            (Sent::Nobody, _) => true,
+            (Sent::Useful, _) => {
                 self.useless = 0;
                 true
             }
-            (Told::Useless, stop) => {
+            (Sent::Useless, stop) => {
                 self.useless = self.useless.saturating_add(1);
                 match stop {
                     Stop::Coin(k) => random.below(u64::from(k)) > 0,

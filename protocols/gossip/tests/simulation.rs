@@ -64,8 +64,8 @@ fn a_thousand_nodes_hear_nearly_all_of_it_under_loss_partitions_and_crashes() {
     sim.request(NodeId(1), Token(1), Request::Start(Bytes::from_static(b"news")));
     sim.run_for(Duration::from_secs(60));
     let views: Vec<_> = sim.engines().map(|(_, engine)| engine.view()).collect();
-    let heard = views.iter().filter(|view| view.hot + view.cold > 0).count();
-    assert!(heard * 100 > views.len() * 97, "{heard} of {}", views.len());
+    let informed = views.iter().filter(|view| view.hot + view.cold > 0).count();
+    assert!(informed * 100 > views.len() * 97, "{informed} of {}", views.len());
     assert!(views.iter().all(|view| view.hot == 0), "nobody tells it any more");
     assert_eq!(sim.report().verdict, Verdict::Sound);
 }

@@ -173,8 +173,8 @@ fn a_leaf_is_restored_and_a_wrong_one_corrected() {
     assert_eq!(restored, rows.tree);
     let wrong = Place::of(random.bits());
     restored.change(wrong, None, Some(1));
-    let mended = leaves().filter(|leaf| restored.set_leaf(*leaf, rows.within(*leaf)));
-    assert_eq!(mended.collect::<Vec<_>>(), [rows.tree.leaf(wrong)]);
+    let corrected = leaves().filter(|leaf| restored.set_leaf(*leaf, rows.within(*leaf)));
+    assert_eq!(corrected.collect::<Vec<_>>(), [rows.tree.leaf(wrong)]);
     assert_eq!(restored, rows.tree);
 }
 

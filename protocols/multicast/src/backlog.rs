@@ -148,7 +148,7 @@ mod tests {
     fn taken(backlog: &mut Backlog, room_bytes: usize) -> Vec<(u64, Part, usize)> {
         let mut out = Vec::new();
         let contents = core::iter::from_fn(|| backlog.take(room_bytes, &mut out));
-        contents.map(|it| (it.first, it.part, it.bytes.len())).collect()
+        contents.map(|content| (content.first, content.part, content.bytes.len())).collect()
     }
 
     #[test]
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn a_message_that_a_view_cut_off_begins_again() {
         let mut some = backlog(&[150]);
-        assert_eq!(some.take(100, &mut Vec::new()).map(|it| it.part), Some(Part::Piece));
+        assert_eq!(some.take(100, &mut Vec::new()).map(|content| content.part), Some(Part::Piece));
         some.begin_again(Vec::new());
         assert_eq!(taken(&mut some, 100), [(1, Part::Piece, 100), (1, Part::Last, 50)]);
     }

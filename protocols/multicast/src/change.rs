@@ -39,21 +39,21 @@ impl Change {
         Some(Self { next, members, own, flushes, age: 0, is_closed: false })
     }
 
-    pub(crate) fn place(&self, node: NodeId) -> Option<usize> {
+    pub(crate) fn index(&self, node: NodeId) -> Option<usize> {
         self.members.binary_search_by_key(&node, |member| member.node).ok()
     }
 
     /// Stores a member's flush, unless the stored one shows more progress.
-    pub(crate) fn hear(&mut self, place: usize, flush: Arc<Flush>) {
+    pub(crate) fn record_flush(&mut self, index: usize, flush: Arc<Flush>) {
         let weight = |flush: &Flush| (flush.is_ready, flush.heard.count_ones());
-        let last = self.flushes[place].as_deref().map(weight);
+        let last = self.flushes[index].as_deref().map(weight);
         if last.is_none_or(|last| last <= weight(&flush)) {
-            self.flushes[place] = Some(flush);
+            self.flushes[index] = Some(flush);
         }
     }
 
     /// Updates and returns this node's own flush.
-    pub(crate) fn speak(&mut self, is_ready: bool) -> Option<Arc<Flush>> {
+    pub(crate) fn own_flush(&mut self, is_ready: bool) -> Option<Arc<Flush>> {
         let heard = self.heard();
         let own = self.flushes[self.own].as_mut()?;
         if own.is_ready != is_ready || own.heard != heard {
@@ -65,8 +65,8 @@ impl Change {
 
     /// A bit for each member whose flush has arrived.
     fn heard(&self) -> u32 {
-        let places = self.flushes.iter().enumerate().filter(|(_, flush)| flush.is_some());
-        places.map(|(place, _)| 1 << place).sum()
+        let indexes = self.flushes.iter().enumerate().filter(|(_, flush)| flush.is_some());
+        indexes.map(|(index, _)| 1 << index).sum()
     }
 
     pub(crate) fn has_all(&self) -> bool {
@@ -91,8 +91,8 @@ impl Change {
 
     /// The members of the next view that come from `view`.
     pub(crate) fn arriving_from(&self, view: ViewId) -> Arc<[Member]> {
-        let places = self.fellows(view).filter_map(|(node, _)| self.place(node));
-        places.map(|place| self.members[place]).collect()
+        let indexes = self.fellows(view).filter_map(|(node, _)| self.index(node));
+        indexes.map(|index| self.members[index]).collect()
     }
 
     /// The first member from each of the views that merge. Empty if all members come from the same view.
@@ -125,17 +125,21 @@ impl Change {
 
     /// A subset of the members, including this node, that have all received each other's flushes.
     pub(crate) fn connected(&self) -> Vec<Member> {
-        let hears = |one: usize, other: usize| {
-            one == other || self.flushes[one].as_ref().is_some_and(|it| it.heard >> other & 1 == 1)
+        let receives_from = |one: usize, other: usize| {
+            one == other
+                || self.flushes[one].as_ref().is_some_and(|flush| flush.heard >> other & 1 == 1)
         };
-        let mut places = alloc::vec![self.own];
-        for place in (0..self.members.len()).filter(|place| *place != self.own) {
-            if places.iter().all(|other| hears(place, *other) && hears(*other, place)) {
-                places.push(place);
+        let mut indexes = alloc::vec![self.own];
+        for index in (0..self.members.len()).filter(|index| *index != self.own) {
+            if indexes
+                .iter()
+                .all(|other| receives_from(index, *other) && receives_from(*other, index))
+            {
+                indexes.push(index);
             }
         }
-        places.sort_unstable();
-        places.into_iter().map(|place| self.members[place]).collect()
+        indexes.sort_unstable();
+        indexes.into_iter().map(|index| self.members[index]).collect()
     }
 }
 
@@ -160,11 +164,11 @@ mod tests {
         };
         let mut change = Change::new(flush(1), members[0]).expect("a member");
         // The third and the fourth member cannot reach each other.
-        for (place, heard) in [(1, 0b1111), (2, 0b0111), (3, 0b1011)] {
-            change.hear(place, Arc::new(flush(heard)));
+        for (index, heard) in [(1, 0b1111), (2, 0b0111), (3, 0b1011)] {
+            change.record_flush(index, Arc::new(flush(heard)));
         }
         assert!(change.has_all());
-        change.speak(false);
+        change.own_flush(false);
         assert_eq!(change.connected(), members[..3]);
     }
 }

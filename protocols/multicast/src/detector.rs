@@ -36,7 +36,7 @@ struct Peer {
 }
 
 impl Detector {
-    pub(crate) fn heard(&mut self, member: Member) {
+    pub(crate) fn record_contact(&mut self, member: Member) {
         let peer = self.peers.entry(member).or_default();
         peer.longest = peer.longest.max(peer.silent).max(peer.missed).min(LONGEST / 2);
         (peer.silent, peer.missed) = (0, 0);
@@ -107,14 +107,14 @@ mod tests {
                 detector.beat(&[node]);
                 detector.is_missed(node, 4)
             });
-            detector.heard(node);
+            detector.record_contact(node);
             beats
         };
         assert_eq!(silence(&mut detector), Some(4));
         assert_eq!(silence(&mut detector), Some(8));
         (0..400).for_each(|_| {
             detector.beat(&[node]);
-            detector.heard(node);
+            detector.record_contact(node);
         });
         assert_eq!(silence(&mut detector), Some(4), "it is forgotten");
     }

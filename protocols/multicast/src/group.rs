@@ -26,7 +26,7 @@ pub(crate) struct Group {
     pub(crate) acked: Vec<u64>,
     /// For each member, the number of its packets that this node has acknowledged. At this node's
     /// own index, the stable packet number that it last announced.
-    pub(crate) told: Vec<u64>,
+    pub(crate) acknowledged: Vec<u64>,
     /// For each member, the packet loss that it last reported.
     pub(crate) loss_percent: Vec<u8>,
     /// This node's last uniform packet.
@@ -59,18 +59,18 @@ struct Range {
     of: usize,
     through: u64,
     /// The sequencer's packet that announced this range.
-    said_in: u64,
+    announced_in: u64,
 }
 
 impl Group {
     /// Begins a view. `last` is the previous view, if there is one.
     pub(crate) fn new(id: ViewId, members: Arc<[Member]>, own: usize, last: Option<&Self>) -> Self {
-        let told = |member: &Member| {
+        let delivered = |member: &Member| {
             let last = last?;
-            let place = last.members.binary_search(member).ok()?;
-            Some(last.streams[place].told())
+            let index = last.members.binary_search(member).ok()?;
+            Some(last.streams[index].delivered())
         };
-        let streams = members.iter().map(|member| Stream::after(told(member).unwrap_or(0)));
+        let streams = members.iter().map(|member| Stream::after(delivered(member).unwrap_or(0)));
         let streams: Vec<_> = streams.collect();
         let count = members.len();
         Self {
@@ -79,7 +79,7 @@ impl Group {
             own,
             streams,
             acked: alloc::vec![0; count],
-            told: alloc::vec![0; count],
+            acknowledged: alloc::vec![0; count],
             loss_percent: alloc::vec![0; count],
             uniform: 0,
             timed: None,
@@ -95,14 +95,14 @@ impl Group {
     }
 
     /// A member's index in the view.
-    pub(crate) fn place(&self, node: NodeId) -> Option<usize> {
+    pub(crate) fn index(&self, node: NodeId) -> Option<usize> {
         self.members.binary_search_by_key(&node, |member| member.node).ok()
     }
 
     /// The indexes of all other members.
     pub(crate) fn others(&self) -> impl Iterator<Item = usize> + use<> {
         let own = self.own;
-        (0..self.members.len()).filter(move |place| *place != own)
+        (0..self.members.len()).filter(move |index| *index != own)
     }
 
     /// Whether this node is the sequencer, which also represents the group to nodes outside it.
@@ -149,9 +149,9 @@ impl Group {
     /// held up the others for exactly `heartbeats`.
     pub(crate) fn hold_up(&mut self, window_packets: u64, heartbeats: u64) -> Option<(usize, u64)> {
         let sent = self.sent();
-        let others = self.acked.iter().enumerate().filter(|(place, _)| *place != self.own);
+        let others = self.acked.iter().enumerate().filter(|(index, _)| *index != self.own);
         let (slowest, acked) = others.clone().min_by_key(|(_, acked)| **acked)?;
-        let rest = others.filter(|(place, _)| *place != slowest).map(|(_, acked)| *acked).min();
+        let rest = others.filter(|(index, _)| *index != slowest).map(|(_, acked)| *acked).min();
         let is_behind = rest.unwrap_or(sent) >= acked + window_packets / 2;
         let is_waited_for = is_behind && sent >= acked + window_packets * 3 / 4;
         let waited = if self.slowest.0 == slowest { self.slowest.1 } else { 0 };
@@ -162,7 +162,7 @@ impl Group {
     /// Sets this node's stable packet number to the lowest acknowledgement.
     pub(crate) fn settle(&mut self) {
         let sent = self.sent();
-        let others = self.acked.iter().enumerate().filter(|(place, _)| *place != self.own);
+        let others = self.acked.iter().enumerate().filter(|(index, _)| *index != self.own);
         self.streams[self.own].stable = others.map(|(_, acked)| *acked).min().unwrap_or(sent);
     }
 
@@ -173,10 +173,10 @@ impl Group {
         if self.own != SEQUENCER {
             return (ranges, is_uniform);
         }
-        for (place, stream) in self.streams.iter_mut().enumerate().skip(1) {
-            if stream.ordered > self.ordered[place] {
-                self.ordered[place] = stream.ordered;
-                ranges.push((place as u8, stream.ordered));
+        for (index, stream) in self.streams.iter_mut().enumerate().skip(1) {
+            if stream.ordered > self.ordered[index] {
+                self.ordered[index] = stream.ordered;
+                ranges.push((index as u8, stream.ordered));
                 is_uniform |= core::mem::take(&mut stream.awaits_order);
             }
         }
@@ -186,7 +186,7 @@ impl Group {
     /// Whether all members have the causal messages that this node has delivered. Only then can a
     /// message that depends on them be uniform.
     pub(crate) fn is_past_stable(&self) -> bool {
-        self.others().all(|place| self.causes[place].0 <= self.streams[place].stable)
+        self.others().all(|index| self.causes[index].0 <= self.streams[index].stable)
     }
 
     /// The causes of this node's next packet; see [`Packet::causes`].
@@ -197,9 +197,9 @@ impl Group {
             Order::Causal => {}
         }
         let causes = self.causes.iter_mut().enumerate().filter(|(_, (_, is_new))| *is_new);
-        let causes = causes.map(|(place, (number, is_new))| {
+        let causes = causes.map(|(index, (number, is_new))| {
             *is_new = false;
-            (place as u8, *number)
+            (index as u8, *number)
         });
         causes.collect()
     }
@@ -212,7 +212,10 @@ impl Group {
             stream.deliver_ahead(is_last, member.node, out);
             for order in [Order::Unordered, Order::Fifo] {
                 let stable = if waits { stream.stable } else { u64::MAX };
-                while stream.next(order).is_some_and(|it| !it.uniform || it.number <= stable) {
+                while stream
+                    .next(order)
+                    .is_some_and(|packet| !packet.uniform || packet.number <= stable)
+                {
                     stream.deliver(order, member.node, out);
                 }
             }
@@ -226,19 +229,19 @@ impl Group {
     /// Delivers the causal packets whose causes are delivered. Returns whether there were any.
     fn deliver_causal<R: Rules>(&mut self, rules: R, waits: bool, out: &mut Vec<Event>) -> bool {
         let mut has_moved = false;
-        for place in 0..self.streams.len() {
-            while let Some(packet) = self.streams[place].next(Order::Causal).cloned() {
+        for index in 0..self.streams.len() {
+            while let Some(packet) = self.streams[index].next(Order::Causal).cloned() {
                 let Packet { number, uniform, causes, .. } = &*packet;
                 let is_caused = causes.iter().all(|(of, number)| {
                     self.streams.get(usize::from(*of)).is_none_or(|of| of.has_caused(*number))
                 });
                 if !is_caused && rules.causes_come_first()
-                    || *uniform && waits && *number > self.streams[place].stable
+                    || *uniform && waits && *number > self.streams[index].stable
                 {
                     break;
                 }
-                self.streams[place].deliver(Order::Causal, self.members[place].node, out);
-                self.causes[place] = (*number, place != self.own);
+                self.streams[index].deliver(Order::Causal, self.members[index].node, out);
+                self.causes[index] = (*number, index != self.own);
                 has_moved = true;
             }
         }
@@ -252,17 +255,17 @@ impl Group {
         while self.read < sequencer.have() {
             self.read += 1;
             let Some(packet) = sequencer.get(self.read) else { continue };
-            let said_in = self.read;
+            let announced_in = self.read;
             let ranges = packet.ranges.iter().map(|(of, through)| (usize::from(*of), *through));
-            let own = (packet.order == Order::Total).then_some((SEQUENCER, said_in));
+            let own = (packet.order == Order::Total).then_some((SEQUENCER, announced_in));
             let ranges = ranges.filter(|(of, _)| *of < self.streams.len()).chain(own);
-            self.agreed.extend(ranges.map(|(of, through)| Range { of, through, said_in }));
+            self.agreed.extend(ranges.map(|(of, through)| Range { of, through, announced_in }));
         }
         if is_last {
             // Packets that the sequencer did not order follow in member order, which all members
             // compute alike.
             let rest =
-                (0..self.streams.len()).map(|of| Range { of, through: u64::MAX, said_in: 0 });
+                (0..self.streams.len()).map(|of| Range { of, through: u64::MAX, announced_in: 0 });
             self.agreed.extend(rest);
         }
     }
@@ -277,8 +280,8 @@ impl Group {
         out: &mut Vec<Event>,
     ) {
         let mut count_at_hole = None;
-        while let Some(Range { of, through, said_in }) = self.agreed.front().copied() {
-            if said_in == 0 {
+        while let Some(Range { of, through, announced_in }) = self.agreed.front().copied() {
+            if announced_in == 0 {
                 count_at_hole.get_or_insert(self.total_count);
             }
             while let Some(packet) = self.streams[of].next(Order::Total)
@@ -289,7 +292,7 @@ impl Group {
                 if count_at_hole.is_some_and(|count| causes > count) && rules.total_keeps_causes() {
                     break;
                 }
-                if uniform && waits && !self.is_stable_through(of, number, said_in) {
+                if uniform && waits && !self.is_stable_through(of, number, announced_in) {
                     return;
                 }
                 self.streams[of].deliver(Order::Total, self.members[of].node, out);
@@ -307,9 +310,9 @@ impl Group {
     }
 
     /// Whether all members have a total-order packet, its range, and every packet before it in the total order.
-    fn is_stable_through(&self, of: usize, number: u64, said_in: u64) -> bool {
+    fn is_stable_through(&self, of: usize, number: u64, announced_in: u64) -> bool {
         number <= self.streams[of].stable
-            && said_in <= self.streams[SEQUENCER].stable
+            && announced_in <= self.streams[SEQUENCER].stable
             && self
                 .last_total
                 .iter()

@@ -38,12 +38,12 @@ impl<R: Rules> Multicast<R> {
         self.review(context);
         if let Some(change) = &mut self.change {
             change.age += 1;
-            self.say_flush(context);
+            self.send_flush(context);
         } else {
             self.unite(context);
             self.call(context);
-            self.say_status(context, None, false);
-            self.mind_the_slow(context);
+            self.send_status(context, None, false);
+            self.handle_slow_member(context);
         }
         context.set_timer(Timer::Heartbeat, self.config.heartbeat(members.len()));
     }
@@ -89,8 +89,8 @@ impl<R: Rules> Multicast<R> {
         self.highest = self.highest.max(next.number);
         self.detector.expect(members);
         self.change = Some(change);
-        self.say_flush(context);
-        self.go_on(context);
+        self.send_flush(context);
+        self.advance_change(context);
     }
 
     /// Handles a member's flush for a proposed view.
@@ -111,7 +111,7 @@ impl<R: Rules> Multicast<R> {
         self.install_if_begun(context, from, flush.view);
         if *next == self.group.id {
             // The sender does not know yet that all members were ready.
-            return self.say_status(context, Some(from), false);
+            return self.send_status(context, Some(from), false);
         }
         let known = self.change.as_ref().map_or(self.group.id, |change| change.next);
         if *next > known {
@@ -119,16 +119,16 @@ impl<R: Rules> Multicast<R> {
         }
         if let Some(change) = &mut self.change
             && change.next == *next
-            && let Some(place) = change.place(from)
+            && let Some(index) = change.index(from)
         {
-            change.hear(place, flush);
-            self.detector.heard(change.members[place]);
-            self.go_on(context);
+            change.record_flush(index, flush);
+            self.detector.record_contact(change.members[index]);
+            self.advance_change(context);
         }
     }
 
     /// Advances the view change, and installs the next view when all members are ready.
-    pub(crate) fn go_on(&mut self, context: &mut Context<'_, Self>) {
+    pub(crate) fn advance_change(&mut self, context: &mut Context<'_, Self>) {
         let Some(change) = &mut self.change else { return };
         if !change.is_closed && change.has_all() {
             change.is_closed = true;
@@ -140,8 +140,8 @@ impl<R: Rules> Multicast<R> {
         let is_whole = || self.group.streams.iter().all(Stream::is_whole);
         let is_ready = change.is_closed && (is_whole() || !self.config.rules.flush_before_view());
         if is_ready && !change.is_ready() {
-            change.speak(true);
-            self.say_flush(context);
+            change.own_flush(true);
+            self.send_flush(context);
         }
         if self.change.as_ref().is_some_and(Change::all_ready) {
             self.install(context);
@@ -149,9 +149,9 @@ impl<R: Rules> Multicast<R> {
     }
 
     /// Sends this node's flush to the other members of the next view.
-    fn say_flush(&mut self, context: &mut Context<'_, Self>) {
+    fn send_flush(&mut self, context: &mut Context<'_, Self>) {
         let Some(change) = &mut self.change else { return };
-        let Some(flush) = change.speak(change.is_ready()) else { return };
+        let Some(flush) = change.own_flush(change.is_ready()) else { return };
         for member in change.members.iter().filter(|member| **member != self.me) {
             context.send_now(member.node, Message::Flush(flush.clone()));
         }
@@ -167,7 +167,7 @@ impl<R: Rules> Multicast<R> {
         if let Some(change) = &self.change
             && change.next == view
             && change.is_ready()
-            && change.place(from).is_some()
+            && change.index(from).is_some()
         {
             self.install(context);
         }
@@ -185,7 +185,7 @@ impl<R: Rules> Multicast<R> {
                 events.push(Event::Lost { sender: member.node, from });
             }
         }
-        self.tell(context, &mut events);
+        self.emit_events(context, &mut events);
         if let Some(view) = self.transitional_view(&change) {
             context.emit_now(view);
         }
@@ -198,7 +198,7 @@ impl<R: Rules> Multicast<R> {
             _ => self.past.begin(rules, self.me, &members, change.reporters(), max_payload_bytes),
         };
         self.backlog.begin_again(catch_up);
-        let gone = last.members.iter().filter(|member| self.group.place(member.node).is_none());
+        let gone = last.members.iter().filter(|member| self.group.index(member.node).is_none());
         for member in gone.filter(|member| !self.detector.has_left(**member)) {
             self.absent.add(member.node);
             if past_messages > 0 {
@@ -210,9 +210,9 @@ impl<R: Rules> Multicast<R> {
         let is_member = |member: Member| members.contains(&member);
         self.detector.keep(|member| is_member(member) || self.absent.contains(member.node));
         self.attempts = 0;
-        self.strangers.clear();
+        self.other_groups.clear();
         // This status shows the other members that all were ready.
-        self.say_status(context, None, false);
+        self.send_status(context, None, false);
     }
 
     /// The view of the members that make this step together, if the next view would hide that others did not.
@@ -244,13 +244,13 @@ impl<R: Rules> Multicast<R> {
     /// heartbeat.
     pub(crate) fn greeted(&mut self, context: &mut Context<'_, Self>, from: NodeId, hello: &Hello) {
         self.highest = self.highest.max(hello.view.number);
-        let Some(stranger) = hello.members.iter().find(|member| member.node == from) else {
+        let Some(outsider) = hello.members.iter().find(|member| member.node == from) else {
             return;
         };
         if self.change.is_some() {
             return;
         }
-        if self.group.members.binary_search(stranger).is_ok() {
+        if self.group.members.binary_search(outsider).is_ok() {
             if hello.view > self.group.id && !hello.members.contains(&self.me) {
                 let moved = self.group.members.iter().filter(|known| hello.members.contains(known));
                 moved.for_each(|member| self.detector.moved_on(*member));
@@ -261,13 +261,13 @@ impl<R: Rules> Multicast<R> {
         if hello.answers != Some(self.group.id) {
             return self.greet(context, from, Some(hello.view));
         }
-        if self.replaced.contains(stranger) {
+        if self.replaced.contains(outsider) {
             // The node did not restart: two processes use its id. The later one is the member.
             return context.emit_now(Event::Twins(from));
         }
-        if let Some(place) = self.group.place(from) {
+        if let Some(index) = self.group.index(from) {
             // The node has restarted, so its incarnation in this view is gone.
-            let gone = self.group.members[place];
+            let gone = self.group.members[index];
             self.replaced.truncate(MOST_REPLACED - 1);
             self.replaced.push_front(gone);
             self.detector.left(gone);
@@ -281,8 +281,8 @@ impl<R: Rules> Multicast<R> {
                 if self.me.node > from {
                     self.greet(context, from, Some(hello.view));
                 }
-                if self.strangers.len() < self.config.max_members {
-                    self.strangers.push(hello.members.clone());
+                if self.other_groups.len() < self.config.max_members {
+                    self.other_groups.push(hello.members.clone());
                 }
             }
             // The other group still lists an earlier incarnation of this node.
@@ -294,14 +294,15 @@ impl<R: Rules> Multicast<R> {
     /// Proposes a merge with all groups met since the last heartbeat, unless one of them has a
     /// first member with a lower id.
     fn unite(&mut self, context: &mut Context<'_, Self>) {
-        let strangers = core::mem::take(&mut self.strangers);
-        if strangers.iter().any(|others| others[0].node < self.me.node) {
+        let other_groups = core::mem::take(&mut self.other_groups);
+        if other_groups.iter().any(|others| others[0].node < self.me.node) {
             return;
         }
         let mut members = self.group.members.to_vec();
-        for others in strangers {
+        for others in other_groups {
             let is_known = |node: NodeId| members.iter().any(|known| known.node == node);
-            let news: Vec<_> = others.iter().filter(|it| !is_known(it.node)).copied().collect();
+            let news: Vec<_> =
+                others.iter().filter(|member| !is_known(member.node)).copied().collect();
             if members.len() + news.len() <= self.config.max_members {
                 members.extend(news);
             }

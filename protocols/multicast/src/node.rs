@@ -22,7 +22,7 @@ use crate::stream::Stream;
 use crate::{Config, Counts, Event, Member, Message, Refusal, Request, Rules, Timer, View, ViewId};
 
 /// Copies of the last status. If all are lost, the others wait for the member's timeout.
-const FAREWELL_COPIES: usize = 3;
+const LEAVE_STATUS_COPIES: usize = 3;
 
 /// A member of a multicast group. It starts in a view of its own and looks for the others.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ pub struct Multicast<R = Sound> {
     pub(crate) attempts: u32,
     /// Other groups whose first member has exchanged greetings with this node since the last
     /// heartbeat.
-    pub(crate) strangers: Vec<Arc<[Member]>>,
+    pub(crate) other_groups: Vec<Arc<[Member]>>,
     /// Incarnations that were replaced by a restart under the same id. They may not rejoin.
     pub(crate) replaced: VecDeque<Member>,
     pub(crate) detector: Detector,
@@ -89,7 +89,7 @@ impl<R: Rules> Engine for Multicast<R> {
             change: None,
             highest: 0,
             attempts: 0,
-            strangers: Vec::new(),
+            other_groups: Vec::new(),
             replaced: VecDeque::new(),
             detector: Detector::default(),
             min_silent_heartbeats: 0,
@@ -116,7 +116,7 @@ impl<R: Rules> Engine for Multicast<R> {
             }
             _ if self.stage == Stage::Left => {}
             Input::Start => self.start(context),
-            Input::Message { from, message } => self.hear(context, from, message),
+            Input::Message { from, message } => self.receive(context, from, message),
             Input::Timer(Timer::Heartbeat) => self.beat(context),
             // `Input::Flush` follows and requests the missing packets.
             Input::Timer(Timer::Repair) => {}
@@ -220,33 +220,33 @@ impl<R: Rules> Multicast<R> {
         context.emit_now(Event::Refused { token, refusal });
     }
 
-    fn hear(&mut self, context: &mut Context<'_, Self>, from: NodeId, message: Message) {
+    fn receive(&mut self, context: &mut Context<'_, Self>, from: NodeId, message: Message) {
         match message {
             Message::Data { view, of, packet, answers } => {
-                if self.speaks(context, from, view).is_some() {
+                if self.sender_index(context, from, view).is_some() {
                     let answer = |(asker, stamp_us)| Source::Answer { asker, stamp_us };
                     let source = answers.map_or(Source::Original, answer);
                     self.take(context, usize::from(of), packet, source);
                 }
             }
             Message::Parity { view, first, more, sum } => {
-                if let Some(place) = self.speaks(context, from, view) {
-                    self.rebuild(context, place, first..=first.saturating_add(more.into()), &sum);
+                if let Some(index) = self.sender_index(context, from, view) {
+                    self.rebuild(context, index, first..=first.saturating_add(more.into()), &sum);
                 }
             }
             Message::Status { view, sent, stable, have, loss_percent, leaves } => {
-                if let Some(place) = self.speaks(context, from, view) {
-                    self.group.loss_percent[place] = loss_percent;
-                    self.told(context, place, (sent, stable), &have);
+                if let Some(index) = self.sender_index(context, from, view) {
+                    self.group.loss_percent[index] = loss_percent;
+                    self.status_received(context, index, (sent, stable), &have);
                     if leaves {
-                        self.detector.left(self.group.members[place]);
+                        self.detector.left(self.group.members[index]);
                         self.review(context);
                     }
                 }
             }
             Message::Nack { view, of, asks, missing, stamp_us, round_trip_us } => {
-                if let Some(place) = self.speaks(context, from, view) {
-                    let asker = (place as u8, stamp_us, round_trip_us);
+                if let Some(index) = self.sender_index(context, from, view) {
+                    let asker = (index as u8, stamp_us, round_trip_us);
                     self.asked(context, asker, (usize::from(of), usize::from(asks)), &missing);
                 }
             }
@@ -257,18 +257,18 @@ impl<R: Rules> Multicast<R> {
 
     /// Returns the sender's index if its message belongs to the current view. A message from the
     /// next view installs that view first.
-    fn speaks(
+    fn sender_index(
         &mut self,
         context: &mut Context<'_, Self>,
         from: NodeId,
         view: ViewId,
     ) -> Option<usize> {
         self.install_if_begun(context, from, view);
-        let place = (view == self.group.id).then(|| self.group.place(from))??;
+        let index = (view == self.group.id).then(|| self.group.index(from))??;
         if self.change.is_none() {
-            self.detector.heard(self.group.members[place]);
+            self.detector.record_contact(self.group.members[index]);
         }
-        Some(place)
+        Some(index)
     }
 
     /// Ends a batch of inputs: sends, delivers, requests repairs and acknowledges.
@@ -278,7 +278,7 @@ impl<R: Rules> Multicast<R> {
             self.send(context, &mut events);
         }
         self.group.deliver(self.config.rules, false, &mut events);
-        self.tell(context, &mut events);
+        self.emit_events(context, &mut events);
         self.events = events;
         self.ask(context);
         if self.change.is_none() {
@@ -288,13 +288,13 @@ impl<R: Rules> Multicast<R> {
     }
 
     /// Emits `events` to the local user. Catch-up messages are unpacked first.
-    pub(crate) fn tell(&mut self, context: &mut Context<'_, Self>, events: &mut Vec<Event>) {
+    pub(crate) fn emit_events(&mut self, context: &mut Context<'_, Self>, events: &mut Vec<Event>) {
         let most = self.config.past_messages;
         for event in events.drain(..) {
             match &event {
                 Event::Delivered { sender, number: PAST, payload, .. } => {
-                    if let Some(place) = self.group.place(*sender).filter(|_| most > 0) {
-                        let (rules, reporter) = (self.config.rules, self.group.members[place]);
+                    if let Some(index) = self.group.index(*sender).filter(|_| most > 0) {
+                        let (rules, reporter) = (self.config.rules, self.group.members[index]);
                         context.emit_all_now(self.past.receive(rules, most, reporter, payload));
                     }
                     continue;
@@ -302,9 +302,9 @@ impl<R: Rules> Multicast<R> {
                 Event::Delivered { sender, number, payload, .. } => {
                     self.counts.delivered += 1;
                     if most > 0
-                        && let Some(place) = self.group.place(*sender)
+                        && let Some(index) = self.group.index(*sender)
                     {
-                        let sender = self.group.members[place];
+                        let sender = self.group.members[index];
                         self.past.remember(most, sender, *number, payload.clone());
                     }
                 }
@@ -326,7 +326,7 @@ impl<R: Rules> Multicast<R> {
         let lingers = self.linger > 0 && self.counts.sent > 0;
         let is_done = self.backlog.is_empty() && self.group.mine().len() == 0 && !lingers;
         if self.stage == Stage::Leaving && is_done {
-            (0..FAREWELL_COPIES).for_each(|_| self.say_status(context, None, true));
+            (0..LEAVE_STATUS_COPIES).for_each(|_| self.send_status(context, None, true));
             self.stage = Stage::Left;
             for timer in [Timer::Heartbeat, Timer::Repair, Timer::Quiet] {
                 context.cancel_timer(timer);

@@ -25,7 +25,7 @@ const MAX_SUMMARY_SENDERS: usize = 256;
 /// The messages that this member has received, across views.
 #[derive(Clone, Default, Hash)]
 pub(crate) struct Past {
-    recent: VecDeque<Said>,
+    recent: VecDeque<Recorded>,
     /// For each sender, the value of `clock` at its last activity, and its messages.
     senders: BTreeMap<Member, (u64, Received)>,
     clock: u64,
@@ -35,7 +35,7 @@ pub(crate) struct Past {
 }
 
 #[derive(Clone, Hash, Serialize, Deserialize)]
-struct Said {
+struct Recorded {
     sender: Member,
     number: u64,
     payload: Bytes,
@@ -67,14 +67,14 @@ impl Past {
         payload: Bytes,
     ) {
         self.touch(sender).deliver(number);
-        self.keep(capacity, Said { sender, number, payload });
+        self.keep(capacity, Recorded { sender, number, payload });
     }
 
-    fn keep(&mut self, capacity: usize, said: Said) {
+    fn keep(&mut self, capacity: usize, recorded: Recorded) {
         if self.recent.len() >= capacity {
             self.recent.pop_front();
         }
-        self.recent.push_back(said);
+        self.recent.push_back(recorded);
     }
 
     /// Marks a sender as active and returns its record.
@@ -129,13 +129,13 @@ impl Past {
 
     /// The recent messages as bytes; fewer if they are too long together.
     fn encode_recent(&self, max_bytes: usize) -> Option<Bytes> {
-        let mut said: Vec<_> = self.recent.iter().collect();
-        while !said.is_empty() {
-            let bytes = encode(&said);
+        let mut recorded: Vec<_> = self.recent.iter().collect();
+        while !recorded.is_empty() {
+            let bytes = encode(&recorded);
             if bytes.len() <= max_bytes {
                 return Some(bytes);
             }
-            said.drain(..said.len().div_ceil(2));
+            recorded.drain(..recorded.len().div_ceil(2));
         }
         None
     }
@@ -152,14 +152,14 @@ impl Past {
             return self.receive_summary(reporter, marks);
         }
         let mut events = Vec::new();
-        for said in synod_codec::decode::<Vec<Said>>(payload).unwrap_or_default() {
-            let (_, received) = self.senders.entry(said.sender).or_default();
-            let is_wanted = said.number > received.highest() || rules.catch_up_fills_gaps();
-            if is_wanted && received.insert(said.number) {
-                let Said { sender, number, payload } = said.clone();
+        for recorded in synod_codec::decode::<Vec<Recorded>>(payload).unwrap_or_default() {
+            let (_, received) = self.senders.entry(recorded.sender).or_default();
+            let is_wanted = recorded.number > received.highest() || rules.catch_up_fills_gaps();
+            if is_wanted && received.insert(recorded.number) {
+                let Recorded { sender, number, payload } = recorded.clone();
                 events.push(Event::Earlier { sender: sender.node, number, payload });
                 self.touch(sender);
-                self.keep(capacity, said);
+                self.keep(capacity, recorded);
             }
         }
         events
@@ -222,6 +222,6 @@ mod tests {
     fn an_older_version_does_not_mistake_a_summary_for_messages() {
         let sent = Past::default().begin(Sound, ME, &[ME], [ME.node].into(), 1000);
         assert!(synod_codec::decode::<Summary>(&sent[0]).is_ok());
-        assert!(synod_codec::decode::<Vec<Said>>(&sent[0]).is_err());
+        assert!(synod_codec::decode::<Vec<Recorded>>(&sent[0]).is_err());
     }
 }

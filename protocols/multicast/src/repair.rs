@@ -41,14 +41,14 @@ impl RoundTrip {
         self.0.unwrap_or(FIRST_GUESS)
     }
 
-    pub(crate) fn heard(&mut self, sample: Duration) {
+    pub(crate) fn record_sample(&mut self, sample: Duration) {
         let sample = sample.min(LONGEST);
         self.0 = Some(self.0.map_or(sample, |usual| (usual * 7 + sample) / 8));
     }
 
     /// The timeout after `asked` requests. It doubles in case the round-trip estimate is too low,
     /// but not beyond [`LONGEST`]: by then the reply is lost, and all later packets wait for it.
-    pub(crate) fn patience(self, asked: u32) -> Duration {
+    pub(crate) fn timeout(self, asked: u32) -> Duration {
         let first = self.get() * 2 + Duration::from_micros(200);
         let doubled = first * (1 << asked.saturating_sub(1).min(5));
         doubled.min(LONGEST).max(first)
@@ -92,7 +92,7 @@ impl<R: Rules> Multicast<R> {
             && usize::from(asker) == self.group.own
         {
             let took = micros(now).wrapping_sub(stamp_us);
-            self.round_trip.heard(Duration::from_micros(took.into()));
+            self.round_trip.record_sample(Duration::from_micros(took.into()));
         }
         // All gaps must fit in one flush when the view ends.
         let gaps: usize = self.group.streams.iter().map(Stream::gaps).sum();
@@ -121,7 +121,7 @@ impl<R: Rules> Multicast<R> {
             Taken::Known => self.counts.duplicates += 1,
             Taken::Refused => self.counts.refused += 1,
         }
-        self.go_on(context);
+        self.advance_change(context);
     }
 
     /// Requests the missing packets that are due.
@@ -137,16 +137,16 @@ impl<R: Rules> Multicast<R> {
             if stream.end() == stream.have() {
                 continue;
             }
-            let (missing, again) = stream.ask(now, |asked| round_trip.patience(asked), most);
+            let (missing, again) = stream.ask(now, |asked| round_trip.timeout(asked), most);
             next = next.into_iter().chain(again).min();
             let Some(first) = missing.iter().next() else { continue };
             let turn = self.group.turn(of);
             let holder = match &self.change {
                 Some(change) => change.holder(self.group.id, of, first, turn),
-                None => whom(&self.group, of, turn, context.random()),
+                None => repair_source(&self.group, of, turn, context.random()),
             };
             if let Some(holder) = holder {
-                self.say_nack(context, of, holder, missing);
+                self.send_nack(context, of, holder, missing);
             }
         }
         if let Some(next) = next {
@@ -155,14 +155,14 @@ impl<R: Rules> Multicast<R> {
         }
     }
 
-    fn say_nack(
+    fn send_nack(
         &mut self,
         context: &mut Context<'_, Self>,
         of: usize,
         holder: NodeId,
         missing: Runs,
     ) {
-        let Some(asks) = self.group.place(holder) else { return };
+        let Some(asks) = self.group.index(holder) else { return };
         let nack = Message::Nack {
             view: self.group.id,
             of: of as u8,
@@ -213,8 +213,8 @@ impl<R: Rules> Multicast<R> {
 
 /// Picks the member to ask for a repair. Retries alternate between the original sender and a random
 /// other member, whose link may be better.
-fn whom(group: &Group, of: usize, turn: u32, random: &mut Random) -> Option<NodeId> {
-    let others = (0..group.members.len()).filter(|place| *place != of && *place != group.own);
+fn repair_source(group: &Group, of: usize, turn: u32, random: &mut Random) -> Option<NodeId> {
+    let others = (0..group.members.len()).filter(|index| *index != of && *index != group.own);
     let count = others.clone().count() as u64;
     let other = if turn % 2 == 1 && count > 0 {
         others.clone().nth(random.below(count) as usize)

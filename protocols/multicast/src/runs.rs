@@ -72,10 +72,10 @@ impl Runs {
 impl fmt::Display for Runs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut end = self.after;
-        for (place, (left_out, taken)) in self.runs.iter().enumerate() {
+        for (index, (left_out, taken)) in self.runs.iter().enumerate() {
             let begin = end.saturating_add(u64::from(*left_out));
             end = begin.saturating_add(u64::from(*taken));
-            f.write_str(if place > 0 { "," } else { "" })?;
+            f.write_str(if index > 0 { "," } else { "" })?;
             match taken {
                 1 => write!(f, "{end}")?,
                 _ => write!(f, "{}-{end}", begin.saturating_add(1))?,

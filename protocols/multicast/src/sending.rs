@@ -83,7 +83,7 @@ impl<R: Rules> Multicast<R> {
     /// The idle time after which this node checks that its last packets arrived.
     fn quiet(&self) -> Duration {
         let heartbeat = self.config.heartbeat(self.group.members.len());
-        self.round_trip.patience(1).min(heartbeat)
+        self.round_trip.timeout(1).min(heartbeat)
     }
 
     /// Handles the idle timer while packets are unacknowledged. Sends a status, which reveals the
@@ -94,23 +94,23 @@ impl<R: Rules> Multicast<R> {
             return;
         }
         if !self.config.acks_at_once {
-            return self.say_status(context, None, false);
+            return self.send_status(context, None, false);
         }
         // A retransmitted packet gives no valid round-trip sample.
         self.group.timed = None;
         let (view, of) = (self.group.id, self.group.own);
-        for place in self.group.others() {
-            if let Some(packet) = self.group.streams[of].get(self.group.acked[place] + 1) {
+        for index in self.group.others() {
+            if let Some(packet) = self.group.streams[of].get(self.group.acked[index] + 1) {
                 let data =
                     Message::Data { view, of: of as u8, packet: packet.clone(), answers: None };
-                context.send_now(self.group.members[place].node, data);
+                context.send_now(self.group.members[index].node, data);
             }
         }
         context.set_timer(Timer::Quiet, self.quiet());
     }
 
     /// Sends this node's status to one member, or to all if `to` is `None`.
-    pub(crate) fn say_status(
+    pub(crate) fn send_status(
         &mut self,
         context: &mut Context<'_, Self>,
         to: Option<NodeId>,
@@ -123,12 +123,12 @@ impl<R: Rules> Multicast<R> {
         let (stable, have) = (self.group.mine().stable, self.group.have());
         match to {
             Some(node) => {
-                let place = self.group.place(node);
-                place.into_iter().for_each(|place| self.group.told[place] = have[place]);
+                let index = self.group.index(node);
+                index.into_iter().for_each(|index| self.group.acknowledged[index] = have[index]);
             }
             None => {
-                self.group.told.clone_from(&have);
-                self.group.told[self.group.own] = stable;
+                self.group.acknowledged.clone_from(&have);
+                self.group.acknowledged[self.group.own] = stable;
             }
         }
         let loss_percent = self.loss.percent();
@@ -140,7 +140,7 @@ impl<R: Rules> Multicast<R> {
     }
 
     /// Handles a member's status.
-    pub(crate) fn told(
+    pub(crate) fn status_received(
         &mut self,
         context: &Context<'_, Self>,
         from: usize,
@@ -157,7 +157,7 @@ impl<R: Rules> Multicast<R> {
         if let Some((number, sent_at)) = self.group.timed
             && self.group.mine().stable >= number
         {
-            self.round_trip.heard(context.now().since(sent_at));
+            self.round_trip.record_sample(context.now().since(sent_at));
             self.group.timed = None;
         }
         let stream = &mut self.group.streams[from];
@@ -170,8 +170,8 @@ impl<R: Rules> Multicast<R> {
         // Packets that others have are probably in flight to this node, so wait a heartbeat before
         // requesting them.
         let later = now + self.config.heartbeat(count);
-        for place in self.group.others().filter(|place| *place != from) {
-            self.group.streams[place].reveal(have[place], window, later);
+        for index in self.group.others().filter(|index| *index != from) {
+            self.group.streams[index].reveal(have[index], window, later);
         }
     }
 
@@ -179,30 +179,30 @@ impl<R: Rules> Multicast<R> {
     /// others deliver a uniform message.
     pub(crate) fn acknowledge(&mut self, context: &mut Context<'_, Self>) {
         let part = (self.config.window_packets / ACKS_PER_WINDOW).max(1);
-        for place in self.group.others() {
-            let stream = &mut self.group.streams[place];
-            let news = stream.have() - self.group.told[place];
+        for index in self.group.others() {
+            let stream = &mut self.group.streams[index];
+            let news = stream.have() - self.group.acknowledged[index];
             let is_urgent = core::mem::take(&mut stream.is_urgent) || self.config.acks_at_once;
             if news >= part || news > 0 && is_urgent {
-                let node = self.group.members[place].node;
-                self.say_status(context, Some(node), false);
+                let node = self.group.members[index].node;
+                self.send_status(context, Some(node), false);
             }
         }
         let own = self.group.own;
-        let (told, stable) = (self.group.told[own], self.group.streams[own].stable);
-        if told < self.group.uniform.min(stable) {
-            self.say_status(context, None, false);
+        let (acknowledged, stable) = (self.group.acknowledged[own], self.group.streams[own].stable);
+        if acknowledged < self.group.uniform.min(stable) {
+            self.send_status(context, None, false);
         }
     }
 
     /// Reports a member that holds up the others, and removes it under `Slow::Leave`.
-    pub(crate) fn mind_the_slow(&mut self, context: &mut Context<'_, Self>) {
+    pub(crate) fn handle_slow_member(&mut self, context: &mut Context<'_, Self>) {
         let beats = self.config.slow_ms / self.config.heartbeat_ms;
-        let Some((place, behind_packets)) = self.group.hold_up(self.config.window_packets, beats)
+        let Some((index, behind_packets)) = self.group.hold_up(self.config.window_packets, beats)
         else {
             return;
         };
-        let member = self.group.members[place];
+        let member = self.group.members[index];
         context.emit_now(Event::Slow { member: member.node, behind_packets });
         if self.config.slow == Slow::Leave {
             let others = self.group.members.iter().filter(|other| **other != member);

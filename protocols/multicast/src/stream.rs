@@ -33,7 +33,7 @@ pub(crate) struct Stream {
     /// Undelivered packets that need not wait for earlier ones.
     ahead: Vec<Arc<Packet>>,
     /// The number of the last message that was delivered.
-    told: u64,
+    delivered: u64,
 }
 
 #[derive(Clone)]
@@ -81,11 +81,11 @@ pub(crate) enum Again {
 }
 
 impl Stream {
-    /// Creates the stream of a member whose messages up to number `told` were delivered in earlier
+    /// Creates the stream of a member whose messages up to number `delivered` were delivered in earlier
     /// views.
-    pub(crate) fn after(told: u64) -> Self {
+    pub(crate) fn after(delivered: u64) -> Self {
         Self {
-            told,
+            delivered,
             front: 1,
             slots: VecDeque::new(),
             have: 0,
@@ -100,8 +100,8 @@ impl Stream {
     }
 
     /// The number of the last message that was delivered.
-    pub(crate) fn told(&self) -> u64 {
-        self.told
+    pub(crate) fn delivered(&self) -> u64 {
+        self.delivered
     }
 
     /// The number up to which all packets have been received.
@@ -222,13 +222,13 @@ impl Stream {
     pub(crate) fn ask(
         &mut self,
         now: Instant,
-        patience: impl Fn(u32) -> Duration,
+        timeout: impl Fn(u32) -> Duration,
         most: usize,
     ) -> (Runs, Option<Instant>) {
         let (mut runs, mut soonest) = (Runs::after(self.have), None);
         for number in self.have + 1..=self.end() {
             let Some(Slot::Missing { at, asked }) = self.slot_mut(number) else { continue };
-            let mut due = if *asked == 0 { *at } else { *at + patience(*asked) };
+            let mut due = if *asked == 0 { *at } else { *at + timeout(*asked) };
             if due <= now {
                 if runs.runs.len() >= most && runs.last() + 1 < number {
                     soonest = Some(now);
@@ -236,7 +236,7 @@ impl Stream {
                 }
                 runs.push(number);
                 (*at, *asked) = (now, *asked + 1);
-                due = now + patience(*asked);
+                due = now + timeout(*asked);
             }
             soonest = Some(soonest.map_or(due, |soonest: Instant| soonest.min(due)));
         }
@@ -271,7 +271,7 @@ impl Stream {
             *answered = 0;
         }
         let bits = match to {
-            Again::To(place) => 1 << place,
+            Again::To(index) => 1 << index,
             Again::ToAll => u32::MAX,
         };
         if *answered & bits == bits {
@@ -334,11 +334,13 @@ impl Stream {
             lane.pieces.extend_from_slice(&packet.content);
         }
         match packet.part {
-            Part::Several | Part::One => self.told = self.told.max(tell(&packet, sender, out)),
+            Part::Several | Part::One => {
+                self.delivered = self.delivered.max(emit_messages(&packet, sender, out));
+            }
             Part::Piece => {}
             Part::Last => {
                 let payload = core::mem::take(&mut lane.pieces).into();
-                self.told = self.told.max(packet.first);
+                self.delivered = self.delivered.max(packet.first);
                 out.push(Event::Delivered { sender, number: packet.first, order, payload });
             }
         }
@@ -348,7 +350,7 @@ impl Stream {
     /// uniform unordered packets beyond a gap.
     pub(crate) fn deliver_ahead(&mut self, is_last: bool, sender: NodeId, out: &mut Vec<Event>) {
         for packet in self.ahead.drain(..) {
-            self.told = self.told.max(tell(&packet, sender, out));
+            self.delivered = self.delivered.max(emit_messages(&packet, sender, out));
         }
         if !is_last || self.end() == self.have {
             return;
@@ -359,7 +361,7 @@ impl Stream {
                 && packet.order == Order::Unordered
                 && packet.uniform
             {
-                self.told = self.told.max(tell(packet, sender, out));
+                self.delivered = self.delivered.max(emit_messages(packet, sender, out));
             }
         }
     }
@@ -394,21 +396,21 @@ impl Stream {
     /// At the end of a view, the number of the first message that may never be delivered, if any.
     pub(crate) fn lost_from(&mut self) -> Option<u64> {
         let waits = Order::ALL.into_iter().filter_map(|order| Some(self.next(order)?.first)).min();
-        waits.or((self.end() > self.have).then_some(self.told + 1))
+        waits.or((self.end() > self.have).then_some(self.delivered + 1))
     }
 }
 
 impl Hash for Stream {
     /// Omits the times of requests and replies, which only affect when they are repeated.
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        (self.front, self.have, self.stable, self.told).hash(hasher);
+        (self.front, self.have, self.stable, self.delivered).hash(hasher);
         self.report().hash(hasher);
         self.lanes.iter().for_each(|lane| lane.next.hash(hasher));
     }
 }
 
 /// Adds a `Delivered` event for each message in a packet. Returns the number of the last message.
-fn tell(packet: &Packet, sender: NodeId, out: &mut Vec<Event>) -> u64 {
+fn emit_messages(packet: &Packet, sender: NodeId, out: &mut Vec<Event>) -> u64 {
     let Packet { first, order, content, .. } = packet;
     if packet.part == Part::One {
         let payload = content.clone();

@@ -1,8 +1,8 @@
 //! All tests of ordered multicast, in one program.
 
+mod cluster;
 mod parity;
 mod policies;
 mod regressions;
 mod simulation;
 mod splits;
-mod table;

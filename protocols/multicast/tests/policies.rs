@@ -6,7 +6,7 @@ use bytes::Bytes;
 use synod_engine::{Engine, NodeId};
 use synod_multicast::{Event, Hello, Message, Order, Refusal, Slow, ViewId};
 
-use crate::table::{Fate, HOP, Table};
+use crate::cluster::{Cluster, Fate, HOP};
 
 /// The members of the last view in `events`.
 fn last_view(events: &[Event]) -> Option<Vec<u64>> {
@@ -17,9 +17,9 @@ fn last_view(events: &[Event]) -> Option<Vec<u64>> {
 }
 
 /// Partitions the network between `side` and the other members.
-fn part(table: &mut Table, side: &'static [u64]) {
+fn part(cluster: &mut Cluster, side: &'static [u64]) {
     let is_here = |node: NodeId| side.contains(&node.0);
-    table.network(move |from, to, _| match is_here(from) == is_here(to) {
+    cluster.network(move |from, to, _| match is_here(from) == is_here(to) {
         true => Fate::Arrives,
         false => Fate::Lost,
     });
@@ -28,134 +28,136 @@ fn part(table: &mut Table, side: &'static [u64]) {
 #[test]
 fn a_slow_member_has_a_name_and_is_waited_for_or_left_behind() {
     for (slow, expected) in [(Slow::Wait, vec![]), (Slow::Leave, vec![1, 2])] {
-        let mut table = Table::new(3, |config| {
+        let mut cluster = Cluster::new(3, |config| {
             (config.slow, config.slow_ms, config.window_packets) = (slow, 200, 8);
         });
-        (1..=3).for_each(|id| drop(table.events(id)));
+        (1..=3).for_each(|id| drop(cluster.events(id)));
         // Member 3 sends heartbeats but receives no data.
-        table.network(|_, to, message| match message {
+        cluster.network(|_, to, message| match message {
             Message::Data { .. } if to == NodeId(3) => Fate::Lost,
             _ => Fate::Arrives,
         });
-        table.cast_bytes(1, Order::Fifo, false, vec![Bytes::from(vec![0; 1000]); 20]);
-        table.run(300);
-        let events = table.events(1);
+        cluster.cast_bytes(1, Order::Fifo, false, vec![Bytes::from(vec![0; 1000]); 20]);
+        cluster.run(300);
+        let events = cluster.events(1);
         let named = events
             .iter()
             .filter(|event| matches!(event, Event::Slow { member: NodeId(3), behind_packets: 8 }));
         assert_eq!(named.count(), 1);
         assert_eq!(last_view(&events).unwrap_or_default(), expected);
-        let heard = table.heard(2).len();
-        assert_eq!(heard, if slow == Slow::Wait { 8 } else { 20 });
+        let delivered = cluster.delivered(2).len();
+        assert_eq!(delivered, if slow == Slow::Wait { 8 } else { 20 });
     }
 }
 
 #[test]
 fn both_sides_of_a_partition_go_on_and_tell_each_other_when_they_meet() {
-    let mut table = Table::new(4, |config| config.past_messages = 10);
-    table.cast(1, Order::Total, &["together"]);
-    table.run(10);
-    part(&mut table, &[1, 2]);
-    table.run(400);
-    table.cast(1, Order::Total, &["left"]);
-    table.cast(4, Order::Total, &["right"]);
-    table.run(100);
+    let mut cluster = Cluster::new(4, |config| config.past_messages = 10);
+    cluster.cast(1, Order::Total, &["together"]);
+    cluster.run(10);
+    part(&mut cluster, &[1, 2]);
+    cluster.run(400);
+    cluster.cast(1, Order::Total, &["left"]);
+    cluster.cast(4, Order::Total, &["right"]);
+    cluster.run(100);
     (1..=4).for_each(|id| {
         let side = if id < 3 { "n1: left" } else { "n4: right" };
-        assert_eq!(table.heard(id), ["n1: together", side], "member {id}");
+        assert_eq!(cluster.delivered(id), ["n1: together", side], "member {id}");
     });
-    table.heal();
-    table.run(500);
-    table.cast(3, Order::Total, &["again"]);
-    table.run(50);
+    cluster.heal();
+    cluster.run(500);
+    cluster.cast(3, Order::Total, &["again"]);
+    cluster.run(50);
     (1..=4).for_each(|id| {
         let missed = if id < 3 { "earlier n4: right" } else { "earlier n1: left" };
-        assert_eq!(table.heard(id), [missed, "n3: again"], "member {id}");
+        assert_eq!(cluster.delivered(id), [missed, "n3: again"], "member {id}");
     });
 }
 
 #[test]
 fn only_a_majority_goes_on_if_that_is_asked_for() {
-    let mut table = Table::new(3, |config| config.min_members = 2);
-    part(&mut table, &[1]);
-    table.run(400);
-    table.cast(1, Order::Total, &["alone"]);
-    table.cast(3, Order::Total, &["two of three"]);
-    table.run(100);
-    assert_eq!(table.heard(1), [""; 0], "it waits for others");
-    assert_eq!(table.heard(2), ["n3: two of three"]);
-    table.heal();
-    table.run(500);
-    (1..=3).for_each(|id| assert!(table.heard(id).contains(&"n1: alone".into()), "member {id}"));
+    let mut cluster = Cluster::new(3, |config| config.min_members = 2);
+    part(&mut cluster, &[1]);
+    cluster.run(400);
+    cluster.cast(1, Order::Total, &["alone"]);
+    cluster.cast(3, Order::Total, &["two of three"]);
+    cluster.run(100);
+    assert_eq!(cluster.delivered(1), [""; 0], "it waits for others");
+    assert_eq!(cluster.delivered(2), ["n3: two of three"]);
+    cluster.heal();
+    cluster.run(500);
+    (1..=3)
+        .for_each(|id| assert!(cluster.delivered(id).contains(&"n1: alone".into()), "member {id}"));
 }
 
 #[test]
 fn who_leaves_alone_is_told_what_was_never_said() {
-    let mut table = Table::empty(2, |config| config.min_members = 2);
-    table.start(1);
-    table.cast(1, Order::Fifo, &["anybody?"]);
-    table.leave(1);
-    let events = table.events(1);
+    let mut cluster = Cluster::empty(2, |config| config.min_members = 2);
+    cluster.start(1);
+    cluster.cast(1, Order::Fifo, &["anybody?"]);
+    cluster.leave(1);
+    let events = cluster.events(1);
     let refused = |event: &Event| matches!(event, Event::Refused { refusal: Refusal::Leaving, .. });
     assert!(events.iter().any(refused) && events.contains(&Event::Left), "{events:?}");
 }
 
 #[test]
 fn with_acks_at_once_a_lost_last_message_comes_within_two_round_trips() {
-    let mut table = Table::new(3, |config| config.acks_at_once = true);
-    table.cast(1, Order::Fifo, &["first"]);
-    table.run(10);
-    assert_eq!(table.heard(3), ["n1: first"]);
+    let mut cluster = Cluster::new(3, |config| config.acks_at_once = true);
+    cluster.cast(1, Order::Fifo, &["first"]);
+    cluster.run(10);
+    assert_eq!(cluster.delivered(3), ["n1: first"]);
     let mut is_first = true;
-    table.network(move |_, to, message| match message {
+    cluster.network(move |_, to, message| match message {
         Message::Data { .. } if to == NodeId(3) && std::mem::take(&mut is_first) => Fate::Lost,
         _ => Fate::Arrives,
     });
-    table.cast(1, Order::Fifo, &["last"]);
-    table.run((HOP * 2 * 2 + Duration::from_micros(800)).as_millis() as u64);
-    assert_eq!(table.heard(3), ["n1: last"]);
+    cluster.cast(1, Order::Fifo, &["last"]);
+    cluster.run((HOP * 2 * 2 + Duration::from_micros(800)).as_millis() as u64);
+    assert_eq!(cluster.delivered(3), ["n1: last"]);
 }
 
 #[test]
 fn nobody_delivers_a_uniform_message_before_all_have_it() {
     for order in Order::ALL {
-        let mut table = Table::new(3, |_| {});
-        table.network(|_, to, message| match message {
+        let mut cluster = Cluster::new(3, |_| {});
+        cluster.network(|_, to, message| match message {
             Message::Data { .. } if to == NodeId(3) => Fate::Late(Duration::from_millis(20)),
             _ => Fate::Arrives,
         });
-        table.cast_bytes(2, order, true, vec![Bytes::from_static(b"safe")]);
-        table.run(15);
-        (1..=3).for_each(|id| assert_eq!(table.heard(id), [""; 0], "{order}, member {id}"));
-        table.run(100);
-        (1..=3).for_each(|id| assert_eq!(table.heard(id), ["n2: safe"], "{order}, member {id}"));
+        cluster.cast_bytes(2, order, true, vec![Bytes::from_static(b"safe")]);
+        cluster.run(15);
+        (1..=3).for_each(|id| assert_eq!(cluster.delivered(id), [""; 0], "{order}, member {id}"));
+        cluster.run(100);
+        (1..=3)
+            .for_each(|id| assert_eq!(cluster.delivered(id), ["n2: safe"], "{order}, member {id}"));
     }
 }
 
 #[test]
 fn a_member_that_stood_still_takes_nobody_for_dead() {
-    let mut table = Table::new(3, |_| {});
-    drop(table.events(2));
-    table.pause(2, 130);
-    table.run(500);
-    assert_eq!(last_view(&table.events(2)), None);
+    let mut cluster = Cluster::new(3, |_| {});
+    drop(cluster.events(2));
+    cluster.pause(2, 130);
+    cluster.run(500);
+    assert_eq!(last_view(&cluster.events(2)), None);
 }
 
 #[test]
 fn who_starts_again_is_a_member_again_at_once_and_one_that_runs_twice_is_named() {
-    let mut table = Table::new(3, |_| {});
-    let before = table.engine(3).members()[2];
-    table.restart(3, |_| {});
-    table.run(130);
-    let members = table.engine(1).members();
+    let mut cluster = Cluster::new(3, |_| {});
+    let before = cluster.engine(3).members()[2];
+    cluster.restart(3, |_| {});
+    cluster.run(130);
+    let members = cluster.engine(1).members();
     assert!(members.len() == 3 && members[2] != before, "before its silence would be noticed");
-    drop(table.events(1));
+    drop(cluster.events(1));
     // The earlier incarnation is still running and knows the group's view.
     let view = ViewId { number: 1, nonce: 7 };
-    let answers = Some(table.engine(1).view().id);
+    let answers = Some(cluster.engine(1).view().id);
     let hello = Hello { view, members: [before].into(), answers };
-    table.hear(1, 3, vec![Message::Hello(hello.into())]);
-    assert_eq!(table.events(1), [Event::Twins(NodeId(3))]);
-    table.run(300);
-    assert_eq!(table.engine(1).members().len(), 3, "it is not taken in");
+    cluster.receive(1, 3, vec![Message::Hello(hello.into())]);
+    assert_eq!(cluster.events(1), [Event::Twins(NodeId(3))]);
+    cluster.run(300);
+    assert_eq!(cluster.engine(1).members().len(), 3, "it is not taken in");
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use synod_engine::{Engine, NodeId};
 use synod_multicast::{Event, Message, Order, Runs};
 
-use crate::table::{Fate, Table};
+use crate::cluster::{Cluster, Fate};
 
 /// Drops the packets that match `is_lost`, once per sender and receiver.
 fn loses_once(
@@ -29,14 +29,14 @@ fn loses_once(
 #[test]
 fn equal_texts_of_two_senders_with_equal_numbers_are_two_messages() {
     for order in Order::ALL {
-        let mut table = Table::new(3, |_| {});
-        table.cast(1, order, &["hi"]);
-        table.cast(2, order, &["hi"]);
-        table.run(100);
+        let mut cluster = Cluster::new(3, |_| {});
+        cluster.cast(1, order, &["hi"]);
+        cluster.cast(2, order, &["hi"]);
+        cluster.run(100);
         for id in 1..=3 {
-            let mut heard = table.heard(id);
-            heard.sort();
-            assert_eq!(heard, ["n1: hi", "n2: hi"], "{order}, member {id}");
+            let mut delivered = cluster.delivered(id);
+            delivered.sort();
+            assert_eq!(delivered, ["n1: hi", "n2: hi"], "{order}, member {id}");
         }
     }
 }
@@ -44,61 +44,61 @@ fn equal_texts_of_two_senders_with_equal_numbers_are_two_messages() {
 #[test]
 fn ones_own_message_is_delivered_in_every_order() {
     for order in Order::ALL {
-        let mut table = Table::new(3, |_| {});
-        table.cast(2, order, &["one", "two"]);
-        table.run(100);
-        assert_eq!(table.heard(2), ["n2: one", "n2: two"], "{order}");
+        let mut cluster = Cluster::new(3, |_| {});
+        cluster.cast(2, order, &["one", "two"]);
+        cluster.run(100);
+        assert_eq!(cluster.delivered(2), ["n2: one", "n2: two"], "{order}");
     }
 }
 
 #[test]
 fn the_last_piece_of_a_window_is_lost() {
-    let mut table = Table::new(3, |config| config.window_packets = 4);
-    table.network(loses_once(|from, _, number| from == NodeId(1) && number % 4 == 0));
+    let mut cluster = Cluster::new(3, |config| config.window_packets = 4);
+    cluster.network(loses_once(|from, _, number| from == NodeId(1) && number % 4 == 0));
     let long = "0123456789".repeat(1000);
-    table.cast(1, Order::Fifo, &[&long, "end"]);
-    table.run(200);
+    cluster.cast(1, Order::Fifo, &[&long, "end"]);
+    cluster.run(200);
     for id in 1..=3 {
-        assert_eq!(table.heard(id), [format!("n1: {long}"), "n1: end".into()], "member {id}");
+        assert_eq!(cluster.delivered(id), [format!("n1: {long}"), "n1: end".into()], "member {id}");
     }
 }
 
 #[test]
 fn a_piece_that_is_sent_again_comes_after_its_successors_and_stands_in_its_place() {
-    let mut table = Table::new(2, |_| {});
-    table.network(|_, _, message| match message {
+    let mut cluster = Cluster::new(2, |_| {});
+    cluster.network(|_, _, message| match message {
         Message::Data { packet, answers: None, .. } if packet.number == 2 => {
             Fate::Late(Duration::from_millis(3))
         }
         _ => Fate::Arrives,
     });
     let long: String = (0..1000).map(|number| format!("{number} ")).collect();
-    table.cast(1, Order::Unordered, &[&long]);
-    table.run(100);
-    assert_eq!(table.heard(2), [format!("n1: {long}")]);
-    assert!(table.engine(2).counts().duplicates > 0, "it came late, and again");
+    cluster.cast(1, Order::Unordered, &[&long]);
+    cluster.run(100);
+    assert_eq!(cluster.delivered(2), [format!("n1: {long}")]);
+    assert!(cluster.engine(2).counts().duplicates > 0, "it came late, and again");
 }
 
 #[test]
 fn messages_that_cross_have_one_order() {
-    let mut table = Table::new(4, |_| {});
+    let mut cluster = Cluster::new(4, |_| {});
     for text in ["a", "b", "c"] {
-        (1..=4).for_each(|id| table.cast(id, Order::Total, &[text]));
-        table.run(1);
+        (1..=4).for_each(|id| cluster.cast(id, Order::Total, &[text]));
+        cluster.run(1);
     }
-    table.run(100);
-    let first = table.heard(1);
+    cluster.run(100);
+    let first = cluster.delivered(1);
     assert_eq!(first.len(), 12);
-    (2..=4).for_each(|id| assert_eq!(table.heard(id), first, "member {id}"));
+    (2..=4).for_each(|id| assert_eq!(cluster.delivered(id), first, "member {id}"));
 }
 
 #[test]
 fn a_packet_of_the_sequencer_has_both_a_text_and_the_order_of_others() {
-    let mut table = Table::new(3, |_| {});
-    table.cast(3, Order::Total, &["theirs"]);
+    let mut cluster = Cluster::new(3, |_| {});
+    cluster.cast(3, Order::Total, &["theirs"]);
     let both = Rc::new(RefCell::new(false));
     let seen = both.clone();
-    table.network(move |from, _, message| {
+    cluster.network(move |from, _, message| {
         if let Message::Data { packet, .. } = message {
             *seen.borrow_mut() |=
                 from == NodeId(1) && !packet.ranges.is_empty() && !packet.content.is_empty();
@@ -106,98 +106,102 @@ fn a_packet_of_the_sequencer_has_both_a_text_and_the_order_of_others() {
         Fate::Arrives
     });
     // The sequencer's message shares a packet with the range for the arriving one.
-    let data = table.flying_to(1);
-    table.hear_and_cast(1, data, Order::Total, "mine");
-    table.run(100);
+    let data = cluster.flying_to(1);
+    cluster.receive_and_cast(1, data, Order::Total, "mine");
+    cluster.run(100);
     assert!(*both.borrow());
-    (1..=3).for_each(|id| assert_eq!(table.heard(id), ["n3: theirs", "n1: mine"], "member {id}"));
+    (1..=3).for_each(|id| {
+        assert_eq!(cluster.delivered(id), ["n3: theirs", "n1: mine"], "member {id}");
+    });
 }
 
 #[test]
 fn a_message_names_just_the_causes_that_were_delivered_when_it_was_sent() {
-    let mut table = Table::new(3, |_| {});
+    let mut cluster = Cluster::new(3, |_| {});
     // The third member receives the question late, and the answer at once.
-    table.network(|from, to, message| match message {
+    cluster.network(|from, to, message| match message {
         Message::Data { .. } if (from, to) == (NodeId(1), NodeId(3)) => {
             Fate::Late(Duration::from_millis(30))
         }
         _ => Fate::Arrives,
     });
-    table.cast(1, Order::Causal, &["question"]);
-    table.run(1);
-    table.cast(2, Order::Causal, &["answer"]);
-    table.cast(1, Order::Causal, &["unrelated"]);
-    table.run(1);
-    assert_eq!(table.heard(3), [""; 0], "the answer waits for the question");
-    table.run(100);
-    let heard = table.heard(3);
-    assert_eq!(heard.len(), 3);
-    assert_eq!(heard[0], "n1: question");
+    cluster.cast(1, Order::Causal, &["question"]);
+    cluster.run(1);
+    cluster.cast(2, Order::Causal, &["answer"]);
+    cluster.cast(1, Order::Causal, &["unrelated"]);
+    cluster.run(1);
+    assert_eq!(cluster.delivered(3), [""; 0], "the answer waits for the question");
+    cluster.run(100);
+    let delivered = cluster.delivered(3);
+    assert_eq!(delivered.len(), 3);
+    assert_eq!(delivered[0], "n1: question");
 }
 
 #[test]
 fn the_sequencer_is_killed_between_a_message_and_its_order() {
-    let mut table = Table::new(4, |_| {});
-    table.cast(1, Order::Total, &["first"]);
-    table.run(50);
+    let mut cluster = Cluster::new(4, |_| {});
+    cluster.cast(1, Order::Total, &["first"]);
+    cluster.run(50);
     // Only the second member receives the order of these messages.
-    table.network(|from, to, message| match message {
+    cluster.network(|from, to, message| match message {
         Message::Data { .. } if from == NodeId(1) && to != NodeId(2) => Fate::Lost,
         _ => Fate::Arrives,
     });
-    table.cast(4, Order::Total, &["late"]);
-    table.run(1);
-    table.cast(3, Order::Total, &["later"]);
-    table.run(1);
-    table.kill(1);
-    table.run(500);
-    let second = table.heard(2);
+    cluster.cast(4, Order::Total, &["late"]);
+    cluster.run(1);
+    cluster.cast(3, Order::Total, &["later"]);
+    cluster.run(1);
+    cluster.kill(1);
+    cluster.run(500);
+    let second = cluster.delivered(2);
     assert_eq!(second, ["n1: first", "n4: late", "n3: later"]);
-    (3..=4).for_each(|id| assert_eq!(table.heard(id), second, "member {id}"));
+    (3..=4).for_each(|id| assert_eq!(cluster.delivered(id), second, "member {id}"));
 }
 
 #[test]
 fn a_new_sequencer_orders_within_three_hundred_milliseconds() {
     for phase in 0..40 {
-        let mut table = Table::new(4, |_| {});
-        table.run(phase);
-        table.kill(1);
-        table.cast(3, Order::Total, &["go on"]);
-        table.run(300);
-        assert_eq!(table.heard(4), ["n3: go on"], "killed {phase} ms after a heartbeat");
+        let mut cluster = Cluster::new(4, |_| {});
+        cluster.run(phase);
+        cluster.kill(1);
+        cluster.cast(3, Order::Total, &["go on"]);
+        cluster.run(300);
+        assert_eq!(cluster.delivered(4), ["n3: go on"], "killed {phase} ms after a heartbeat");
     }
 }
 
 #[test]
 fn a_message_comes_after_its_order() {
-    let mut table = Table::new(3, |_| {});
-    table.network(|from, to, message| match message {
+    let mut cluster = Cluster::new(3, |_| {});
+    cluster.network(|from, to, message| match message {
         Message::Data { .. } if (from, to) == (NodeId(2), NodeId(3)) => {
             Fate::Late(Duration::from_millis(5))
         }
         _ => Fate::Arrives,
     });
-    table.cast(2, Order::Total, &["one"]);
-    table.run(1);
-    table.cast(1, Order::Total, &["two"]);
-    table.run(50);
-    (1..=3).for_each(|id| assert_eq!(table.heard(id), ["n2: one", "n1: two"], "member {id}"));
+    cluster.cast(2, Order::Total, &["one"]);
+    cluster.run(1);
+    cluster.cast(1, Order::Total, &["two"]);
+    cluster.run(50);
+    (1..=3).for_each(|id| assert_eq!(cluster.delivered(id), ["n2: one", "n1: two"], "member {id}"));
 }
 
 #[test]
 fn the_last_message_before_a_member_leaves_is_lost_and_comes_all_the_same() {
     for order in Order::ALL {
-        let mut table = Table::new(3, |_| {});
-        table.network(loses_once(|from, _, _| from == NodeId(1)));
-        table.cast(1, order, &["goodbye"]);
-        table.leave(1);
-        assert!(!table.engine(1).has_left(), "somebody lacks it");
-        table.run(100);
-        assert!(table.engine(1).has_left(), "{order}");
-        table.kill(1);
-        table.run(100);
-        (2..=3).for_each(|id| assert_eq!(table.heard(id), ["n1: goodbye"], "{order}, member {id}"));
-        assert_eq!(table.engine(2).members().len(), 2, "nobody waits for who has left");
+        let mut cluster = Cluster::new(3, |_| {});
+        cluster.network(loses_once(|from, _, _| from == NodeId(1)));
+        cluster.cast(1, order, &["goodbye"]);
+        cluster.leave(1);
+        assert!(!cluster.engine(1).has_left(), "somebody lacks it");
+        cluster.run(100);
+        assert!(cluster.engine(1).has_left(), "{order}");
+        cluster.kill(1);
+        cluster.run(100);
+        (2..=3).for_each(|id| {
+            assert_eq!(cluster.delivered(id), ["n1: goodbye"], "{order}, member {id}");
+        });
+        assert_eq!(cluster.engine(2).members().len(), 2, "nobody waits for who has left");
     }
 }
 
@@ -206,121 +210,121 @@ fn a_member_comes_in_the_middle_and_hears_what_it_is_to_hear() {
     for (past_messages, expected) in
         [(0, &["n1: new"][..]), (2, &["earlier n2: b", "earlier n1: c", "n1: new"])]
     {
-        let mut table = Table::empty(3, |config| config.past_messages = past_messages);
-        (1..=2).for_each(|id| table.start(id));
-        table.run(300);
+        let mut cluster = Cluster::empty(3, |config| config.past_messages = past_messages);
+        (1..=2).for_each(|id| cluster.start(id));
+        cluster.run(300);
         for (id, text) in [(1, "a"), (2, "b"), (1, "c")] {
-            table.cast(id, Order::Total, &[text]);
-            table.run(10);
+            cluster.cast(id, Order::Total, &[text]);
+            cluster.run(10);
         }
-        table.start(3);
-        table.run(200);
-        table.cast(1, Order::Total, &["new"]);
-        table.run(50);
-        assert_eq!(table.heard(3), expected);
-        assert_eq!(table.heard(2), ["n1: a", "n2: b", "n1: c", "n1: new"], "told once");
+        cluster.start(3);
+        cluster.run(200);
+        cluster.cast(1, Order::Total, &["new"]);
+        cluster.run(50);
+        assert_eq!(cluster.delivered(3), expected);
+        assert_eq!(cluster.delivered(2), ["n1: a", "n2: b", "n1: c", "n1: new"], "told once");
     }
 }
 
 #[test]
 fn a_dead_member_does_not_cost_traffic_for_ever() {
-    let mut table = Table::new(3, |_| {});
-    table.kill(3);
-    table.run(1000);
+    let mut cluster = Cluster::new(3, |_| {});
+    cluster.kill(3);
+    cluster.run(1000);
     let to_the_dead = Rc::new(RefCell::new(0));
     let count = to_the_dead.clone();
-    table.network(move |_, to, _| {
+    cluster.network(move |_, to, _| {
         *count.borrow_mut() += u32::from(to == NodeId(3));
         Fate::Arrives
     });
-    table.run(60_000);
+    cluster.run(60_000);
     let in_a_minute = to_the_dead.replace(0);
     (0..100).for_each(|_| {
-        table.cast(1, Order::Total, &["go on"]);
-        table.run(600);
+        cluster.cast(1, Order::Total, &["go on"]);
+        cluster.run(600);
     });
     assert!(in_a_minute < 50 && *to_the_dead.borrow() < 8, "{in_a_minute}, {to_the_dead:?}");
 }
 
 #[test]
 fn memory_is_flat_over_a_million_messages() {
-    let mut table = Table::new(3, |_| {});
-    let (mut most, mut heard) = (0, 0);
+    let mut cluster = Cluster::new(3, |_| {});
+    let (mut most, mut delivered) = (0, 0);
     for _ in 0..1000 {
         for id in 1..=2 {
             let payloads = vec![Bytes::from_static(b"small"); 500];
-            table.cast_bytes(id, Order::Total, false, payloads);
+            cluster.cast_bytes(id, Order::Total, false, payloads);
         }
-        table.run(1);
-        most = most.max(table.engine(3).remembered());
-        heard += table.heard(3).len();
-        (1..=2).for_each(|id| drop(table.events(id)));
+        cluster.run(1);
+        most = most.max(cluster.engine(3).remembered());
+        delivered += cluster.delivered(3).len();
+        (1..=2).for_each(|id| drop(cluster.events(id)));
     }
-    table.run(100);
-    heard += table.heard(3).len();
-    assert_eq!(heard, 1_000_000);
+    cluster.run(100);
+    delivered += cluster.delivered(3).len();
+    assert_eq!(delivered, 1_000_000);
     assert!(most <= 3 * 3 * 512, "{most} packets were remembered");
-    assert_eq!(table.engine(3).remembered(), 0);
+    assert_eq!(cluster.engine(3).remembered(), 0);
 }
 
-/// A `Nack` for packet 1 of the member at index 0 from each index in `places`, with the sender's
+/// A `Nack` for packet 1 of the member at index 0 from each index in `indexes`, with the sender's
 /// id.
-fn nacks(table: &Table, places: impl Iterator<Item = u8>) -> Vec<(u64, Message)> {
-    let view = table.engine(1).view().id;
-    let nack = |place: u8| Message::Nack {
+fn nacks(cluster: &Cluster, indexes: impl Iterator<Item = u8>) -> Vec<(u64, Message)> {
+    let view = cluster.engine(1).view().id;
+    let nack = |index: u8| Message::Nack {
         view,
         of: 0,
         asks: 0,
         missing: Runs::of([1]),
-        stamp_us: u32::from(place),
+        stamp_us: u32::from(index),
         round_trip_us: 1000,
     };
-    places.map(|place| (u64::from(place) + 1, nack(place))).collect()
+    indexes.map(|index| (u64::from(index) + 1, nack(index))).collect()
 }
 
 #[test]
 fn repeated_and_reordered_nacks_are_answered_once_until_the_answer_may_be_lost() {
-    let mut table = Table::new(3, |_| {});
-    table.cast(1, Order::Fifo, &["hello"]);
-    let ask = |table: &mut Table| {
-        for (from, nack) in nacks(table, [1, 2, 1, 1, 2].into_iter()) {
-            table.hear(1, from, vec![nack]);
+    let mut cluster = Cluster::new(3, |_| {});
+    cluster.cast(1, Order::Fifo, &["hello"]);
+    let ask = |cluster: &mut Cluster| {
+        for (from, nack) in nacks(cluster, [1, 2, 1, 1, 2].into_iter()) {
+            cluster.receive(1, from, vec![nack]);
         }
-        table.engine(1).counts().repairs
+        cluster.engine(1).counts().repairs
     };
-    assert_eq!(ask(&mut table), 2, "one for each who asks");
-    table.run(2);
-    assert_eq!(ask(&mut table), 4, "who asks again after a round trip lacks it still");
+    assert_eq!(ask(&mut cluster), 2, "one for each who asks");
+    cluster.run(2);
+    assert_eq!(ask(&mut cluster), 4, "who asks again after a round trip lacks it still");
 }
 
 #[test]
 fn a_thousand_nacks_for_one_loss_are_answered_once() {
-    let mut table = Table::new(21, |config| config.is_shared = true);
-    table.cast(1, Order::Fifo, &["hello"]);
-    let before = table.datagrams;
+    let mut cluster = Cluster::new(21, |config| config.is_shared = true);
+    cluster.cast(1, Order::Fifo, &["hello"]);
+    let before = cluster.datagrams;
     for _ in 0..50 {
-        for (from, nack) in nacks(&table, 1..21) {
-            table.hear(1, from, vec![nack]);
+        for (from, nack) in nacks(&cluster, 1..21) {
+            cluster.receive(1, from, vec![nack]);
         }
     }
-    assert_eq!(table.engine(1).counts().repairs, 1);
-    assert_eq!(table.datagrams - before, 20, "one datagram that reaches all");
+    assert_eq!(cluster.engine(1).counts().repairs, 1);
+    assert_eq!(cluster.datagrams - before, 20, "one datagram that reaches all");
 }
 
 #[test]
 fn the_answer_to_a_nack_is_lost_and_asked_for_again_until_it_comes() {
-    let mut table = Table::new(2, |_| {});
+    let mut cluster = Cluster::new(2, |_| {});
     let mut times = 0;
-    table.network(move |_, _, message| match message {
+    cluster.network(move |_, _, message| match message {
         Message::Data { .. } => {
             times += 1;
             if times < 6 { Fate::Lost } else { Fate::Arrives }
         }
         _ => Fate::Arrives,
     });
-    table.cast(1, Order::Fifo, &["hello"]);
-    table.run(400);
-    assert_eq!(table.heard(2), ["n1: hello"]);
+    cluster.cast(1, Order::Fifo, &["hello"]);
+    cluster.run(400);
+    assert_eq!(cluster.delivered(2), ["n1: hello"]);
 }
 
 #[test]
@@ -331,35 +335,35 @@ fn on_a_slow_network_a_packet_that_was_often_lost_is_asked_for_again_within_two_
             _ => Fate::Late(Duration::from_millis(200)),
         }
     };
-    let mut table = Table::new(2, |config| config.silent_heartbeats = 75);
+    let mut cluster = Cluster::new(2, |config| config.silent_heartbeats = 75);
     // Before its first reply, a member assumes a round trip of milliseconds and retries often.
-    table.network(loses_up_to(2));
-    table.cast(1, Order::Fifo, &["one"]);
-    table.cast(1, Order::Fifo, &["two"]);
-    table.run(1000);
+    cluster.network(loses_up_to(2));
+    cluster.cast(1, Order::Fifo, &["one"]);
+    cluster.cast(1, Order::Fifo, &["two"]);
+    cluster.run(1000);
     // The second packet gives a round-trip sample.
-    table.network(loses_up_to(1));
-    table.run(1000);
-    assert_eq!(table.engine(2).counts().repaired, 1);
-    assert_eq!(table.heard(2), [""; 0], "the second waits for the first");
-    table.network(loses_up_to(0));
-    table.run(2500);
-    assert_eq!(table.heard(2), ["n1: one", "n1: two"]);
+    cluster.network(loses_up_to(1));
+    cluster.run(1000);
+    assert_eq!(cluster.engine(2).counts().repaired, 1);
+    assert_eq!(cluster.delivered(2), [""; 0], "the second waits for the first");
+    cluster.network(loses_up_to(0));
+    cluster.run(2500);
+    assert_eq!(cluster.delivered(2), ["n1: one", "n1: two"]);
 }
 
 #[test]
 fn what_a_dead_member_said_is_repaired_by_who_heard_it() {
-    let mut table = Table::new(4, |_| {});
-    table.network(|from, to, message| match message {
+    let mut cluster = Cluster::new(4, |_| {});
+    cluster.network(|from, to, message| match message {
         Message::Data { .. } if from == NodeId(2) && to != NodeId(3) => Fate::Lost,
         _ => Fate::Arrives,
     });
-    table.cast(2, Order::Causal, &["last words"]);
-    table.run(1);
-    table.kill(2);
-    table.run(400);
+    cluster.cast(2, Order::Causal, &["last words"]);
+    cluster.run(1);
+    cluster.kill(2);
+    cluster.run(400);
     for id in [1, 3, 4] {
-        assert_eq!(table.heard(id), ["n2: last words"], "member {id}");
+        assert_eq!(cluster.delivered(id), ["n2: last words"], "member {id}");
     }
 }
 
@@ -367,10 +371,10 @@ fn what_a_dead_member_said_is_repaired_by_who_heard_it() {
 fn no_message_is_longer_than_its_bound_whatever_is_in_it() {
     let longest = Rc::new(RefCell::new(0));
     for count in [2, 5, 32] {
-        let mut table = Table::new(count, |config| config.window_packets = 64);
+        let mut cluster = Cluster::new(count, |config| config.window_packets = 64);
         let seen = longest.clone();
         let mut number = 0_u64;
-        table.network(move |_, _, message| {
+        cluster.network(move |_, _, message| {
             let mut bytes = Vec::new();
             synod_codec::encode(message, &mut bytes);
             assert!(bytes.len() <= 1180, "{} bytes: {message}", bytes.len());
@@ -386,14 +390,14 @@ fn no_message_is_longer_than_its_bound_whatever_is_in_it() {
         for round in 0..20 {
             for id in 1..=count.min(6) {
                 let payloads = (0..50).map(|size| Bytes::from(vec![b'x'; size * 37]));
-                table.cast_bytes(id, Order::ALL[round % 4], round % 3 == 0, payloads.collect());
+                cluster.cast_bytes(id, Order::ALL[round % 4], round % 3 == 0, payloads.collect());
             }
-            table.run(1);
+            cluster.run(1);
         }
-        table.kill(1);
-        table.run(3000);
-        assert!(table.engine(2).members().len() as u64 == count - 1);
-        let lost = table.events(2).iter().any(|event| matches!(event, Event::Refused { .. }));
+        cluster.kill(1);
+        cluster.run(3000);
+        assert!(cluster.engine(2).members().len() as u64 == count - 1);
+        let lost = cluster.events(2).iter().any(|event| matches!(event, Event::Refused { .. }));
         assert!(!lost, "there was room for all");
     }
     assert!(*longest.borrow() > 1100, "packets are filled: {longest:?}");

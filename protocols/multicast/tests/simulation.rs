@@ -14,7 +14,8 @@ fn trial() -> Trial {
 fn all_orders_are_kept_whatever_the_faults() {
     let trial = trial();
     let summary = Swarm::new(0..300).run(|seed| trial.run(trial.plan(seed)).report);
-    let broken: Vec<_> = summary.failures.iter().map(|it| format!("{}: {it}", it.mix)).collect();
+    let broken: Vec<_> =
+        summary.failures.iter().map(|failure| format!("{}: {failure}", failure.mix)).collect();
     assert!(broken.is_empty(), "{broken:#?}");
     assert_eq!(summary.missed(trial.points), [""; 0]);
 }

@@ -16,6 +16,7 @@ extern crate alloc;
 
 mod ballot;
 pub mod basic;
+mod deprecated;
 pub mod multi;
 
 pub use ballot::Ballot;

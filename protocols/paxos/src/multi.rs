@@ -83,6 +83,7 @@ mod config;
 mod invariants;
 mod learning;
 mod message;
+mod narrate;
 mod node;
 mod progress;
 mod record;
@@ -92,7 +93,6 @@ mod scripted;
 mod serving;
 mod slots;
 mod state;
-mod tell;
 mod view;
 mod written;
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_consensus::{
-    BadChange, Batch, Contact, Index, Member, Membership, Payload, Refusal, Seat, Snapshot,
+    BadChange, Batch, Contact, Index, Member, MemberRole, Membership, Payload, Refusal, Snapshot,
 };
 use synod_engine::{Blob, Incarnation, NodeId};
 use synod_log::ReadId;
@@ -28,13 +28,19 @@ fn snapshot() -> Snapshot {
 }
 
 fn members() -> Arc<Membership> {
-    let seats = [Seat::Learner, Seat::Voter, Seat::Incoming, Seat::Outgoing, Seat::Demoted];
+    let roles = [
+        MemberRole::Learner,
+        MemberRole::Voter,
+        MemberRole::Incoming,
+        MemberRole::Outgoing,
+        MemberRole::Demoted,
+    ];
     let contact = Contact {
         incarnation: Incarnation(u64::MAX),
         address: "10.0.0.4:7201".into(),
         client_address: "10.0.0.4:7101".into(),
     };
-    let members = (1..).zip(seats).map(|(node, seat)| Member {
+    let members = (1..).zip(roles).map(|(node, seat)| Member {
         node: NodeId(node),
         seat,
         priority: node as u8 - 1,

@@ -62,7 +62,7 @@ use alloc::vec::Vec;
 use synod_consensus::{Batch, Index};
 use synod_engine::{Context, NodeId};
 
-use crate::role::{Asks, Becomes, Campaign, Role, news};
+use crate::role::{Becomes, Campaign, Phase, Role, new_entries};
 use crate::state::State;
 use crate::{EntryId, Message, Raft, Rules};
 
@@ -91,7 +91,7 @@ impl<R: Rules> Raft<R> {
     ) {
         let log = &self.state.log;
         let held = [last, shared].into_iter().find(|entry| log.holds(*entry));
-        let Some(previous) = held.filter(|_| !self.hears_leader(context.now())) else { return };
+        let Some(previous) = held.filter(|_| !self.has_live_leader(context.now())) else { return };
         let entries = piece(&self.state, previous.index.next());
         if !entries.is_empty() {
             let (term, last) = (self.state.term(), log.last());
@@ -111,7 +111,7 @@ impl<R: Rules> Raft<R> {
     ) {
         let is_waiting = match &self.role {
             Role::Follower(follower) => follower.leader.is_none(),
-            Role::Candidate(candidate) => candidate.asks == Asks::PreVotes,
+            Role::Candidate(candidate) => candidate.phase == Phase::PreVotes,
             Role::Leader(_) => false,
         };
         let is_better =
@@ -122,20 +122,20 @@ impl<R: Rules> Raft<R> {
         let mut end = previous;
         for batch in entries {
             end = EntryId { epoch: batch.epoch(), index: batch.last() };
-            let Some(news) = news(&self.state, &batch) else { continue };
-            if news.first() <= self.state.commit {
+            let Some(new_entries) = new_entries(&self.state, &batch) else { continue };
+            if new_entries.first() <= self.state.commit {
                 return;
             }
-            let cuts = news.first() <= self.state.log.last().index;
+            let cuts = new_entries.first() <= self.state.log.last().index;
             if cuts && self.state.rules().new_term_before_cut() {
                 self.enter(context, self.state.term().next());
             }
-            self.state.store(context, news);
+            self.state.store(context, new_entries);
         }
         if end < last {
             self.pull_behind(context, from, end);
         } else if self.state.may_lead() {
-            self.become_(context, Becomes::Candidate(Campaign::Cautious));
+            self.become_(context, Becomes::Candidate(Campaign::PreVote));
         }
     }
 }

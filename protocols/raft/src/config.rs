@@ -88,30 +88,30 @@ mod tests {
     fn every_knob_is_refused_from_its_bound_on() {
         type Set = fn(&mut Config, u64);
         let day_ms = 86_400_000;
-        let knobs: [(&str, Set, u64, u64); 5] = [
-            ("initial_voters", |it, to| it.part.node = NodeId(to), 3, 4),
-            ("heartbeat_ms", |it, to| it.timing.heartbeat_ms = to, 1, 0),
-            ("max_append_bytes", |it, to| it.bounds.max_append_bytes = to as usize, 1, 0),
+        let settings: [(&str, Set, u64, u64); 5] = [
+            ("initial_voters", |config, to| config.part.node = NodeId(to), 3, 4),
+            ("heartbeat_ms", |config, to| config.timing.heartbeat_ms = to, 1, 0),
+            ("max_append_bytes", |config, to| config.bounds.max_append_bytes = to as usize, 1, 0),
             (
                 "priority_takeover_ms",
-                |it, to| it.priority_takeover_ms = Some(to),
+                |config, to| config.priority_takeover_ms = Some(to),
                 day_ms,
                 day_ms + 1,
             ),
             (
                 "hibernate_after_heartbeats",
-                |it, to| it.hibernate_after_heartbeats = Some(to as u32),
+                |config, to| config.hibernate_after_heartbeats = Some(to as u32),
                 1,
                 0,
             ),
         ];
-        for (knob, set, passes, refused) in knobs {
+        for (name, set, passes, refused) in settings {
             let mut config = Config::new(NodeId(1), [1, 2, 3].map(NodeId));
             set(&mut config, passes);
-            assert_eq!(config.check(), Ok(()), "{knob} {passes}");
+            assert_eq!(config.check(), Ok(()), "{name} {passes}");
             set(&mut config, refused);
-            let fault = config.check().expect_err(knob).to_string();
-            assert!(fault.starts_with(knob), "{knob} {refused}: {fault}");
+            let fault = config.check().expect_err(name).to_string();
+            assert!(fault.starts_with(name), "{name} {refused}: {fault}");
         }
     }
 }

@@ -9,18 +9,18 @@
 use synod_engine::{Context, Instant, NodeId};
 
 use crate::record::HardState;
-use crate::role::{Asks, Becomes, Campaign, Candidate, Role};
+use crate::role::{Becomes, Campaign, Candidate, Phase, Role};
 use crate::{EntryId, Message, Raft, Rules, Term, Timer};
 
 impl<R: Rules> Raft<R> {
     /// Whether this node has a live leader: one that it received from within the shortest election
     /// timeout, or that holds its lease promise. Always true on a leader, which steps down when no
     /// majority responds (thesis §6.2).
-    pub(crate) fn hears_leader(&self, now: Instant) -> bool {
+    pub(crate) fn has_live_leader(&self, now: Instant) -> bool {
         let is_bound = !self.state.bound_for(now).is_zero();
         is_bound
             || match &self.role {
-                Role::Follower(follower) => follower.hears_leader(&self.state, now),
+                Role::Follower(follower) => follower.has_live_leader(&self.state, now),
                 Role::Candidate(_) => false,
                 Role::Leader(_) => true,
             }
@@ -31,7 +31,7 @@ impl<R: Rules> Raft<R> {
     pub(crate) fn would_depose_a_leader(&self, now: Instant, message: &Message) -> bool {
         let is_unasked =
             matches!(message, Message::Vote { transfer: false, .. } | Message::Pull { .. });
-        is_unasked && message.term() > self.state.term() && self.hears_leader(now)
+        is_unasked && message.term() > self.state.term() && self.has_live_leader(now)
     }
 
     /// Answers whether this node would vote for the sender in `term`. Makes no promise and changes
@@ -44,11 +44,11 @@ impl<R: Rules> Raft<R> {
         last: EntryId,
     ) {
         let is_up_to_date = self.state.is_up_to_date(last);
-        let hears_leader = self.hears_leader(context.now());
-        if term > self.state.term() && is_up_to_date && !hears_leader {
+        let has_live_leader = self.has_live_leader(context.now());
+        if term > self.state.term() && is_up_to_date && !has_live_leader {
             context.send_now(from, Message::PreVoteReply { term, granted: true, better: None });
         } else {
-            let is_better = !is_up_to_date && !hears_leader;
+            let is_better = !is_up_to_date && !has_live_leader;
             let (term, better) = (self.state.term(), is_better.then(|| self.state.log.last()));
             context.send(from, Message::PreVoteReply { term, granted: false, better });
         }
@@ -84,15 +84,15 @@ impl<R: Rules> Raft<R> {
 
     /// Counts a reply, if it belongs to the current campaign. `better` is the last entry of a
     /// refusing voter whose log is more up to date.
-    pub(crate) fn answer(
+    pub(crate) fn vote_answered(
         &mut self,
         context: &mut Context<'_, Self>,
-        asks: Asks,
+        phase: Phase,
         (from, granted): (NodeId, bool),
         better: Option<EntryId>,
     ) {
         if let Role::Candidate(candidate) = &mut self.role
-            && candidate.asks == asks
+            && candidate.phase == phase
         {
             candidate.better = candidate.better.max(better.map(|last| (last, from)));
             let becomes = candidate.count(&self.state, Some((from, granted)));
@@ -106,7 +106,7 @@ impl<R: Rules> Raft<R> {
 
     /// Handles `TimeoutNow` (thesis §3.10). Campaigns at once if the log still ends with `last`. A
     /// node that has fallen behind since would only stall the group.
-    pub(crate) fn told_to_campaign(
+    pub(crate) fn timeout_now(
         &mut self,
         context: &mut Context<'_, Self>,
         from: NodeId,
@@ -114,7 +114,7 @@ impl<R: Rules> Raft<R> {
     ) {
         let follows = self.follow(context, from).is_some();
         if follows && self.state.may_lead() && self.state.log.last() == last {
-            self.become_(context, Becomes::Candidate(Campaign::Wished));
+            self.become_(context, Becomes::Candidate(Campaign::Transfer));
         }
     }
 
@@ -135,7 +135,7 @@ impl<R: Rules> Raft<R> {
                 Becomes::Same
             }
             Role::Follower(_) | Role::Candidate(_) if self.state.may_lead() => {
-                Becomes::Candidate(Campaign::Cautious)
+                Becomes::Candidate(Campaign::PreVote)
             }
             Role::Follower(follower) => {
                 if let Some(transfer) = follower.transfer.take() {

@@ -13,7 +13,7 @@
 use alloc::sync::Arc;
 use alloc::vec;
 
-use synod_consensus::{Batch, Epoch, Member, Membership, Payload, Seat};
+use synod_consensus::{Batch, Epoch, Member, MemberRole, Membership, Payload};
 
 use crate::record::HardState;
 use crate::state::{Context, State};
@@ -37,12 +37,15 @@ impl<R: Rules> Raft<R> {
         }
         let me =
             known.member(config.part.node).cloned().unwrap_or(Member::founder(config.part.node));
-        if !config.part.is_this_life(&me) {
+        if !config.part.is_this_incarnation(&me) {
             return Err(NothingToRecover::NoMember);
         }
-        let alone =
-            Membership::new([Member { seat: Seat::Voter, priority: me.priority.max(1), ..me }])
-                .expect("one voter is a membership");
+        let alone = Membership::new([Member {
+            seat: MemberRole::Voter,
+            priority: me.priority.max(1),
+            ..me
+        }])
+        .expect("one voter is a membership");
         let term = Epoch(hard.term.0 + TERM_LEAP);
         let hard = HardState { term, vote: None };
         let payload = Payload::Members(Arc::new(alone));

@@ -8,9 +8,9 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use synod_consensus::{Batch, Event, Index, Seat};
+use synod_consensus::{Batch, Event, Index, MemberRole};
 use synod_engine::{Effect, NodeId, Sometimes, Stepped, To, Violation};
-use synod_log::{Histories, Places};
+use synod_log::{ForwardedIndexes, Histories};
 
 use crate::role::Role;
 use crate::{AppendResult, Message, Raft, Record, Rules, Term};
@@ -26,7 +26,7 @@ pub struct Invariants {
     /// The vote that each node sent in each term, kept across crashes.
     votes: BTreeMap<(Term, NodeId), NodeId>,
     /// The index that a leader assigned to each forwarded proposal.
-    places: Places,
+    forwarded: ForwardedIndexes,
     /// Leaders that are hibernating.
     resting: BTreeSet<NodeId>,
 }
@@ -57,11 +57,12 @@ impl<R: Rules> synod_engine::Invariants<Raft<R>> for Invariants {
                     self.rewrote(step.node, snapshot.unwrap_or_default(), &[])?;
                 }
                 Effect::Emit { event: Event::Committed { batch, .. }, .. } => {
-                    let told = self.histories.told(step.node, batch, step.after.state.term());
-                    told.map_err(violation("State Machine Safety"))?;
+                    let delivered =
+                        self.histories.delivered(step.node, batch, step.after.state.term());
+                    delivered.map_err(violation("State Machine Safety"))?;
                 }
                 Effect::Emit { event: Event::Install(snapshot), .. }
-                    if self.histories.told_to(step.node, snapshot.index) =>
+                    if self.histories.delivered_to(step.node, snapshot.index) =>
                 {
                     sometimes.reached("snapshot installed");
                 }
@@ -83,11 +84,11 @@ impl<R: Rules> synod_engine::Invariants<Raft<R>> for Invariants {
                     sometimes.reached("quiet group wakes");
                 }
                 Effect::Send {
-                    to: To::Node(heir), message: Message::TimeoutNow { .. }, ..
+                    to: To::Node(target), message: Message::TimeoutNow { .. }, ..
                 } => {
                     sometimes.reached("leadership handed over");
                     let state = &step.after.state;
-                    if state.members.priority(*heir) > state.members.priority(step.node) {
+                    if state.members.priority(*target) > state.members.priority(step.node) {
                         sometimes.reached("leadership goes to a higher priority");
                     }
                 }
@@ -96,7 +97,7 @@ impl<R: Rules> synod_engine::Invariants<Raft<R>> for Invariants {
                     message: Message::Forwarded { term, lane, first, answers },
                     ..
                 } => {
-                    let answered = self.places.answered((*term, *to, *lane), *first, answers);
+                    let answered = self.forwarded.answered((*term, *to, *lane), *first, answers);
                     answered.map_err(violation("Forwarded Once"))?;
                 }
                 _ => {}
@@ -126,7 +127,7 @@ impl<R: Rules> synod_engine::Invariants<Raft<R>> for Invariants {
         let evicted = log.evicted().index;
         let entries: Vec<_> = log.range(evicted.next(), log.last().index).collect();
         self.rewrote(node, evicted, &entries)?;
-        self.histories.told_to(node, engine.state.commit);
+        self.histories.delivered_to(node, engine.state.commit);
         let known = self.nodes.entry(node).or_default();
         known.leads = None;
         let (term, last) = known.acknowledged;
@@ -275,9 +276,13 @@ impl Invariants {
         }
         let Some(term) = leads else { return Ok(()) };
         sometimes.reached("leader elected");
-        let mut arbiters =
-            after.state.members.current().iter().filter(|it| it.seat == Seat::Arbiter);
-        if arbiters.any(|it| self.votes.get(&(term, it.node)) == Some(&id)) {
+        let mut arbiters = after
+            .state
+            .members
+            .current()
+            .iter()
+            .filter(|member| member.seat == MemberRole::Arbiter);
+        if arbiters.any(|member| self.votes.get(&(term, member.node)) == Some(&id)) {
             sometimes.reached("an arbiter's vote counted");
         }
         if after.state.log.last().index.0 > after.state.commit.0 + 1 {

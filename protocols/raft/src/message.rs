@@ -276,7 +276,7 @@ impl Message {
 
     /// Whether the message is internally consistent, so that a correct node could have sent it.
     /// Decoding does not check this.
-    pub(crate) fn makes_sense(&self) -> bool {
+    pub(crate) fn is_well_formed(&self) -> bool {
         match self {
             Self::Append { term, previous, entries: Some(entries), .. } => {
                 entries.first().previous() == Some(previous.index)

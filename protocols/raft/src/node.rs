@@ -13,7 +13,7 @@ use synod_engine::{
 };
 use synod_log::{Cause, Log, ReadId, Transfer};
 
-use crate::role::{Asks, Becomes, Campaign, Candidate, Follower, Leader, Role};
+use crate::role::{Becomes, Campaign, Candidate, Follower, Leader, Phase, Role};
 use crate::state::State;
 use crate::{AppendResult, Config, Message, ReadResult, Record, Rules, Term, View};
 
@@ -139,7 +139,7 @@ impl<R: Rules> Engine for Raft<R> {
         self.state.fingerprint(now, hasher);
         self.role.hash(hasher);
         match &self.role {
-            Role::Follower(follower) => follower.content_for(&self.state, now).hash(hasher),
+            Role::Follower(follower) => follower.contact_valid_for(&self.state, now).hash(hasher),
             Role::Candidate(_) => {}
             Role::Leader(leader) => leader.promises.hash_ages(now, hasher),
         }
@@ -219,7 +219,7 @@ impl<R: Rules> Raft<R> {
             self.state.write_checkpoint(context);
         }
         self.state.begin(context.now());
-        self.state.tell_members(context);
+        self.state.emit_members(context);
         if let Some(snapshot) = self.state.snapshot {
             context.emit_now(Event::Install(snapshot));
         }
@@ -229,13 +229,13 @@ impl<R: Rules> Raft<R> {
         }
         let is_free = self.state.bound_for(context.now()).is_zero();
         if is_free && self.state.may_lead() && self.state.other_voters().next().is_none() {
-            self.become_(context, Becomes::Candidate(Campaign::Cautious));
+            self.become_(context, Becomes::Candidate(Campaign::PreVote));
         }
     }
 
     /// Validates a message and applies the term rule (§5.1) before dispatching it.
     fn receive(&mut self, context: &mut Context<'_, Self>, from: NodeId, message: Message) {
-        if !self.is_credible(from, &message) {
+        if !self.is_plausible(from, &message) {
             return;
         }
         if let Message::PreVote { term, last } = message {
@@ -260,12 +260,12 @@ impl<R: Rules> Raft<R> {
             Message::PreVote { .. } => {}
             Message::PreVoteReply { term, granted, better } => {
                 if term == self.state.term().next() || !granted {
-                    self.answer(context, Asks::PreVotes, (from, granted), better);
+                    self.vote_answered(context, Phase::PreVotes, (from, granted), better);
                 }
             }
             Message::Vote { last, transfer, .. } => self.vote_asked(context, from, last, transfer),
             Message::VoteReply { granted, .. } => {
-                self.answer(context, Asks::Votes, (from, granted), None);
+                self.vote_answered(context, Phase::Votes, (from, granted), None);
             }
             Message::Pull { last, shared, .. } => self.pull_asked(context, from, last, shared),
             Message::Pulled { previous, entries, last, .. } => {
@@ -276,7 +276,7 @@ impl<R: Rules> Raft<R> {
                     follower.rest(state, context, last);
                 }
             }
-            Message::TimeoutNow { last, .. } => self.told_to_campaign(context, from, last),
+            Message::TimeoutNow { last, .. } => self.timeout_now(context, from, last),
             Message::Append { previous, entries, commit, .. } => {
                 if let Some((follower, state)) = self.follow(context, from) {
                     follower.append(state, context, from, previous, entries, commit);
@@ -328,7 +328,7 @@ impl<R: Rules> Raft<R> {
     /// sender may be a member that this node's log does not list yet, so its messages are accepted
     /// (thesis §4.1), but its replies count in no quorum. A node sends itself only confirmations
     /// that its records are durable.
-    fn is_credible(&self, from: NodeId, message: &Message) -> bool {
+    fn is_plausible(&self, from: NodeId, message: &Message) -> bool {
         let may_speak = from != self.state.me()
             || matches!(
                 message,
@@ -338,7 +338,7 @@ impl<R: Rules> Raft<R> {
         let furthest = self.state.term().0.saturating_add(MAX_TERM_LEAP);
         may_speak
             && message.term().0 <= furthest.min(u64::MAX - MAX_TERM_LEAP)
-            && message.makes_sense()
+            && message.is_well_formed()
     }
 
     /// Handles a follower's read-index request.
@@ -367,7 +367,7 @@ impl<R: Rules> Raft<R> {
             }
         }
         let Role::Follower(follower) = &mut self.role else { return None };
-        follower.hear(&self.state, context);
+        follower.record_contact(&self.state, context);
         Some((follower, &mut self.state))
     }
 
@@ -394,8 +394,8 @@ impl<R: Rules> Raft<R> {
                 leader.propose(&self.state, context, token, command);
             }
             (Role::Leader(leader), Request::Read) => leader.read(&self.state, context, token),
-            (Role::Leader(leader), Request::Change(wishes)) => {
-                leader.change(&mut self.state, context, token, &wishes);
+            (Role::Leader(leader), Request::Change(changes)) => {
+                leader.change(&mut self.state, context, token, &changes);
             }
             (Role::Leader(leader), Request::Transfer(target)) => {
                 leader.transfer(&self.state, context, token, target);

@@ -17,7 +17,7 @@
 
 use synod_consensus::Index;
 use synod_engine::TaskId;
-use synod_log::{Presence, Pursuit, Standing, Window};
+use synod_log::{CatchUp, Presence, Standing, Window};
 
 /// A follower's progress: `nextIndex` and `matchIndex` of figure 2, and the appends in flight.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -29,12 +29,12 @@ pub(crate) struct Progress {
     /// The next entry to send.
     pub(crate) next: Index,
     /// The commit index last sent to the follower.
-    pub(crate) told_commit: Index,
+    pub(crate) sent_commit: Index,
     pub(crate) mode: Mode,
     /// The last read round that the follower confirmed (thesis §6.4).
     pub(crate) round: u64,
     /// Whether the follower keeps up with new entries.
-    pub(crate) pursuit: Pursuit,
+    pub(crate) catch_up: CatchUp,
     /// `matched` at the last heartbeat. No change by the next heartbeat means a lost message or a
     /// slow disk.
     pub(crate) matched_at_heartbeat: Index,
@@ -76,10 +76,10 @@ impl Progress {
             presence,
             matched: Index::ZERO,
             next,
-            told_commit: Index::ZERO,
+            sent_commit: Index::ZERO,
             mode: Mode::Probe { asked: false },
             round: 0,
-            pursuit: Pursuit::default(),
+            catch_up: CatchUp::default(),
             matched_at_heartbeat: Index::ZERO,
             asked: None,
             reading: None,
@@ -100,7 +100,7 @@ impl Progress {
 
     /// Whether `commit` should be sent to the follower before the next heartbeat.
     pub(crate) fn waits_for(&self, commit: Index) -> bool {
-        self.told_commit < commit && !self.is_arbiter()
+        self.sent_commit < commit && !self.is_arbiter()
     }
 
     /// Whether one more append may be sent within these bounds.
@@ -127,7 +127,7 @@ impl Progress {
     /// Records that the follower has everything up to `index`. Returns whether `matched` advanced.
     pub(crate) fn matches(&mut self, index: Index) -> bool {
         self.window.acknowledged(index);
-        let news = index > self.matched;
+        let is_new = index > self.matched;
         self.matched = self.matched.max(index);
         self.next = self.next.max(self.matched.next());
         match self.mode {
@@ -140,7 +140,7 @@ impl Progress {
             }
             Mode::Replicate | Mode::Install { .. } | Mode::Arbiter => {}
         }
-        news
+        is_new
     }
 
     /// Looks for the point of agreement again, from `next` on.
@@ -163,14 +163,14 @@ impl Progress {
 
     /// Summarizes the follower's progress.
     pub(crate) fn standing(&self) -> Standing {
-        let is_heard = self.presence.is_heard();
-        Standing { matched: self.matched, caught_up: self.pursuit.has_caught_up(), is_heard }
+        let is_heard = self.presence.is_responsive();
+        Standing { matched: self.matched, caught_up: self.catch_up.has_caught_up(), is_heard }
     }
 
     /// Counts a heartbeat. Returns whether a removed follower can be dropped: it knows that its
     /// removal is committed, or the grace period is over.
     pub(crate) fn has_left(&mut self, commit: Index) -> bool {
-        self.presence.has_left(self.matched.min(self.told_commit).min(commit))
+        self.presence.has_left(self.matched.min(self.sent_commit).min(commit))
     }
 
     /// Records that the snapshot up to `index` was sent.
@@ -224,7 +224,7 @@ mod tests {
         let mut silent = progress.clone();
         progress.matches(Index(8));
         assert!(!progress.has_left(Index(8)), "it was not told that this is committed");
-        progress.told_commit = Index(8);
+        progress.sent_commit = Index(8);
         assert!(!progress.has_left(Index(7)) && progress.has_left(Index(8)));
         assert!((1..100).any(|_| silent.has_left(Index(8))));
     }

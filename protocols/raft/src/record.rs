@@ -116,9 +116,9 @@ mod tests {
         let founders = Membership::founded_by(&[1, 2].map(NodeId).into_iter().collect());
         let (members, snapshot) = (Arc::new(founders), None);
         let mut checkpoint = Checkpoint { hard, members, snapshot, keeps: 0 };
-        let told = |checkpoint: &Checkpoint| Record::Checkpoint(checkpoint.clone()).to_string();
-        assert_eq!(told(&checkpoint), "checkpoint term 3 vote n2 members {n1,n2}");
+        let display = |checkpoint: &Checkpoint| Record::Checkpoint(checkpoint.clone()).to_string();
+        assert_eq!(display(&checkpoint), "checkpoint term 3 vote n2 members {n1,n2}");
         checkpoint.keeps = 5;
-        assert_eq!(told(&checkpoint), "checkpoint term 3 vote n2 members {n1,n2} keeps 5");
+        assert_eq!(display(&checkpoint), "checkpoint term 3 vote n2 members {n1,n2} keeps 5");
     }
 }

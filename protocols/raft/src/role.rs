@@ -11,8 +11,8 @@ use synod_engine::{Input, NodeId};
 use crate::state::{Context, State};
 use crate::{Raft, Rules};
 
-pub(crate) use candidate::{Asks, Campaign, Candidate};
-pub(crate) use follower::{Follower, news};
+pub(crate) use candidate::{Campaign, Candidate, Phase};
+pub(crate) use follower::{Follower, new_entries};
 pub(crate) use leader::Leader;
 
 /// A node's current role, with that role's state.

@@ -24,7 +24,7 @@ impl<R: Rules> Scripted for Raft<R> {
         let mut config = Config::with_rules(node, founders.iter().copied(), rules);
         config.part.initial_voters.take_if(|_| founders.is_empty());
         for (name, value) in options {
-            if !config.bounds.turn(name, *value) {
+            if !config.bounds.set(name, *value) {
                 return Err(format!("there is no option {name:?}"));
             }
         }

@@ -129,8 +129,9 @@ impl<R: Rules> State<R> {
     /// one (thesis §4.2.2).
     pub(crate) fn may_lead(&self) -> bool {
         self.members.possible(self.commit).any(|members| {
-            let may =
-                |member: &Member| member.priority > 0 && self.config.part.is_this_life(member);
+            let may = |member: &Member| {
+                member.priority > 0 && self.config.part.is_this_incarnation(member)
+            };
             members.quorum().contains(self.me()) && members.member(self.me()).is_some_and(may)
         })
     }
@@ -237,12 +238,12 @@ impl<R: Rules> State<R> {
         self.log.append(batch.clone());
         self.persist(context, Record::Entries(batch));
         if changed {
-            self.tell_members(context);
+            self.emit_members(context);
         }
     }
 
     /// Reports the current membership to the driver.
-    pub(crate) fn tell_members(&self, context: &mut Context<'_, R>) {
+    pub(crate) fn emit_members(&self, context: &mut Context<'_, R>) {
         context.emit_now(Event::Members(self.members.current().clone()));
     }
 

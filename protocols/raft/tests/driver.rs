@@ -55,10 +55,10 @@ impl<R: Rules> RaftNode for Node<R> {
         self.fire(Timer::Election);
         let term = self.view().term.next();
         for peer in peers {
-            self.hear(*peer, Message::PreVoteReply { term, granted: true, better: None });
+            self.receive(*peer, Message::PreVoteReply { term, granted: true, better: None });
         }
         for peer in peers {
-            self.hear(*peer, Message::VoteReply { term, granted: true });
+            self.receive(*peer, Message::VoteReply { term, granted: true });
         }
         assert_eq!(self.view().role, Role::Leader, "{}", self.view());
     }

@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_consensus::{
-    BadChange, Batch, Contact, Epoch, Index, Member, Membership, Payload, Refusal, Seat, Snapshot,
+    BadChange, Batch, Contact, Epoch, Index, Member, MemberRole, Membership, Payload, Refusal,
+    Snapshot,
 };
 use synod_engine::{Blob, Incarnation, NodeId};
 use synod_raft::{
@@ -27,13 +28,19 @@ const SNAPSHOT: Snapshot = Snapshot {
 };
 
 fn members() -> Arc<Membership> {
-    let seats = [Seat::Learner, Seat::Voter, Seat::Incoming, Seat::Outgoing, Seat::Demoted];
+    let roles = [
+        MemberRole::Learner,
+        MemberRole::Voter,
+        MemberRole::Incoming,
+        MemberRole::Outgoing,
+        MemberRole::Demoted,
+    ];
     let contact = Contact {
         incarnation: Incarnation(u64::MAX),
         address: "10.0.0.4:7201".into(),
         client_address: "10.0.0.4:7101".into(),
     };
-    let members = (1..).zip(seats).map(|(node, seat)| Member {
+    let members = (1..).zip(roles).map(|(node, seat)| Member {
         node: NodeId(node),
         seat,
         priority: node as u8 - 1,
@@ -135,7 +142,7 @@ fn messages_of_versions_2_and_3() {
 /// Since version 4 of the peer protocol, a member may be an arbiter.
 #[test]
 fn members_since_version_4() {
-    let arbiter = Member { seat: Seat::Arbiter, priority: 0, ..Member::founder(NodeId(6)) };
+    let arbiter = Member { seat: MemberRole::Arbiter, priority: 0, ..Member::founder(NodeId(6)) };
     let members = members().iter().cloned().chain([arbiter]).collect::<Vec<_>>();
     let members = Arc::new(Membership::new(members).unwrap());
     let message = Message::Install { term: TERM, snapshot: SNAPSHOT, members };

@@ -58,7 +58,7 @@ fn members_come_and_go_under_faults() {
 /// at every start.
 #[test]
 fn gossip_stands_beside_raft_and_neither_minds_the_other() {
-    let heard = AtomicUsize::new(0);
+    let informed = AtomicUsize::new(0);
     let reached = holds(0..20, |seed| {
         let ids = voters(seed);
         let engines = ids.clone().map(|id| {
@@ -75,12 +75,13 @@ fn gossip_stands_beside_raft_and_neither_minds_the_other() {
             cluster::<Beside<Raft, Gossip>, OfLog<Invariants>>(plan, engines, Load::new(4));
         let report = sim.run();
         let views = sim.engines().map(|(_, node)| node.other.view());
-        heard.fetch_add(views.filter(|view| view.hot + view.cold > 1).count(), Ordering::Relaxed);
+        informed
+            .fetch_add(views.filter(|view| view.hot + view.cold > 1).count(), Ordering::Relaxed);
         report
     });
     assert_reached(&reached, &["leader elected", "snapshot installed", "write acknowledged"]);
-    let heard = heard.into_inner();
-    assert!(heard > 20, "{heard} nodes have heard of others");
+    let informed = informed.into_inner();
+    assert!(informed > 20, "{informed} nodes have heard of others");
 }
 
 #[test]

@@ -85,7 +85,7 @@ impl<R: Rules> State<R> {
         }
         (self.snapshot, self.snapshot_began) = (Some(snapshot), began);
         self.write_checkpoint(context);
-        self.tell_members(context);
+        self.emit_members(context);
         self.commit = id.index;
         context.emit_now(Event::Install(snapshot));
     }

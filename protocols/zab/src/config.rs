@@ -157,43 +157,43 @@ mod tests {
     fn every_knob_is_refused_from_its_bound_on() {
         type Set = fn(&mut Config, u64);
         let day_ms = 86_400_000;
-        let knobs: [(&str, Set, u64, u64); 13] = [
-            ("heartbeat_ms", |it, to| it.heartbeat_ms = to, 1, 0),
-            ("sync_limit_ms", |it, to| it.sync_limit_ms = to, 100, 99),
+        let settings: [(&str, Set, u64, u64); 13] = [
+            ("heartbeat_ms", |config, to| config.heartbeat_ms = to, 1, 0),
+            ("sync_limit_ms", |config, to| config.sync_limit_ms = to, 100, 99),
             (
                 "sync_limit_ms",
-                |it, to| (it.sync_limit_ms, it.init_limit_ms) = (to, to),
+                |config, to| (config.sync_limit_ms, config.init_limit_ms) = (to, to),
                 day_ms,
                 day_ms + 1,
             ),
-            ("init_limit_ms", |it, to| it.init_limit_ms = to, 400, 399),
-            ("init_limit_ms", |it, to| it.init_limit_ms = to, day_ms, day_ms + 1),
-            ("finalize_ms", |it, to| it.finalize_ms = to, day_ms, day_ms + 1),
-            ("notify_min_ms", |it, to| it.notify_min_ms = to, 1, 0),
-            ("notify_max_ms", |it, to| it.notify_max_ms = to, 50, 49),
-            ("max_epoch_entries", |it, to| it.max_epoch_entries = to, 1, 0),
+            ("init_limit_ms", |config, to| config.init_limit_ms = to, 400, 399),
+            ("init_limit_ms", |config, to| config.init_limit_ms = to, day_ms, day_ms + 1),
+            ("finalize_ms", |config, to| config.finalize_ms = to, day_ms, day_ms + 1),
+            ("notify_min_ms", |config, to| config.notify_min_ms = to, 1, 0),
+            ("notify_max_ms", |config, to| config.notify_max_ms = to, 50, 49),
+            ("max_epoch_entries", |config, to| config.max_epoch_entries = to, 1, 0),
             (
                 "max_epoch_entries",
-                |it, to| it.max_epoch_entries = to,
+                |config, to| config.max_epoch_entries = to,
                 (1 << 32) - 1 - (1 << 24),
                 (1 << 32) - (1 << 24),
             ),
             (
                 "priority_takeover_ms",
-                |it, to| it.priority_takeover_ms = Some(to),
+                |config, to| config.priority_takeover_ms = Some(to),
                 day_ms,
                 day_ms + 1,
             ),
-            ("initial_voters", |it, to| it.part.node = NodeId(to), 3, 4),
-            ("max_append_bytes", |it, to| it.bounds.max_append_bytes = to as usize, 1, 0),
+            ("initial_voters", |config, to| config.part.node = NodeId(to), 3, 4),
+            ("max_append_bytes", |config, to| config.bounds.max_append_bytes = to as usize, 1, 0),
         ];
-        for (knob, set, passes, refused) in knobs {
+        for (name, set, passes, refused) in settings {
             let mut config = Config::new(NodeId(1), [1, 2, 3].map(NodeId));
             set(&mut config, passes);
-            assert_eq!(config.check(), Ok(()), "{knob} {passes}");
+            assert_eq!(config.check(), Ok(()), "{name} {passes}");
             set(&mut config, refused);
-            let fault = config.check().expect_err(knob).to_string();
-            assert!(fault.starts_with(knob), "{knob} {refused}: {fault}");
+            let fault = config.check().expect_err(name).to_string();
+            assert!(fault.starts_with(name), "{name} {refused}: {fault}");
         }
     }
 
@@ -202,7 +202,7 @@ mod tests {
         let mut config = Config::new(NodeId(2), [1, 2, 3].map(NodeId));
         (config.finalize_ms, config.notify_min_ms, config.notify_max_ms) = (1, 2, 3);
         let election = config.election();
-        let knobs = (election.finalize_ms, election.notify_min_ms, election.notify_max_ms);
-        assert_eq!((election.node, knobs), (NodeId(2), (1, 2, 3)));
+        let timeouts = (election.finalize_ms, election.notify_min_ms, election.notify_max_ms);
+        assert_eq!((election.node, timeouts), (NodeId(2), (1, 2, 3)));
     }
 }

@@ -34,7 +34,7 @@ impl<R: Rules> Zab<R> {
     }
 
     /// This leader is established: ends the backoff, and lets nodes that look learn of the leader.
-    pub(crate) fn tell_election(&mut self, context: &mut Context<'_, Self>, leader: NodeId) {
+    pub(crate) fn set_election_leader(&mut self, context: &mut Context<'_, Self>, leader: NodeId) {
         self.state.backoff.reset(self.state.epoch());
         let epoch = half(self.state.epoch());
         self.ask_election(context, fle::Request::Settle { leader, epoch });
@@ -45,7 +45,7 @@ impl<R: Rules> Zab<R> {
     }
 
     /// Handles an election message from a peer.
-    pub(crate) fn hear_election(
+    pub(crate) fn election_message(
         &mut self,
         context: &mut Context<'_, Self>,
         from: NodeId,
@@ -60,7 +60,7 @@ impl<R: Rules> Zab<R> {
         if let Role::Follower(follower) = &mut self.role
             && looks
         {
-            let becomes = follower.hear_of_look();
+            let becomes = follower.peer_is_looking();
             self.become_(context, becomes);
         }
     }
@@ -69,15 +69,15 @@ impl<R: Rules> Zab<R> {
     /// elected here, while that election has led to no epoch yet. The sender may know a newer
     /// membership and need this node's vote. It is not notified of this node's elections, which are
     /// brief.
-    fn is_surpassed_by(&self, from: NodeId, said: fle::Notification) -> bool {
+    fn is_surpassed_by(&self, from: NodeId, notification: fle::Notification) -> bool {
         let is_open = match &self.role {
             Role::Looking(_) | Role::Leader(_) => false,
             Role::Discovery(discovery) => discovery.epoch().is_none(),
             Role::Follower(follower) => !follower.takes_part(),
         };
-        let is_better = said.vote.is_some_and(|vote| vote.leader == from)
-            && said.vote > self.election.vote()
-            && said.state == fle::State::Looking;
+        let is_better = notification.vote.is_some_and(|vote| vote.leader == from)
+            && notification.vote > self.election.vote()
+            && notification.state == fle::State::Looking;
         is_open && is_better && self.election.is_polled() && !self.state.electorate().contains(from)
     }
 
@@ -118,7 +118,7 @@ impl<R: Rules> Zab<R> {
     /// Handles an election timeout. If no reachable node has a newer history, this node starts
     /// discovery anyway. Each node counts by the membership that it knows, so one that missed a
     /// change may withhold a vote that the newest membership needs.
-    pub(crate) fn looked_in_vain(&mut self, context: &mut Context<'_, Self>) -> Becomes {
+    pub(crate) fn election_failed(&mut self, context: &mut Context<'_, Self>) -> Becomes {
         if self.votes_for(self.state.me()) {
             return Becomes::Discovery;
         }

@@ -23,7 +23,7 @@ impl<R: Rules> Zab<R> {
     ) -> Becomes {
         let state = &mut self.state;
         if state.members.current().contains(from) {
-            state.heard = state.heard.max(accepted);
+            state.highest_seen = state.highest_seen.max(accepted);
         }
         match &mut self.role {
             Role::Looking(looking) => looking.elected_by(from, accepted),
@@ -98,7 +98,7 @@ impl<R: Rules> Zab<R> {
         match &mut self.role {
             Role::Follower(follower) if follower.leader == from => {
                 if epoch == accepted && follower.takes_part() {
-                    follower.hear(&self.state, context);
+                    follower.record_contact(&self.state, context);
                     follower.ping(&mut self.state, context, established, commit, round);
                 }
                 Becomes::Same
@@ -144,7 +144,7 @@ impl<R: Rules> Zab<R> {
 
     /// Handles `HandOver`. Follows the successor. If this node is the successor and has the
     /// leader's whole history, starts discovery.
-    pub(crate) fn told_to_follow(
+    pub(crate) fn hand_over_received(
         &self,
         from: NodeId,
         epoch: Epoch,
@@ -182,7 +182,7 @@ impl<R: Rules> Zab<R> {
         follower.reads_answered(&self.state, context, id, result);
         match result {
             ReadResult::Index(_) | ReadResult::Busy => {
-                follower.hear(&self.state, context);
+                follower.record_contact(&self.state, context);
                 Becomes::Same
             }
             ReadResult::NotLeader => Becomes::Looking,
@@ -190,7 +190,7 @@ impl<R: Rules> Zab<R> {
     }
 
     /// Handles `Look`: the leader or the elected node has given up.
-    pub(crate) fn told_to_look(&self, from: NodeId, epoch: Epoch) -> Becomes {
+    pub(crate) fn look_received(&self, from: NodeId, epoch: Epoch) -> Becomes {
         match &self.role {
             Role::Follower(follower)
                 if follower.leader == from

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 use synod_consensus::{Batch, Epoch, Event, Index};
 use synod_engine::{Effect, NodeId, Sometimes, Stepped, To, Violation};
-use synod_log::{Histories, Places};
+use synod_log::{ForwardedIndexes, Histories};
 
 use crate::role::Role;
 use crate::{Message, Record, Rules, Zab};
@@ -27,7 +27,7 @@ pub struct Invariants {
     /// crashes.
     accepted: BTreeMap<(Epoch, NodeId), NodeId>,
     /// The index that a leader assigned to each forwarded proposal.
-    places: Places,
+    forwarded: ForwardedIndexes,
 }
 
 /// A node's state at its last check.
@@ -37,7 +37,7 @@ struct Node {
     /// Whether the newest membership in the node's history is joint.
     joint: bool,
     /// The epoch of the last entry reported to the node's user.
-    told_epoch: Epoch,
+    delivered_epoch: Epoch,
     /// The highest epoch and index that the node acknowledged to a leader.
     acknowledged: (Epoch, Index),
 }
@@ -60,16 +60,16 @@ impl<R: Rules> synod_engine::Invariants<Zab<R>> for Invariants {
                     self.rewrote(id, snapshot.unwrap_or_default(), &[])?;
                 }
                 Effect::Emit { event: Event::Committed { batch, .. }, .. } => {
-                    self.told(id, batch, step.after.state.epoch())?;
+                    self.delivered(id, batch, step.after.state.epoch())?;
                 }
                 Effect::Emit { event: Event::Install(snapshot), .. } => {
-                    if self.histories.told_to(id, snapshot.index) {
+                    if self.histories.delivered_to(id, snapshot.index) {
                         sometimes.reached("snapshot installed");
                     }
-                    self.nodes.entry(id).or_default().told_epoch = snapshot.epoch;
+                    self.nodes.entry(id).or_default().delivered_epoch = snapshot.epoch;
                 }
                 Effect::Send { to: To::Node(to), message, .. } => {
-                    self.said(*to, message, sometimes)?;
+                    self.sent(*to, message, sometimes)?;
                 }
                 _ => {}
             }
@@ -106,9 +106,9 @@ impl<R: Rules> synod_engine::Invariants<Zab<R>> for Invariants {
         let entries: Vec<_> = log.range(evicted.index.next(), log.last().index).collect();
         self.rewrote(node, evicted.index, &entries)?;
         let commit = engine.state.commit;
-        self.histories.told_to(node, commit);
+        self.histories.delivered_to(node, commit);
         let known = self.nodes.entry(node).or_default();
-        (known.told_epoch, known.leads) = (log.epoch_at(commit).unwrap_or_default(), None);
+        (known.delivered_epoch, known.leads) = (log.epoch_at(commit).unwrap_or_default(), None);
         let (epoch, last) = known.acknowledged;
         if (engine.state.epochs.accepted, log.last().index) < (epoch, last) {
             let detail = format!("{node} told the leader of {epoch} of {last}, and has {log}");
@@ -162,7 +162,7 @@ impl Invariants {
     }
 
     /// Records the coverage that a message shows, and checks 9. Forwarded Once.
-    fn said(
+    fn sent(
         &mut self,
         to: NodeId,
         message: &Message,
@@ -170,7 +170,7 @@ impl Invariants {
     ) -> Result<(), Violation> {
         match message {
             Message::Requested { epoch, lane, first, answers } => {
-                let answered = self.places.answered((*epoch, to, *lane), *first, answers);
+                let answered = self.forwarded.answered((*epoch, to, *lane), *first, answers);
                 return answered.map_err(violation("Forwarded Once"));
             }
             Message::AckEpoch { counts: false, .. } => {
@@ -242,11 +242,11 @@ impl Invariants {
 
     /// Checks entries reported as committed: 4. Prefix Consistency, 6. Global Primary Order. The
     /// leader reports them first, in the epoch in which it commits them.
-    fn told(&mut self, id: NodeId, batch: &Batch, epoch: Epoch) -> Result<(), Violation> {
-        let told = self.histories.told(id, batch, epoch);
-        told.map_err(violation("Prefix Consistency"))?;
+    fn delivered(&mut self, id: NodeId, batch: &Batch, epoch: Epoch) -> Result<(), Violation> {
+        let delivered = self.histories.delivered(id, batch, epoch);
+        delivered.map_err(violation("Prefix Consistency"))?;
         let node = self.nodes.entry(id).or_default();
-        let before = core::mem::replace(&mut node.told_epoch, batch.epoch());
+        let before = core::mem::replace(&mut node.delivered_epoch, batch.epoch());
         if batch.epoch() < before {
             let detail = format!("{id} was told {batch} after epoch {before}");
             return Err(violation("Global Primary Order")(detail));

@@ -116,6 +116,7 @@ mod following;
 mod invariants;
 mod local;
 mod message;
+mod narrate;
 mod node;
 mod progress;
 mod record;
@@ -123,7 +124,6 @@ mod role;
 mod rules;
 mod scripted;
 mod state;
-mod tell;
 mod view;
 
 pub use config::Config;

@@ -46,8 +46,8 @@ impl<R: Rules> Zab<R> {
                 leader.propose(&self.state, context, token, command);
             }
             (Role::Leader(leader), Request::Read) => leader.read(&self.state, context, token),
-            (Role::Leader(leader), Request::Change(wishes)) => {
-                leader.change(&mut self.state, context, token, &wishes);
+            (Role::Leader(leader), Request::Change(changes)) => {
+                leader.change(&mut self.state, context, token, &changes);
             }
             (Role::Leader(leader), Request::Transfer(target)) => {
                 leader.transfer(&self.state, context, token, target);

@@ -11,7 +11,7 @@ use synod_consensus::{
 };
 use synod_election::fle;
 use synod_engine::{Context, Corrupt, Engine, Input, Instant, LinkState, NodeId, Sound};
-use synod_log::{Cause, Log, ReadId, ReadResult};
+use synod_log::{Cause, Log};
 
 use crate::role::{Becomes, Discovery, Follower, Leader, Looking, Role};
 use crate::state::State;
@@ -195,7 +195,7 @@ impl<R: Rules> Zab<R> {
             self.state.members.rebase(Index::ZERO, founders);
             self.state.write_checkpoint(context);
         }
-        self.state.tell_members(context);
+        self.state.emit_members(context);
         if let Some(snapshot) = self.state.snapshot {
             context.emit_now(Event::Install(snapshot));
         }
@@ -205,11 +205,11 @@ impl<R: Rules> Zab<R> {
 
     /// Dispatches a message to its handler. Messages that no correct node could send are ignored.
     fn receive(&mut self, context: &mut Context<'_, Self>, from: NodeId, message: Message) {
-        if !self.is_credible(from, &message) {
+        if !self.is_plausible(from, &message) {
             return;
         }
         let becomes = match message {
-            Message::Election(message) => return self.hear_election(context, from, message),
+            Message::Election(message) => return self.election_message(context, from, message),
             Message::FollowerInfo { accepted } => self.follower_info(context, from, accepted),
             Message::NewEpoch { epoch } => self.new_epoch(context, from, epoch),
             Message::AckEpoch { epoch, counts, summary } => {
@@ -219,56 +219,58 @@ impl<R: Rules> Zab<R> {
                 self.pinged(context, from, epoch, established, (commit, round))
             }
             Message::HandOver { epoch, successor, last } => {
-                self.told_to_follow(from, epoch, successor, last)
+                self.hand_over_received(from, epoch, successor, last)
             }
-            Message::Look { epoch } => self.told_to_look(from, epoch),
+            Message::Look { epoch } => self.look_received(from, epoch),
             Message::Diff { epoch, after } => {
-                self.led(context, from, epoch, |it, state, context| it.diff(state, context, after))
+                self.led(context, from, epoch, |follower, state, context| {
+                    follower.diff(state, context, after);
+                })
             }
             Message::Trunc { epoch, last, to } => {
-                self.led(context, from, epoch, |it, state, context| {
-                    it.trunc(state, context, last, to);
+                self.led(context, from, epoch, |follower, state, context| {
+                    follower.trunc(state, context, last, to);
                 })
             }
             Message::Snap { epoch, snapshot, began, members } => {
-                self.led(context, from, epoch, |it, state, context| {
-                    it.snap(state, context, (snapshot, began), members);
+                self.led(context, from, epoch, |follower, state, context| {
+                    follower.snap(state, context, (snapshot, began), members);
                 })
             }
             Message::NewLeader { epoch, last, began } => {
-                self.led(context, from, epoch, |it, state, context| {
-                    it.new_leader(state, context, last, began);
+                self.led(context, from, epoch, |follower, state, context| {
+                    follower.new_leader(state, context, last, began);
                 })
             }
             Message::UpToDate { epoch, commit } => {
-                self.led(context, from, epoch, |it, state, context| {
-                    it.up_to_date(state, context, commit);
+                self.led(context, from, epoch, |follower, state, context| {
+                    follower.up_to_date(state, context, commit);
                 })
             }
             Message::Propose { epoch, previous, entries, commit }
             | Message::Inform { epoch, previous, entries, commit } => {
-                self.led(context, from, epoch, |it, state, context| {
-                    it.propose(state, context, previous, &entries, commit);
+                self.led(context, from, epoch, |follower, state, context| {
+                    follower.propose(state, context, previous, &entries, commit);
                 })
             }
             Message::Commit { epoch, index } => {
-                self.led(context, from, epoch, |it, state, context| {
-                    it.commit(state, context, index);
+                self.led(context, from, epoch, |follower, state, context| {
+                    follower.commit(state, context, index);
                 })
             }
             Message::Requested { epoch, lane, first, answers } => {
-                self.led(context, from, epoch, |it, state, context| {
-                    it.forwards_answered(state, context, (lane, first), answers);
+                self.led(context, from, epoch, |follower, state, context| {
+                    follower.forwards_answered(state, context, (lane, first), answers);
                 })
             }
             Message::SyncReply { epoch, id, result } => {
                 self.sync_answered(context, from, epoch, (id, result))
             }
             Message::AckNewLeader { epoch, last } => {
-                self.leads(epoch, |it, state| it.new_leader_acked(state, from, last))
+                self.leads(epoch, |leader, state| leader.new_leader_acked(state, from, last))
             }
             Message::Ack { epoch, index } => {
-                self.leads(epoch, |it, state| it.acked(state, from, index))
+                self.leads(epoch, |leader, state| leader.acked(state, from, index))
             }
             Message::Pong { epoch, round } => self.ponged(context, from, epoch, round),
             Message::Request { epoch, lane, first, commands } => {
@@ -280,7 +282,7 @@ impl<R: Rules> Zab<R> {
     }
 
     /// Whether a correct node could have sent this. A node sends itself only disk confirmations.
-    fn is_credible(&self, from: NodeId, message: &Message) -> bool {
+    fn is_plausible(&self, from: NodeId, message: &Message) -> bool {
         let may_speak = from != self.state.me()
             || matches!(
                 message,
@@ -291,51 +293,32 @@ impl<R: Rules> Zab<R> {
             Message::FollowerInfo { accepted } => Some(*accepted),
             other => other.epoch(),
         };
-        may_speak && epoch.is_none_or(|epoch| epoch.0 <= furthest) && message.makes_sense()
+        may_speak && epoch.is_none_or(|epoch| epoch.0 <= furthest) && message.is_well_formed()
     }
 
-    /// Calls `hear` for a message from the leader of the epoch in which this node takes part.
+    /// Calls `handle` for a message from the leader of the epoch in which this node takes part.
     fn led(
         &mut self,
         context: &mut Context<'_, Self>,
         from: NodeId,
         epoch: Epoch,
-        hear: impl FnOnce(&mut Follower, &mut State<R>, &mut Context<'_, Self>),
+        handle: impl FnOnce(&mut Follower, &mut State<R>, &mut Context<'_, Self>),
     ) -> Becomes {
         let Role::Follower(follower) = &mut self.role else { return Becomes::Same };
-        let is_its = follower.leader == from && epoch == self.state.epoch();
-        let hears = is_its || !self.state.rules().earlier_leaders_are_left();
-        if hears && follower.takes_part() {
-            follower.hear(&self.state, context);
-            hear(follower, &mut self.state, context);
+        let is_own_leader = follower.leader == from && epoch == self.state.epoch();
+        let is_accepted = is_own_leader || !self.state.rules().earlier_leaders_are_left();
+        if is_accepted && follower.takes_part() {
+            follower.record_contact(&self.state, context);
+            handle(follower, &mut self.state, context);
         }
         Becomes::Same
     }
 
-    /// Calls `hear` for a message to the leader of `epoch`, if this node is that leader.
-    fn leads(&mut self, epoch: Epoch, hear: impl FnOnce(&mut Leader, &State<R>)) -> Becomes {
+    /// Calls `handle` for a message to the leader of `epoch`, if this node is that leader.
+    fn leads(&mut self, epoch: Epoch, handle: impl FnOnce(&mut Leader, &State<R>)) -> Becomes {
         match &mut self.role {
-            Role::Leader(leader) if epoch == self.state.epoch() => hear(leader, &self.state),
+            Role::Leader(leader) if epoch == self.state.epoch() => handle(leader, &self.state),
             Role::Leader(_) | Role::Looking(_) | Role::Discovery(_) | Role::Follower(_) => {}
-        }
-        Becomes::Same
-    }
-
-    /// Handles a follower's read-index request.
-    fn read_asked(
-        &mut self,
-        context: &mut Context<'_, Self>,
-        from: NodeId,
-        epoch: Epoch,
-        id: ReadId,
-    ) -> Becomes {
-        match &mut self.role {
-            Role::Leader(leader) if epoch == self.state.epoch() => {
-                leader.read_asked(&self.state, context, from, id);
-            }
-            Role::Leader(_) | Role::Looking(_) | Role::Discovery(_) | Role::Follower(_) => {
-                context.send(from, Message::SyncReply { epoch, id, result: ReadResult::NotLeader });
-            }
         }
         Becomes::Same
     }
@@ -344,7 +327,7 @@ impl<R: Rules> Zab<R> {
         let state = &mut self.state;
         let becomes = match (timer, &mut self.role) {
             (Timer::Election(timer), _) => return self.election_timer(context, timer),
-            (Timer::Limit, Role::Looking(_)) => self.looked_in_vain(context),
+            (Timer::Limit, Role::Looking(_)) => self.election_failed(context),
             (Timer::Limit, Role::Discovery(_) | Role::Follower(_)) => {
                 state.gave_up_on(state.epoch());
                 Becomes::Looking
@@ -428,8 +411,8 @@ impl<R: Rules> Zab<R> {
                 }
                 None
             }
-            Role::Leader(it) => it.retire(&self.state, context, leader),
-            Role::Follower(it) => it.retire(context, leader),
+            Role::Leader(old) => old.retire(&self.state, context, leader),
+            Role::Follower(old) => old.retire(context, leader),
         };
         let state = &mut self.state;
         context.cancel_timer(Timer::Limit);
@@ -465,7 +448,7 @@ impl<R: Rules> Zab<R> {
         let (role, leader, epoch) = now;
         context.emit(Event::Leadership { role, leader, epoch });
         if let Some(leader) = leader {
-            self.tell_election(context, leader);
+            self.set_election_leader(context, leader);
         }
         if let Role::Follower(follower) = &mut self.role
             && leader.is_some()

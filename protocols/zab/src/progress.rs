@@ -2,7 +2,7 @@
 
 use synod_consensus::Index;
 use synod_engine::TaskId;
-use synod_log::{Presence, Pursuit, Standing, Window};
+use synod_log::{CatchUp, Presence, Standing, Window};
 
 use crate::message::Summary;
 
@@ -30,11 +30,11 @@ pub(crate) struct Progress {
     /// The next entry to send.
     pub(crate) next: Index,
     /// The commit index last sent to the follower, or `None` before UPTODATE.
-    pub(crate) told: Option<Index>,
+    pub(crate) sent_commit: Option<Index>,
     /// The last read round that the follower confirmed.
     pub(crate) round: u64,
     /// Whether the follower keeps up with new entries.
-    pub(crate) pursuit: Pursuit,
+    pub(crate) catch_up: CatchUp,
     /// `matched` at the last heartbeat.
     matched_at_heartbeat: Index,
     /// Heartbeats for which an answer has been overdue. `asked` counts the requests sent since.
@@ -81,9 +81,9 @@ impl Progress {
             synced: false,
             stage: Stage::Asked,
             next: Index(1),
-            told: None,
+            sent_commit: None,
             round: 0,
-            pursuit: Pursuit::default(),
+            catch_up: CatchUp::default(),
             matched_at_heartbeat: Index::ZERO,
             silence: 0,
             asked: 0,
@@ -97,7 +97,7 @@ impl Progress {
     pub(crate) fn enter(&mut self, stage: Stage) {
         self.stage = stage;
         self.window.clear();
-        self.told = None;
+        self.sent_commit = None;
     }
 
     /// Whether entries are sent to the follower in this stage.
@@ -119,19 +119,19 @@ impl Progress {
     /// Records that the follower has everything up to `index`. Returns whether `matched` advanced.
     pub(crate) fn matches(&mut self, index: Index) -> bool {
         self.window.acknowledged(index);
-        let news = index > self.matched;
+        let is_new = index > self.matched;
         self.matched = self.matched.max(index);
-        news
+        is_new
     }
 
     /// Records that the follower acknowledged NEWLEADER with everything up to `index`. Returns
     /// whether that is new.
     pub(crate) fn syncs(&mut self, index: Index) -> bool {
-        let news = !core::mem::replace(&mut self.synced, true) || self.stage == Stage::Announced;
+        let is_new = !core::mem::replace(&mut self.synced, true) || self.stage == Stage::Announced;
         if self.stage == Stage::Announced {
             self.stage = Stage::Follows;
         }
-        self.matches(index) || news
+        self.matches(index) || is_new
     }
 
     /// Counts a heartbeat. Returns whether to ask the follower for its position, because an
@@ -161,16 +161,16 @@ impl Progress {
 
     /// Summarizes the follower's progress.
     pub(crate) fn standing(&self) -> Standing {
-        let is_heard = self.presence.is_heard();
-        let caught_up = self.synced && self.pursuit.has_caught_up();
+        let is_heard = self.presence.is_responsive();
+        let caught_up = self.synced && self.catch_up.has_caught_up();
         Standing { matched: self.matched, caught_up, is_heard }
     }
 
     /// Counts a heartbeat. Returns whether a removed follower can be dropped: it knows that its
     /// removal is committed, or the grace period is over.
     pub(crate) fn has_left(&mut self, commit: Index) -> bool {
-        let told = self.told.unwrap_or_default();
-        self.presence.has_left(self.matched.min(told).min(commit))
+        let sent_commit = self.sent_commit.unwrap_or_default();
+        self.presence.has_left(self.matched.min(sent_commit).min(commit))
     }
 }
 
@@ -224,7 +224,7 @@ mod tests {
         let mut silent = progress.clone();
         progress.matches(Index(8));
         assert!(!progress.has_left(Index(8)), "it was not told that this is committed");
-        progress.told = Some(Index(8));
+        progress.sent_commit = Some(Index(8));
         assert!(!progress.has_left(Index(7)) && progress.has_left(Index(8)));
         assert!((1..100).any(|_| silent.has_left(Index(8))));
     }

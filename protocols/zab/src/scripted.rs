@@ -26,7 +26,7 @@ impl<R: Rules> Scripted for Zab<R> {
         for (name, value) in options {
             match name.as_str() {
                 "max_epoch_entries" => config.max_epoch_entries = *value,
-                _ if config.bounds.turn(name, *value) => {}
+                _ if config.bounds.set(name, *value) => {}
                 _ => return Err(format!("there is no option {name:?}")),
             }
         }

@@ -30,7 +30,7 @@ pub(crate) struct State<R> {
     /// The last index before the epoch of the snapshot's last entry.
     pub(crate) snapshot_began: Index,
     /// The newest accepted epoch that any member has reported during this run.
-    pub(crate) heard: Epoch,
+    pub(crate) highest_seen: Epoch,
     pub(crate) backoff: Backoff,
     pub(crate) commit: Index,
     /// The commit index known from before a restart. Used once, at the start.
@@ -58,7 +58,7 @@ impl<R: Rules> State<R> {
             log: Log::default(),
             snapshot: None,
             snapshot_began: Index::ZERO,
-            heard: Epoch::default(),
+            highest_seen: Epoch::default(),
             backoff: Backoff::default(),
             commit: Index::ZERO,
             recalled: Index::ZERO,
@@ -121,7 +121,9 @@ impl<R: Rules> State<R> {
         let mut possible = self.members.possible(self.commit);
         let votes = |members: &&Arc<Membership>| {
             members.quorum().contains(me)
-                && members.member(me).is_some_and(|member| self.config.part.is_this_life(member))
+                && members
+                    .member(me)
+                    .is_some_and(|member| self.config.part.is_this_incarnation(member))
         };
         if let Some(members) = possible.find(votes) {
             return members.quorum();
@@ -289,7 +291,7 @@ impl<R: Rules> State<R> {
         self.log.append(batch.clone());
         self.persist(context, Record::Entries(batch));
         if changed {
-            self.tell_members(context);
+            self.emit_members(context);
         }
     }
 
@@ -299,7 +301,7 @@ impl<R: Rules> State<R> {
             return;
         }
         if self.cut(last) {
-            self.tell_members(context);
+            self.emit_members(context);
         }
         self.persist(context, Record::Truncated(last));
     }
@@ -315,11 +317,11 @@ impl<R: Rules> State<R> {
     pub(crate) fn found(&mut self, context: &mut Context<'_, R>, members: Arc<Membership>) {
         self.members.rebase(Index::ZERO, members);
         self.write_checkpoint(context);
-        self.tell_members(context);
+        self.emit_members(context);
     }
 
     /// Reports the current membership to the driver.
-    pub(crate) fn tell_members(&self, context: &mut Context<'_, R>) {
+    pub(crate) fn emit_members(&self, context: &mut Context<'_, R>) {
         context.emit_now(Event::Members(self.members.current().clone()));
     }
 
@@ -380,7 +382,7 @@ impl<R: Rules> State<R> {
         use core::hash::Hash;
         let Self { config: _, epochs, members, log, snapshot, commit, applied, .. } = self;
         (epochs, members, log, snapshot, commit, applied, self.snapshot_began).hash(hasher);
-        (self.heard, &self.backoff).hash(hasher);
+        (self.highest_seen, &self.backoff).hash(hasher);
         let Self { fresh_bytes, written, snapshots, unapplied, tasks, read_ids, .. } = self;
         (fresh_bytes, written, snapshots, unapplied, tasks, read_ids).hash(hasher);
     }

@@ -8,7 +8,9 @@ use synod_engine::{NodeId, Sound, Token};
 pub(crate) use synod_stage::Disk;
 use synod_zab::{Config, Message, Phase, Record, Rules, Timer, Zab, Zxid};
 
-use crate::words::{Past, ack_epoch, ack_new_leader, follower_info, lived, new_epoch, says};
+use crate::words::{
+    Past, ack_epoch, ack_new_leader, follower_info, lived, new_epoch, notification,
+};
 
 /// A node of ZAB and its driver.
 pub(crate) type Node<R = Sound> = synod_stage::Node<Zab<R>>;
@@ -77,7 +79,7 @@ impl<R: Rules> ZabNode<R> for Node<R> {
         });
         let vote = vote.expect("it looks");
         for voter in voters {
-            self.hear(*voter, Message::Election(Notification { asks: false, ..vote }));
+            self.receive(*voter, Message::Election(Notification { asks: false, ..vote }));
         }
         self.fire(Timer::Election(fle::Timer::Finalize));
     }
@@ -99,7 +101,7 @@ impl<R: Rules> ZabNode<R> for Node<R> {
 
     fn called_by(&mut self, leader: u64, epoch: u64) {
         let (epoch, commit) = (Epoch(epoch), Index::ZERO);
-        self.hear(leader, Message::Ping { epoch, established: true, commit, round: 0 });
+        self.receive(leader, Message::Ping { epoch, established: true, commit, round: 0 });
     }
 
     fn follow(&mut self, leader: u64) {
@@ -112,7 +114,7 @@ impl<R: Rules> ZabNode<R> for Node<R> {
         for voter in voters.into_iter().filter(|voter| *voter != me) {
             let is_it = voter == NodeId(leader);
             let state = if is_it { State::Leading } else { State::Following };
-            self.hear(voter.0, says(state, vote));
+            self.receive(voter.0, notification(state, vote));
         }
         assert_eq!(self.view().leader, Some(NodeId(leader)), "{}", self.view());
     }
@@ -137,9 +139,9 @@ pub(crate) fn elected_with<R: Rules>(id: u64, voters: u64, past: &Past<'_>, rule
 pub(crate) fn leading(past: &Past<'_>, history: &[u64]) -> Node {
     let mut node = elected(1, 3, past);
     let current = history.last().copied().unwrap_or(0);
-    node.hear(2, follower_info(current));
+    node.receive(2, follower_info(current));
     node.sent.clear();
-    node.hear(2, ack_epoch(node.view().accepted.0, current, history));
+    node.receive(2, ack_epoch(node.view().accepted.0, current, history));
     assert_eq!(node.view().phase, Phase::Synchronisation, "{}", node.view());
     node
 }
@@ -147,7 +149,7 @@ pub(crate) fn leading(past: &Past<'_>, history: &[u64]) -> Node {
 /// Node 1 of a new cluster of three, which leads epoch 1 with 2. Node 3 is away.
 pub(crate) fn established() -> Node {
     let mut node = leading(&Past::default(), &[]);
-    node.hear(2, ack_new_leader(1, 0));
+    node.receive(2, ack_new_leader(1, 0));
     assert_eq!(node.view().phase, Phase::Broadcast, "{}", node.view());
     node.sent.clear();
     node
@@ -157,7 +159,7 @@ pub(crate) fn established() -> Node {
 pub(crate) fn called() -> Node {
     let mut node = recover(config(1, 3), []);
     node.called_by(2, 2);
-    node.hear(2, new_epoch(2));
+    node.receive(2, new_epoch(2));
     assert_eq!(node.view().phase, Phase::Synchronisation);
     node.sent.clear();
     node

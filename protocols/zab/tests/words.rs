@@ -75,10 +75,10 @@ pub(crate) fn new_epoch(epoch: u64) -> Message {
 /// An `AckEpoch` from a node with entries of these epochs and the current epoch `current`.
 pub(crate) fn ack_epoch(epoch: u64, current: u64, history: &[u64]) -> Message {
     let mut runs = Vec::new();
-    for (place, pair) in (1..).zip(history) {
+    for (position, pair) in (1..).zip(history) {
         match runs.last_mut() {
-            Some(EntryId { epoch, index }) if epoch.0 == *pair => *index = Index(place),
-            Some(_) | None => runs.push(entry(place, *pair)),
+            Some(EntryId { epoch, index }) if epoch.0 == *pair => *index = Index(position),
+            Some(_) | None => runs.push(entry(position, *pair)),
         }
     }
     runs.reverse();
@@ -129,7 +129,7 @@ pub(crate) fn commit(epoch: u64, index: u64) -> Message {
 }
 
 /// An election message.
-pub(crate) fn says(state: State, vote: Vote) -> Message {
+pub(crate) fn notification(state: State, vote: Vote) -> Message {
     Message::Election(Notification {
         state,
         round: Round(1),

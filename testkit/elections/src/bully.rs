@@ -29,7 +29,9 @@ pub fn messages(n: u64, first: u64) -> [u64; 3] {
     let mut sim = Sim::<Bully, (), _, ()>::new(plan, engines, (), ledger, ());
     sim.run_for(Duration::from_secs(3));
     let leader = |sim: &Sim<_, _, _, _>, node| sim.engine(NodeId(node)).and_then(Bully::reign);
-    assert!((1..=n).all(|node| leader(&sim, node).is_some_and(|reign| reign.leader.0 == n)));
+    assert!(
+        (1..=n).all(|node| leader(&sim, node).is_some_and(|leadership| leadership.leader.0 == n))
+    );
     sim.crash(NodeId(n));
     let counts = |sim: &Sim<Bully, (), Ledger<Bully>, ()>| {
         ["ELECTION", "OK", "COORDINATOR"].map(|kind| sim.invariants().sent(kind))
@@ -37,7 +39,10 @@ pub fn messages(n: u64, first: u64) -> [u64; 3] {
     let before = counts(&sim);
     sim.request(NodeId(first), Token(0), Request::Elect);
     sim.run_for(Duration::from_secs(3));
-    assert!((1..n).all(|node| leader(&sim, node).is_some_and(|reign| reign.leader.0 == n - 1)));
+    assert!(
+        (1..n)
+            .all(|node| leader(&sim, node).is_some_and(|leadership| leadership.leader.0 == n - 1))
+    );
     let after = counts(&sim);
     [0, 1, 2].map(|kind| after[kind] - before[kind])
 }

@@ -44,7 +44,7 @@ impl Costs {
     pub fn measure(nodes: &[u64], crashes: u64, mut done: impl FnMut()) -> Self {
         let few = crashes.div_ceil(10);
         let counts = CASES.iter().map(|case| Counts::of(case, nodes)).inspect(|_| done()).collect();
-        let times = SUCCESSIONS.iter().map(|it| (it, (it.times)(few)));
+        let times = SUCCESSIONS.iter().map(|succession| (succession, (succession.times)(few)));
         let times = times.inspect(|_| done()).collect();
         let ranges = VOTINGS.iter().flat_map(|voting| RANGES.map(|range| (*voting, range)));
         let downtimes = ranges.map(|((voting, name), range)| {

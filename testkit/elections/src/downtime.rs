@@ -95,7 +95,7 @@ trait Votes: Engine<Config = Config, Request = Request> {
 
 impl Votes for Raft {
     fn leader(&self) -> Option<NodeId> {
-        logs::reign(self).map(|reign| reign.leader)
+        logs::leadership(self).map(|leadership| leadership.leader)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use synod_consensus::{Epoch, ReplicatedLog, Request, Role};
-use synod_election::Reign;
+use synod_election::Leadership;
 use synod_engine::{NodeId, Token};
 use synod_log::Timing;
 use synod_paxos::multi::{self, MultiPaxos};
@@ -14,10 +14,10 @@ use synod_zab::Zab;
 use crate::ledger::Ledger;
 
 /// The leader known to this node, with its epoch.
-pub(crate) fn reign<L: ReplicatedLog>(log: &L) -> Option<Reign> {
+pub(crate) fn leadership<L: ReplicatedLog>(log: &L) -> Option<Leadership> {
     let status = log.status();
     let leads = (status.role == Role::Leader).then_some(status.node);
-    leads.or(status.leader).map(|leader| Reign { epoch: status.epoch, leader })
+    leads.or(status.leader).map(|leader| Leadership { epoch: status.epoch, leader })
 }
 
 /// Counts Raft's pre-vote and vote messages among `n` nodes: for an election by timeout, and for a
@@ -111,7 +111,8 @@ fn successions<L: ReplicatedLog>(
 /// Runs until all nodes follow `leader` and the remaining messages have arrived.
 fn follow<L: ReplicatedLog>(sim: &mut Cluster<L>, leader: u64) {
     let follows = |log: &L| {
-        reign(log).is_some_and(|it| it.leader == NodeId(leader) && it.epoch > Epoch::default())
+        leadership(log)
+            .is_some_and(|known| known.leader == NodeId(leader) && known.epoch > Epoch::default())
     };
     let all = |sim: &Cluster<L>| {
         sim.engines().count() == sim.nodes().len() && sim.engines().all(|(_, log)| follows(log))

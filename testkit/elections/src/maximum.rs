@@ -41,7 +41,8 @@ pub fn spread(direction: Direction, nodes: u64, seed: u64) -> Spread {
     let plan = Plan { seed, mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };
     let ledger = Ledger::new(|_| "any");
     let mut sim = Sim::<Maximum, (), _, ()>::new(plan, configs(direction, nodes), (), ledger, ());
-    let all = |sim: &Sim<Maximum, _, _, _>| know(sim.engines().map(|(_, it)| it), nodes) == nodes;
+    let all =
+        |sim: &Sim<Maximum, _, _, _>| know(sim.engines().map(|(_, engine)| engine), nodes) == nodes;
     assert!(sim.run_until(Duration::from_secs(100), all));
     let tenths = sim.now().as_millis() as u64 * 10 / ROUND_MS;
     Spread { tenths, messages: sim.invariants().sent("any") }

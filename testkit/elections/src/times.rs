@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use synod_consensus::ReplicatedLog;
-use synod_election::{Elects, Reign, bully, failover, maximum, ring};
+use synod_election::{Elects, Leadership, bully, failover, maximum, ring};
 use synod_engine::{Engine, NodeId, Unchecked};
 use synod_paxos::multi::{self, MultiPaxos};
 use synod_raft::Raft;
@@ -86,14 +86,18 @@ fn zab(seeds: u64) -> Times {
 }
 
 fn log<L: ReplicatedLog>(config: impl Fn(NodeId) -> L::Config, seeds: u64) -> Times {
-    mean::<L>(&NODES.map(|node| (node, config(node))), logs::reign, seeds)
+    mean::<L>(&NODES.map(|node| (node, config(node))), logs::leadership, seeds)
 }
 
 type Cluster<E> = Sim<E, (), Unchecked, ()>;
-type Told<E> = fn(&E) -> Option<Reign>;
+type LeadershipOf<E> = fn(&E) -> Option<Leadership>;
 
 /// Measures the mean failover times among [`NODES`]. Any other engines only assist.
-fn mean<E: Engine>(engines: &[(NodeId, E::Config)], told: Told<E>, seeds: u64) -> Times {
+fn mean<E: Engine>(
+    engines: &[(NodeId, E::Config)],
+    leadership_of: LeadershipOf<E>,
+    seeds: u64,
+) -> Times {
     let mut total = [0; 3];
     for seed in 0..seeds {
         let plan =
@@ -101,11 +105,11 @@ fn mean<E: Engine>(engines: &[(NodeId, E::Config)], told: Told<E>, seeds: u64) -
         let mut sim = Cluster::<E>::new(plan, engines.to_vec(), (), Unchecked, ());
         // Vary the crash time relative to the heartbeats.
         sim.run_for(Duration::from_secs(5) + seed as u32 * Duration::from_millis(17));
-        let reign = |node| sim.engine(node).and_then(told);
-        let old = reign(NODES[0]).expect("a leader");
-        assert!(NODES.iter().all(|node| reign(*node) == Some(old)), "all follow it");
+        let leadership = |node| sim.engine(node).and_then(leadership_of);
+        let old = leadership(NODES[0]).expect("a leader");
+        assert!(NODES.iter().all(|node| leadership(*node) == Some(old)), "all follow it");
         sim.crash(old.leader);
-        for (total, time) in total.iter_mut().zip(watch(&mut sim, told, old)) {
+        for (total, time) in total.iter_mut().zip(watch(&mut sim, leadership_of, old)) {
             *total += time;
         }
     }
@@ -113,7 +117,11 @@ fn mean<E: Engine>(engines: &[(NodeId, E::Config)], told: Told<E>, seeds: u64) -
     Times { missed_ms, led_ms, known_ms }
 }
 
-fn watch<E: Engine>(sim: &mut Cluster<E>, told: Told<E>, old: Reign) -> [u64; 3] {
+fn watch<E: Engine>(
+    sim: &mut Cluster<E>,
+    leadership_of: LeadershipOf<E>,
+    old: Leadership,
+) -> [u64; 3] {
     let begin = sim.now();
     let rest: Vec<_> = NODES.into_iter().filter(|node| *node != old.leader).collect();
     let mut missed = None;
@@ -122,21 +130,21 @@ fn watch<E: Engine>(sim: &mut Cluster<E>, told: Told<E>, old: Reign) -> [u64; 3]
         sim.run_for(GLANCE);
         let time = (sim.now() - begin).as_millis() as u64;
         assert!(time < 30_000, "somebody must lead by now");
-        let reigns: Vec<_> = rest.iter().map(|node| sim.engine(*node).and_then(told)).collect();
-        if reigns.iter().any(|reign| *reign != Some(old)) {
+        let leaderships: Vec<_> =
+            rest.iter().map(|node| sim.engine(*node).and_then(leadership_of)).collect();
+        if leaderships.iter().any(|leadership| *leadership != Some(old)) {
             missed.get_or_insert(time);
         }
         // If several nodes lead in turn, the last one counts.
-        let leader = rest
-            .iter()
-            .zip(&reigns)
-            .filter_map(|(node, reign)| reign.filter(|reign| reign.leader == *node));
+        let leader = rest.iter().zip(&leaderships).filter_map(|(node, leadership)| {
+            leadership.filter(|leadership| leadership.leader == *node)
+        });
         let latest = leader.max();
-        if latest != leads.map(|(reign, _)| reign) {
-            leads = latest.map(|reign| (reign, time));
+        if latest != leads.map(|(leadership, _)| leadership) {
+            leads = latest.map(|leadership| (leadership, time));
         }
-        if let (Some(missed), Some((reign, since))) = (missed, leads)
-            && reigns.iter().all(|told| *told == Some(reign))
+        if let (Some(missed), Some((leadership, since))) = (missed, leads)
+            && leaderships.iter().all(|leadership_of| *leadership_of == Some(leadership))
         {
             return [missed, since, time];
         }

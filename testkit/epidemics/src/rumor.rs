@@ -34,8 +34,8 @@ pub struct Epidemic {
 /// Counts the rumors sent and received, and checks the invariants.
 struct Traffic {
     sanity: Sanity,
-    told: usize,
-    heard: usize,
+    sent: usize,
+    received: usize,
 }
 
 impl Invariants<Gossip> for Traffic {
@@ -49,8 +49,8 @@ impl Invariants<Gossip> for Traffic {
                 Effect::Send {
                     message: Message::Call { rumors, .. } | Message::Answer { rumors },
                     ..
-                } => self.told += rumors.len(),
-                Effect::Emit { event: Event::Heard(_), .. } => self.heard += 1,
+                } => self.sent += rumors.len(),
+                Effect::Emit { event: Event::Heard(_), .. } => self.received += 1,
                 _ => {}
             }
         }
@@ -84,18 +84,18 @@ fn epidemic(seed: u64, direction: Direction, judgement: Judgement, stop: Stop) -
     let sanity = Sanity::new(config.max_rumors, config.max_packet_bytes);
     let engines = (1..=SITES).map(|id| (NodeId(id), Config { node: NodeId(id), ..config.clone() }));
     let plan = Plan { seed, mix: CYCLES, transport: Transport::Datagrams, ..Plan::default() };
-    let traffic = Traffic { sanity, told: 0, heard: 0 };
+    let traffic = Traffic { sanity, sent: 0, received: 0 };
     let mut sim = Sim::<Gossip, (), _, ()>::new(plan, engines, (), traffic, ());
     sim.run_for(CYCLE / 2);
     sim.request(NodeId(1), Token(1), Request::Start(Bytes::from_static(b"news")));
-    let (mut heard, mut last, mut sum) = (0, 0, 0);
+    let (mut received, mut last, mut sum) = (0, 0, 0);
     for cycle in 1.. {
         sim.run_for(CYCLE);
-        let newly = sim.invariants().heard - heard;
-        heard += newly;
+        let newly = sim.invariants().received - received;
+        received += newly;
         sum += newly * cycle;
         last = if newly > 0 { cycle } else { last };
-        let everybody = heard + 1 == SITES as usize;
+        let everybody = received + 1 == SITES as usize;
         if everybody && stop == NEVER || sim.engines().all(|(_, engine)| engine.view().hot == 0) {
             break;
         }
@@ -104,9 +104,9 @@ fn epidemic(seed: u64, direction: Direction, judgement: Judgement, stop: Stop) -
     assert_eq!(sim.report().verdict, Verdict::Sound);
     let sites = SITES as f64;
     Epidemic {
-        residue: 1.0 - (heard + 1) as f64 / sites,
-        traffic: sim.invariants().told as f64 / sites,
-        average: sum as f64 / heard.max(1) as f64,
+        residue: 1.0 - (received + 1) as f64 / sites,
+        traffic: sim.invariants().sent as f64 / sites,
+        average: sum as f64 / received.max(1) as f64,
         last: last as f64,
     }
 }

@@ -53,7 +53,7 @@ fn is_reached(nodes: &[(NodeId, &Paxos<Without>)]) -> bool {
     let views: Vec<_> = nodes.iter().map(|(_, node)| node.view()).collect();
     let accepted = || views.iter().filter_map(|view| view.accepted.as_ref());
     let is_chosen =
-        accepted().any(|one| accepted().filter(|it| *it == one).count() * 2 > views.len());
+        accepted().any(|one| accepted().filter(|other| *other == one).count() * 2 > views.len());
     let is_learned = views.last().is_some_and(|learner| learner.chosen.is_some());
     views.iter().all(|view| view.waiting == 0) && (is_learned || !is_chosen)
 }

@@ -119,8 +119,11 @@ fn scope<E: Explored + Elects, I: Folds<E>>(
 
 /// Whether all nodes follow the same leader, which is one of them.
 fn is_led<E: Elects>(nodes: &[(NodeId, &E)]) -> bool {
-    let reigns = || nodes.iter().map(|(_, node)| node.reign());
-    let leads = |(id, node): &(NodeId, &E)| node.reign().is_some_and(|reign| reign.leader == *id);
-    let first = reigns().next().flatten();
-    first.is_some() && reigns().all(|reign| reign == first) && nodes.iter().any(leads)
+    let leaderships = || nodes.iter().map(|(_, node)| node.reign());
+    let leads =
+        |(id, node): &(NodeId, &E)| node.reign().is_some_and(|leadership| leadership.leader == *id);
+    let first = leaderships().next().flatten();
+    first.is_some()
+        && leaderships().all(|leadership| leadership == first)
+        && nodes.iter().any(leads)
 }

@@ -76,18 +76,18 @@ impl Model {
 }
 
 /// Returns the nodes that consider themselves leader at the end of a standalone election, with
-/// their epochs. `told` holds the output of each command.
+/// their epochs. `steps` holds the output of each command.
 #[must_use]
-pub fn leaders(told: &[(String, Vec<String>)]) -> Vec<String> {
+pub fn leaders(steps: &[(String, Vec<String>)]) -> Vec<String> {
     let mut leaders = BTreeMap::new();
-    for (command, came) in told {
+    for (command, came) in steps {
         if let Some(node) = command.strip_prefix("crash ") {
             leaders.remove(node);
         }
         for (node, what) in came.iter().filter_map(|line| line.split_once(' ')) {
             match what.strip_prefix("led by ") {
-                Some(reign) if reign.split(' ').next() == Some(node) => {
-                    leaders.insert(node, reign.to_owned());
+                Some(leadership) if leadership.split(' ').next() == Some(node) => {
+                    leaders.insert(node, leadership.to_owned());
                 }
                 Some(_) => drop(leaders.remove(node)),
                 None if what == "leaderless" => drop(leaders.remove(node)),

@@ -90,6 +90,6 @@ fn is_reached<L: Scripted>(nodes: &[(NodeId, &L)]) -> bool {
     let status = || nodes.iter().map(|(_, log)| log.status());
     let leader = status().find(|status| status.role == Role::Leader);
     leader.is_some_and(|leader| {
-        status().all(|it| it.leader == leader.leader && it.commit == leader.last)
+        status().all(|status| status.leader == leader.leader && status.commit == leader.last)
     })
 }

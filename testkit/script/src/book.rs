@@ -7,7 +7,7 @@ use std::path::Path;
 use synod_consensus::Scripted;
 
 use crate::command::{Command, Line};
-use crate::error::{ScriptError, Trouble};
+use crate::error::{Failure, ScriptError};
 use crate::run::Run;
 
 /// Longest script that is read.
@@ -121,14 +121,14 @@ fn run<L: Scripted>(path: &Path, text: &str, rules: L::Rules, narrates: bool) ->
     for block in blocks(text) {
         let (lines, end) = perform(&mut run, &block);
         played.push(lines.join("\n"));
-        if let Err((line, trouble)) = end {
-            ended = Err(trouble.at(path.to_owned(), line));
+        if let Err((line, failure)) = end {
+            ended = Err(failure.at(path.to_owned(), line));
             break;
         }
     }
     if ended.is_ok() {
         let line = text.lines().count();
-        ended = run.finish().map_err(|trouble| trouble.at(path.to_owned(), line));
+        ended = run.finish().map_err(|failure| failure.at(path.to_owned(), line));
     }
     Played { text: format!("{}\n", played.join("\n\n")), ended }
 }
@@ -138,27 +138,27 @@ fn run<L: Scripted>(path: &Path, text: &str, rules: L::Rules, narrates: bool) ->
 fn perform<L: Scripted>(
     run: &mut Run<L>,
     block: &[(usize, &str)],
-) -> (Vec<String>, Result<(), (usize, Trouble)>) {
+) -> (Vec<String>, Result<(), (usize, Failure)>) {
     let mut lines: Vec<String> = block.iter().map(|(_, line)| (*line).to_owned()).collect();
     let commands: Vec<_> = block.iter().filter(|(_, line)| !line.starts_with('#')).collect();
     if commands.is_empty() {
         return (lines, Ok(()));
     }
-    let mut said = Vec::new();
+    let mut output = Vec::new();
     let mut ended = Ok(());
     for (number, line) in commands {
         match run.line(line) {
-            Ok(more) => said.extend(more),
-            Err(trouble) => {
-                ended = Err((*number, trouble));
+            Ok(more) => output.extend(more),
+            Err(failure) => {
+                ended = Err((*number, failure));
                 break;
             }
         }
     }
-    said.extend(run.told());
-    let ended = ended.map_err(|(number, trouble)| (number, trouble.after(&said)));
+    output.extend(run.narration());
+    let ended = ended.map_err(|(number, failure)| (number, failure.after(&output)));
     lines.push(RULE.to_owned());
-    lines.extend(if said.is_empty() { vec![NOTHING.to_owned()] } else { said });
+    lines.extend(if output.is_empty() { vec![NOTHING.to_owned()] } else { output });
     (lines, ended)
 }
 

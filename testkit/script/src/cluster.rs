@@ -8,11 +8,11 @@ use std::fmt::Display;
 
 use synod_consensus::{Event, Scripted, Task};
 use synod_engine::{
-    Context, Effect, Input, Instant, Invariants, LinkState, Message as _, NodeId, Position, Scene,
-    Sometimes, Stepped, Tale, To, When,
+    Context, Effect, Input, Instant, Invariants, LinkState, Message as _, Narrative, NodeId,
+    Position, Scene, Sometimes, Stepped, To, When,
 };
 
-use crate::error::Trouble;
+use crate::error::Failure;
 use crate::node::{Message, Node, spelled};
 use crate::user::Commands;
 
@@ -28,9 +28,9 @@ pub(crate) struct Cluster<L: Scripted> {
     pub(crate) now: Instant,
     invariants: L::Invariants,
     sometimes: Sometimes,
-    pub(crate) said: Vec<Said>,
+    pub(crate) output: Vec<OutputLine>,
     /// The narration so far, if narration is on.
-    pub(crate) tale: Option<Tale>,
+    pub(crate) narrative: Option<Narrative>,
 }
 
 /// A directed link: sender and recipient.
@@ -51,7 +51,7 @@ pub(crate) struct InFlight<L: Scripted> {
 }
 
 /// A line of output.
-pub(crate) struct Said {
+pub(crate) struct OutputLine {
     pub(crate) text: String,
     /// Whether the line is an event for a local user.
     pub(crate) to_user: bool,
@@ -69,8 +69,8 @@ impl<L: Scripted> Cluster<L> {
             now: Instant::START,
             invariants: L::Invariants::default(),
             sometimes: Sometimes::default(),
-            said: Vec::new(),
-            tale: None,
+            output: Vec::new(),
+            narrative: None,
         }
     }
 
@@ -83,18 +83,18 @@ impl<L: Scripted> Cluster<L> {
         self.nodes.insert(id, node);
     }
 
-    pub(crate) fn node(&mut self, id: NodeId) -> Result<&mut Node<L>, Trouble> {
-        self.nodes.get_mut(&id).ok_or_else(|| Trouble::Senseless(format!("there is no {id}")))
+    pub(crate) fn node(&mut self, id: NodeId) -> Result<&mut Node<L>, Failure> {
+        self.nodes.get_mut(&id).ok_or_else(|| Failure::Senseless(format!("there is no {id}")))
     }
 
     /// The node, if it is up.
-    pub(crate) fn living(&mut self, id: NodeId) -> Result<&mut Node<L>, Trouble> {
+    pub(crate) fn living(&mut self, id: NodeId) -> Result<&mut Node<L>, Failure> {
         let node = self.node(id)?;
-        let down = || Trouble::Senseless(format!("{id} is down"));
+        let down = || Failure::Senseless(format!("{id} is down"));
         if node.engine.is_some() { Ok(node) } else { Err(down()) }
     }
 
-    pub(crate) fn start(&mut self, id: NodeId) -> Result<(), Trouble> {
+    pub(crate) fn start(&mut self, id: NodeId) -> Result<(), Failure> {
         let node = self.nodes.get_mut(&id).expect("a node of this cluster");
         let engine = node.start()?;
         self.invariants.recovered(id, engine)?;
@@ -102,24 +102,24 @@ impl<L: Scripted> Cluster<L> {
     }
 
     /// Closes these links and no others.
-    pub(crate) fn part(&mut self, parted: impl Fn(Pair) -> bool) -> Result<(), Trouble> {
+    pub(crate) fn part(&mut self, parted: impl Fn(Pair) -> bool) -> Result<(), Failure> {
         self.parted = self.links.keys().copied().filter(|pair| parted(*pair)).collect();
         self.relink()
     }
 
     /// Opens and closes links: both ends must be up, and not parted.
-    pub(crate) fn relink(&mut self) -> Result<(), Trouble> {
+    pub(crate) fn relink(&mut self) -> Result<(), Failure> {
         if self.has_datagrams {
             let links = self.links.iter_mut();
             links.for_each(|(pair, link)| link.is_open = !self.parted.contains(pair));
             return Ok(());
         }
         let up = |id: NodeId| self.nodes[&id].engine.is_some();
-        let hears = |pair: Pair| up(pair.0) && up(pair.1) && !self.parted.contains(&pair);
+        let is_connected = |pair: Pair| up(pair.0) && up(pair.1) && !self.parted.contains(&pair);
         let changed: Vec<_> = self
             .links
             .iter()
-            .map(|(pair, link)| (*pair, link.is_open, hears(*pair)))
+            .map(|(pair, link)| (*pair, link.is_open, is_connected(*pair)))
             .filter(|(_, was, is)| was != is)
             .map(|(pair, _, is)| (pair, is))
             .collect();
@@ -130,24 +130,26 @@ impl<L: Scripted> Cluster<L> {
         }
         for ((node, peer), is_open) in changed {
             let state = if is_open { LinkState::Opened } else { LinkState::Closed };
-            let it = self.nodes.get_mut(&node).expect("a node of this cluster");
+            let local = self.nodes.get_mut(&node).expect("a node of this cluster");
             if !is_open {
                 // Cancel held messages for the closed link.
                 let to = To::Node(peer);
-                it.held.cancel(|held| matches!(held, Effect::Send { to: it, .. } if *it == to));
+                local.held.cancel(
+                    |held| matches!(held, Effect::Send { to: target, .. } if *target == to),
+                );
             }
-            if it.engine.is_some() {
-                it.inbox.push_back(Input::Link { peer, state });
+            if local.engine.is_some() {
+                local.inbox.push_back(Input::Link { peer, state });
                 self.pump(node)?;
             }
         }
         Ok(())
     }
 
-    /// Delivers the message at index `place` of a link.
-    pub(crate) fn deliver(&mut self, pair: Pair, place: usize) -> Result<(), Trouble> {
+    /// Delivers the message at index `position` of a link.
+    pub(crate) fn deliver(&mut self, pair: Pair, position: usize) -> Result<(), Failure> {
         let link = self.links.get_mut(&pair).expect("a link of this cluster");
-        let Some(InFlight { message, attachment, .. }) = link.flight.remove(place) else {
+        let Some(InFlight { message, attachment, .. }) = link.flight.remove(position) else {
             return Ok(());
         };
         let node = self.nodes.get_mut(&pair.1).expect("a node of this cluster");
@@ -156,19 +158,19 @@ impl<L: Scripted> Cluster<L> {
         self.pump(pair.1)
     }
 
-    /// Inserts a copy of the message at index `place` directly after it.
-    pub(crate) fn duplicate(&mut self, pair: Pair, place: usize) {
+    /// Inserts a copy of the message at index `position` directly after it.
+    pub(crate) fn duplicate(&mut self, pair: Pair, position: usize) {
         let link = self.links.get_mut(&pair).expect("a link of this cluster");
-        if let Some(original) = link.flight.get(place) {
+        if let Some(original) = link.flight.get(position) {
             let InFlight { message, attachment, not_before } = original;
             let (message, attachment) = (message.clone(), attachment.clone());
             let twin = InFlight { message, attachment, not_before: *not_before };
-            link.flight.insert(place + 1, twin);
+            link.flight.insert(position + 1, twin);
         }
     }
 
     /// Processes a node's inbox, and any inputs that result, until it is empty.
-    pub(crate) fn pump(&mut self, id: NodeId) -> Result<(), Trouble> {
+    pub(crate) fn pump(&mut self, id: NodeId) -> Result<(), Failure> {
         if self.node(id)?.is_paused {
             return Ok(());
         }
@@ -187,33 +189,34 @@ impl<L: Scripted> Cluster<L> {
         }
     }
 
-    fn step(&mut self, id: NodeId, input: Input<L>) -> Result<(), Trouble> {
+    fn step(&mut self, id: NodeId, input: Input<L>) -> Result<(), Failure> {
         let now = self.now;
         let node = self.nodes.get_mut(&id).expect("a node of this cluster");
         let Some(engine) = &mut node.engine else { return Ok(()) };
         let mut effects = Vec::new();
-        let before = self.tale.is_some().then(|| (engine.clone(), input.clone()));
+        let before = self.narrative.is_some().then(|| (engine.clone(), input.clone()));
         synod_engine::Engine::step(
             engine,
             &mut Context::new(now, &mut node.random, &mut effects),
             input,
         );
-        if let (Some(tale), Some((before, input))) = (&mut self.tale, &before) {
+        if let (Some(narrative), Some((before, input))) = (&mut self.narrative, &before) {
             let (effects, after) = (&effects[..], &*engine);
-            L::tell(&Scene { node: id, before, input, effects, after }, tale);
+            L::tell(&Scene { node: id, before, input, effects, after }, narrative);
         }
         let stepped = Stepped { node: id, now, effects: &effects, after: engine };
         self.invariants.stepped(&stepped, &mut self.sometimes)?;
         effects.into_iter().try_for_each(|effect| self.take_up(id, effect))
     }
 
-    fn take_up(&mut self, id: NodeId, effect: Effect<L>) -> Result<(), Trouble> {
+    fn take_up(&mut self, id: NodeId, effect: Effect<L>) -> Result<(), Failure> {
         let now = self.now;
         let others: Vec<NodeId> = self.nodes.keys().copied().filter(|node| *node != id).collect();
         let node = self.nodes.get_mut(&id).expect("a node of this cluster");
         match effect {
             Effect::Persist(record) => {
-                self.said.push(Said { text: format!("{id} writes {record}"), to_user: false });
+                self.output
+                    .push(OutputLine { text: format!("{id} writes {record}"), to_user: false });
                 node.disk.records.push(record);
             }
             Effect::SetTimer { timer, after } => {
@@ -247,26 +250,26 @@ impl<L: Scripted> Cluster<L> {
     }
 
     /// Crashes a node. The first `keeps` unsynced records survive.
-    pub(crate) fn crash(&mut self, id: NodeId, keeps: usize) -> Result<(), Trouble> {
+    pub(crate) fn crash(&mut self, id: NodeId, keeps: usize) -> Result<(), Failure> {
         self.sync_some(id, keeps)?;
         let node = self.living(id)?;
         let lost = &node.disk.records[node.disk.durable..];
         let lost: Vec<String> = lost.iter().map(ToString::to_string).collect();
         node.crash();
-        if let Some(tale) = &mut self.tale {
+        if let Some(narrative) = &mut self.narrative {
             let what = if lost.is_empty() { "nothing" } else { &lost.join("; ") };
-            tale.news(id, format!("crashed, and lost {what} of what it had written"));
+            narrative.action(id, format!("crashed, and lost {what} of what it had written"));
         }
         self.relink()
     }
 
     /// Makes all written records durable.
-    pub(crate) fn sync(&mut self, id: NodeId) -> Result<(), Trouble> {
+    pub(crate) fn sync(&mut self, id: NodeId) -> Result<(), Failure> {
         self.sync_some(id, usize::MAX)
     }
 
     /// Makes up to `most` unsynced records durable.
-    fn sync_some(&mut self, id: NodeId, most: usize) -> Result<(), Trouble> {
+    fn sync_some(&mut self, id: NodeId, most: usize) -> Result<(), Failure> {
         let node = self.nodes.get_mut(&id).expect("a node of this cluster");
         let end = node.disk.durable.saturating_add(most).min(node.disk.records.len());
         let newly = node.disk.durable..end;
@@ -279,7 +282,7 @@ impl<L: Scripted> Cluster<L> {
     }
 
     /// Performs the held effects whose records are durable.
-    pub(crate) fn release(&mut self, id: NodeId) -> Result<(), Trouble> {
+    pub(crate) fn release(&mut self, id: NodeId) -> Result<(), Failure> {
         loop {
             let node = self.nodes.get_mut(&id).expect("a node of this cluster");
             let durable = Position(node.disk.durable as u64);
@@ -288,7 +291,7 @@ impl<L: Scripted> Cluster<L> {
         }
     }
 
-    fn perform(&mut self, id: NodeId, effect: Effect<L>) -> Result<(), Trouble> {
+    fn perform(&mut self, id: NodeId, effect: Effect<L>) -> Result<(), Failure> {
         self.invariants.performed(id, &effect)?;
         let node = self.nodes.get_mut(&id).expect("a node of this cluster");
         match effect {
@@ -298,17 +301,18 @@ impl<L: Scripted> Cluster<L> {
             Effect::Send { to: To::Node(to), message, .. } => self.send(id, to, message),
             Effect::StartTask { id: task, task: Task::Snapshot, .. } => {
                 node.snapshot = Some(task);
-                self.say(format!("{id} begins snapshot"));
+                self.print(format!("{id} begins snapshot"));
             }
             Effect::StartTask { id: task, task: Task::ReadLog { first, last }, .. } => {
                 let output = node.read_log(first, last);
                 node.inbox.push_back(Input::TaskDone { id: task, output });
-                self.say(format!("{id} reads old log"));
+                self.print(format!("{id} reads old log"));
             }
             Effect::Emit { event, .. } => {
                 let applied = node.user.take(&event, &node.blobs)?;
                 node.inbox.extend(applied.map(|index| Input::Applied(index.0)));
-                self.said.push(Said { text: format!("{id} {}", told(&event)), to_user: true });
+                self.output
+                    .push(OutputLine { text: format!("{id} {}", describe(&event)), to_user: true });
             }
             Effect::Send { to: To::Others, .. }
             | Effect::Persist(_)
@@ -329,28 +333,28 @@ impl<L: Scripted> Cluster<L> {
         };
         let reaches = !self.cut.contains(&(from, to));
         match self.links.get_mut(&(from, to)).filter(|link| link.is_open && reaches) {
-            None => self.say(format!("{from} -> {to} {message} (lost)")),
+            None => self.print(format!("{from} -> {to} {message} (lost)")),
             Some(link) => {
                 let text = format!("{from} -> {to} {message}");
                 link.flight.push_back(InFlight { message, attachment, not_before: self.now });
-                self.say(text);
+                self.print(text);
             }
         }
     }
 
-    pub(crate) fn say(&mut self, text: impl Display) {
-        self.said.push(Said { text: text.to_string(), to_user: false });
+    pub(crate) fn print(&mut self, text: impl Display) {
+        self.output.push(OutputLine { text: text.to_string(), to_user: false });
     }
 
     /// Runs the invariants that span all nodes.
-    pub(crate) fn checkpoint(&mut self) -> Result<(), Trouble> {
+    pub(crate) fn checkpoint(&mut self) -> Result<(), Failure> {
         let mut up = self.nodes.iter().filter_map(|(id, node)| Some((*id, node.engine.as_ref()?)));
         Ok(self.invariants.checkpoint(&mut up)?)
     }
 }
 
 /// Formats an event for the script's output.
-fn told(event: &Event) -> String {
+fn describe(event: &Event) -> String {
     match event {
         Event::Committed { batch, own } => {
             let entry = |(index, payload)| {

@@ -65,7 +65,7 @@ pub(crate) enum Command {
     },
     Change {
         node: NodeId,
-        wishes: Vec<Change>,
+        changes: Vec<Change>,
     },
     Read(NodeId),
     Transfer {
@@ -232,8 +232,8 @@ fn nodes(words: &[&str]) -> Result<Command, String> {
 
 fn change(words: &[&str]) -> Result<Command, String> {
     const FORM: &str = "change takes a node and wishes, as in add n4";
-    let [at, wishes @ ..] = words else { return Err(FORM.to_owned()) };
-    let wish = |words: &[&str]| match words {
+    let [at, changes @ ..] = words else { return Err(FORM.to_owned()) };
+    let parse_change = |words: &[&str]| match words {
         ["add", word] => {
             let (incarnation, word) = (Incarnation(node(word)?.0), (*word).to_owned());
             let contact = Contact { incarnation, address: word.clone(), client_address: word };
@@ -244,11 +244,11 @@ fn change(words: &[&str]) -> Result<Command, String> {
         ["remove", word] => node(word).map(Change::Remove),
         _ => Err(FORM.to_owned()),
     };
-    if wishes.is_empty() {
+    if changes.is_empty() {
         return Err(FORM.to_owned());
     }
-    let wishes = wishes.chunks(2).map(wish).collect::<Result<_, _>>()?;
-    Ok(Command::Change { node: node(at)?, wishes })
+    let changes = changes.chunks(2).map(parse_change).collect::<Result<_, _>>()?;
+    Ok(Command::Change { node: node(at)?, changes })
 }
 
 fn given(words: &[&str]) -> Result<Command, String> {

@@ -51,27 +51,27 @@ pub enum ScriptError {
 
 /// The failure of a command, without file and line.
 #[derive(Debug)]
-pub(crate) enum Trouble {
+pub(crate) enum Failure {
     /// The command is invalid at this point.
     Senseless(String),
     /// An expectation or an invariant does not hold.
     Broken(String),
 }
 
-impl From<Violation> for Trouble {
+impl From<Violation> for Failure {
     fn from(violation: Violation) -> Self {
         Self::Broken(violation.to_string())
     }
 }
 
-impl Trouble {
+impl Failure {
     /// Appends the earlier output of the block to a `Broken` failure.
-    pub(crate) fn after(self, said: &[String]) -> Self {
+    pub(crate) fn after(self, output: &[String]) -> Self {
         match self {
-            Self::Broken(what) if !said.is_empty() => {
-                Self::Broken(format!("{what}\nbefore that:\n{}", said.join("\n")))
+            Self::Broken(what) if !output.is_empty() => {
+                Self::Broken(format!("{what}\nbefore that:\n{}", output.join("\n")))
             }
-            trouble => trouble,
+            failure => failure,
         }
     }
 

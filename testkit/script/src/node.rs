@@ -7,7 +7,7 @@ use synod_engine::{
     Effect, Engine, HeldQueue, Input, Instant, NodeId, Position, Random, Record, TaskId,
 };
 
-use crate::error::Trouble;
+use crate::error::Failure;
 use crate::expect::Known;
 use crate::user::{Commands, User};
 
@@ -21,7 +21,7 @@ pub(crate) struct Node<L: Scripted> {
     config: Config<L>,
     /// `None` while the node is down.
     pub(crate) engine: Option<L>,
-    lives: u64,
+    restarts: u64,
     pub(crate) random: Random,
     pub(crate) timers: BTreeMap<Timer<L>, Instant>,
     /// Whether the node is paused. Inputs then queue up in its inbox.
@@ -65,7 +65,7 @@ impl<L: Scripted> Node<L> {
             id,
             config,
             engine: None,
-            lives: 0,
+            restarts: 0,
             random: Random::new(id.0),
             timers: BTreeMap::new(),
             is_paused: false,
@@ -80,17 +80,18 @@ impl<L: Scripted> Node<L> {
 
     /// Rebuilds the engine from what is durable, from the oldest record on that the newest checkpoint
     /// keeps.
-    pub(crate) fn start(&mut self) -> Result<&L, Trouble> {
-        self.lives += 1;
-        self.random = Random::new(self.id.0 << 32 | self.lives);
+    pub(crate) fn start(&mut self) -> Result<&L, Failure> {
+        self.restarts += 1;
+        self.random = Random::new(self.id.0 << 32 | self.restarts);
         let durable = &self.disk.records[..self.disk.durable];
-        let place = durable.iter().rposition(|record| record.checkpoint().is_some()).unwrap_or(0);
-        let keeps = durable.get(place).and_then(Record::checkpoint).unwrap_or(0);
-        let first = place.saturating_sub(keeps as usize);
+        let position =
+            durable.iter().rposition(|record| record.checkpoint().is_some()).unwrap_or(0);
+        let keeps = durable.get(position).and_then(Record::checkpoint).unwrap_or(0);
+        let first = position.saturating_sub(keeps as usize);
         let mut engine = L::new(self.config.clone());
         self.disk.counted_from = first;
         for record in &durable[first..] {
-            let corrupt = |corrupt| Trouble::Broken(format!("{} cannot start: {corrupt}", self.id));
+            let corrupt = |corrupt| Failure::Broken(format!("{} cannot start: {corrupt}", self.id));
             engine.replay(record.clone()).map_err(corrupt)?;
         }
         self.inbox.push_back(Input::Start);
@@ -99,9 +100,9 @@ impl<L: Scripted> Node<L> {
 
     /// Returns the log entries in these records. Scripts never discard old records.
     pub(crate) fn read_log(&self, first: u64, last: u64) -> Output {
-        let place = |number: u64| self.disk.counted_from + number as usize;
+        let position = |number: u64| self.disk.counted_from + number as usize;
         let Some(records) =
-            self.disk.records[..self.disk.durable].get(place(first) - 1..place(last))
+            self.disk.records[..self.disk.durable].get(position(first) - 1..position(last))
         else {
             return Output::LogFailed;
         };
@@ -121,7 +122,7 @@ impl<L: Scripted> Node<L> {
     }
 
     /// The timer of this name, or the only one that is set, and when it is due.
-    pub(crate) fn timer(&self, name: Option<&str>) -> Result<(Timer<L>, Instant), Trouble> {
+    pub(crate) fn timer(&self, name: Option<&str>) -> Result<(Timer<L>, Instant), Failure> {
         let fits = |timer: &Timer<L>| {
             name.is_none_or(|name| format!("{timer:?}").eq_ignore_ascii_case(name))
         };
@@ -130,7 +131,7 @@ impl<L: Scripted> Node<L> {
             (Some((timer, due)), None) => Ok((*timer, *due)),
             _ => {
                 let set: Vec<_> = self.timers.keys().collect();
-                Err(Trouble::Senseless(format!("which timer? {} has set {set:?}", self.id)))
+                Err(Failure::Senseless(format!("which timer? {} has set {set:?}", self.id)))
             }
         }
     }

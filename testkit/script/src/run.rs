@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Index, Options, Output, Payload, Request, Scripted};
-use synod_engine::{Blob, Input, Instant, NodeId, Tale, Token};
+use synod_engine::{Blob, Input, Instant, Narrative, NodeId, Token};
 
-use crate::cluster::{Cluster, InFlight, Pair, Said};
+use crate::cluster::{Cluster, InFlight, OutputLine, Pair};
 use crate::command::{Command, Flight, Line};
-use crate::error::Trouble;
+use crate::error::Failure;
 use crate::expect::Fact;
 use crate::node::{Node, epochs};
 
@@ -33,50 +33,50 @@ impl<L: Scripted> Run<L> {
     }
 
     /// Executes a line and returns its output. Narration is collected until the end of the block.
-    pub(crate) fn line(&mut self, line: &str) -> Result<Vec<String>, Trouble> {
-        let Line { quiet, command } = line.parse().map_err(Trouble::Senseless)?;
+    pub(crate) fn line(&mut self, line: &str) -> Result<Vec<String>, Failure> {
+        let Line { quiet, command } = line.parse().map_err(Failure::Senseless)?;
         let shows = matches!(command, Command::Show(_));
-        let mut lines = if shows || quiet { self.told() } else { Vec::new() };
+        let mut lines = if shows || quiet { self.narration() } else { Vec::new() };
         self.command(command)?;
-        if let Some(tale) = &mut self.cluster.tale {
-            tale.pause();
+        if let Some(narrative) = &mut self.cluster.narrative {
+            narrative.pause();
         }
-        let said = self.cluster.said.drain(..);
-        if self.cluster.tale.is_none() {
-            let said = said.filter(|said| said.to_user || !quiet);
-            lines.extend(said.map(|Said { text, .. }| text));
+        let output = self.cluster.output.drain(..);
+        if self.cluster.narrative.is_none() {
+            let output = output.filter(|line| line.to_user || !quiet);
+            lines.extend(output.map(|OutputLine { text, .. }| text));
         } else if shows {
-            lines.extend(said.map(|Said { text, .. }| text));
+            lines.extend(output.map(|OutputLine { text, .. }| text));
         } else {
-            drop(said);
+            drop(output);
             if quiet {
-                self.told();
+                self.narration();
             }
         }
         Ok(lines)
     }
 
     /// Takes the narration collected since the last call.
-    pub(crate) fn told(&mut self) -> Vec<String> {
-        self.cluster.tale.as_mut().map(Tale::take).unwrap_or_default()
+    pub(crate) fn narration(&mut self) -> Vec<String> {
+        self.cluster.narrative.as_mut().map(Narrative::take).unwrap_or_default()
     }
 
     /// Turns narration on.
     pub(crate) fn narrate(&mut self) {
-        self.cluster.tale.get_or_insert_default();
+        self.cluster.narrative.get_or_insert_default();
     }
 
     /// Runs the final invariant checks.
-    pub(crate) fn finish(&mut self) -> Result<(), Trouble> {
+    pub(crate) fn finish(&mut self) -> Result<(), Failure> {
         self.cluster.checkpoint()
     }
 
-    fn command(&mut self, command: Command) -> Result<(), Trouble> {
+    fn command(&mut self, command: Command) -> Result<(), Failure> {
         let cluster = &mut self.cluster;
         match command {
             Command::Engine(name) if name == L::NAME => Ok(()),
             Command::Engine(name) => {
-                Err(Trouble::Senseless(format!("this is for {name}, and {} runs it", L::NAME)))
+                Err(Failure::Senseless(format!("this is for {name}, and {} runs it", L::NAME)))
             }
             Command::Narrate => {
                 self.narrate();
@@ -119,7 +119,7 @@ impl<L: Scripted> Run<L> {
             }
             Command::Restart(node) => {
                 if cluster.node(node)?.engine.is_some() {
-                    return Err(Trouble::Senseless(format!("{node} is up")));
+                    return Err(Failure::Senseless(format!("{node} is up")));
                 }
                 cluster.start(node)?;
                 cluster.relink()
@@ -134,11 +134,12 @@ impl<L: Scripted> Run<L> {
                 cluster.pump(node)
             }
             Command::Propose { node, commands } => {
-                let requests = commands.into_iter().map(|it| Request::Propose(Bytes::from(it)));
+                let requests =
+                    commands.into_iter().map(|command| Request::Propose(Bytes::from(command)));
                 let inputs: Vec<_> = requests.map(|request| self.request(request)).collect();
                 self.give(node, inputs)
             }
-            Command::Change { node, wishes } => self.ask(node, Request::Change(wishes)),
+            Command::Change { node, changes } => self.ask(node, Request::Change(changes)),
             Command::Transfer { node, successor } => self.ask(node, Request::Transfer(successor)),
             Command::Read(node) => self.ask(node, Request::Read),
             Command::Cancel { node, token } => self.give(node, [Input::Cancel(token)]),
@@ -148,7 +149,7 @@ impl<L: Scripted> Run<L> {
         }
     }
 
-    fn tick(&mut self, node: NodeId, timer: Option<&str>) -> Result<(), Trouble> {
+    fn tick(&mut self, node: NodeId, timer: Option<&str>) -> Result<(), Failure> {
         let cluster = &mut self.cluster;
         let (timer, due) = cluster.living(node)?.timer(timer)?;
         cluster.now = cluster.now.max(due);
@@ -156,9 +157,9 @@ impl<L: Scripted> Run<L> {
         self.give(node, [Input::Timer(timer)])
     }
 
-    fn nodes(&mut self, count: u64, options: Options) -> Result<(), Trouble> {
+    fn nodes(&mut self, count: u64, options: Options) -> Result<(), Failure> {
         if !self.cluster.nodes.is_empty() {
-            return Err(Trouble::Senseless("there are nodes already".to_owned()));
+            return Err(Failure::Senseless("there are nodes already".to_owned()));
         }
         let ids: Vec<NodeId> = (1..=count).map(NodeId).collect();
         self.options = options;
@@ -168,18 +169,18 @@ impl<L: Scripted> Run<L> {
         }
         ids.iter().try_for_each(|id| self.cluster.start(*id))?;
         self.cluster.relink()?;
-        self.cluster.said.clear();
+        self.cluster.output.clear();
         Ok(())
     }
 
-    fn founded(&self, id: NodeId, founders: &[NodeId]) -> Result<L::Config, Trouble> {
-        L::founded(id, founders, &self.options, self.rules).map_err(Trouble::Senseless)
+    fn founded(&self, id: NodeId, founders: &[NodeId]) -> Result<L::Config, Failure> {
+        L::founded(id, founders, &self.options, self.rules).map_err(Failure::Senseless)
     }
 
     /// A new node that waits to be added.
-    fn join(&mut self, id: NodeId) -> Result<(), Trouble> {
+    fn join(&mut self, id: NodeId) -> Result<(), Failure> {
         if self.cluster.nodes.contains_key(&id) {
-            return Err(Trouble::Senseless(format!("there is {id} already")));
+            return Err(Failure::Senseless(format!("there is {id} already")));
         }
         let config = self.founded(id, &[])?;
         self.cluster.add(Node::new(id, config, Vec::new()));
@@ -187,7 +188,7 @@ impl<L: Scripted> Run<L> {
         self.cluster.relink()
     }
 
-    fn given(&mut self, id: NodeId, epoch: Epoch, log: &[Epoch]) -> Result<(), Trouble> {
+    fn given(&mut self, id: NodeId, epoch: Epoch, log: &[Epoch]) -> Result<(), Failure> {
         self.cluster.living(id)?;
         let ids: Vec<NodeId> = self.cluster.nodes.keys().copied().collect();
         let config = self.founded(id, &ids)?;
@@ -203,12 +204,12 @@ impl<L: Scripted> Run<L> {
         &mut self,
         node: NodeId,
         inputs: impl IntoIterator<Item = Input<L>>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), Failure> {
         self.cluster.living(node)?.inbox.extend(inputs);
         self.cluster.pump(node)
     }
 
-    fn ask(&mut self, node: NodeId, request: Request) -> Result<(), Trouble> {
+    fn ask(&mut self, node: NodeId, request: Request) -> Result<(), Failure> {
         let request = self.request(request);
         self.give(node, [request])
     }
@@ -219,22 +220,23 @@ impl<L: Scripted> Run<L> {
     }
 
     /// Returns the selected links, each with its number of messages in flight.
-    fn links(&self, flight: &Flight) -> Result<Vec<(Pair, usize)>, Trouble> {
+    fn links(&self, flight: &Flight) -> Result<Vec<(Pair, usize)>, Failure> {
         let meant = |(from, to): Pair| {
-            flight.from.is_none_or(|it| it == from) && flight.to.is_none_or(|it| it == to)
+            flight.from.is_none_or(|named| named == from)
+                && flight.to.is_none_or(|named| named == to)
         };
         let links = self.cluster.links.iter().filter(|(pair, _)| meant(**pair));
         let links = links.map(|(pair, link)| (*pair, link.flight.len()));
-        let busy =
-            links.filter(|(_, count)| *count > 0 && flight.number.is_none_or(|it| it <= *count));
+        let busy = links
+            .filter(|(_, count)| *count > 0 && flight.number.is_none_or(|number| number <= *count));
         let busy: Vec<_> = busy.collect();
         if busy.is_empty() {
-            return Err(Trouble::Senseless("nothing like that is in flight".to_owned()));
+            return Err(Failure::Senseless("nothing like that is in flight".to_owned()));
         }
         Ok(busy)
     }
 
-    fn deliver(&mut self, flight: &Flight) -> Result<(), Trouble> {
+    fn deliver(&mut self, flight: &Flight) -> Result<(), Failure> {
         for (pair, count) in self.links(flight)? {
             match flight.number {
                 Some(number) => self.cluster.deliver(pair, number - 1)?,
@@ -244,7 +246,7 @@ impl<L: Scripted> Run<L> {
         Ok(())
     }
 
-    fn lose(&mut self, flight: &Flight) -> Result<(), Trouble> {
+    fn lose(&mut self, flight: &Flight) -> Result<(), Failure> {
         for (pair, count) in self.links(flight)? {
             let link = self.cluster.links.get_mut(&pair).expect("a link of this cluster");
             match flight.number {
@@ -255,26 +257,26 @@ impl<L: Scripted> Run<L> {
         Ok(())
     }
 
-    fn duplicate(&mut self, flight: &Flight) -> Result<(), Trouble> {
+    fn duplicate(&mut self, flight: &Flight) -> Result<(), Failure> {
         for (pair, count) in self.links(flight)? {
-            let places = flight.number.map_or(0..count, |number| number - 1..number);
-            places.rev().for_each(|place| self.cluster.duplicate(pair, place));
+            let positions = flight.number.map_or(0..count, |number| number - 1..number);
+            positions.rev().for_each(|position| self.cluster.duplicate(pair, position));
         }
         Ok(())
     }
 
-    fn delay(&mut self, flight: &Flight, time: Duration) -> Result<(), Trouble> {
+    fn delay(&mut self, flight: &Flight, time: Duration) -> Result<(), Failure> {
         let until = self.cluster.now + time;
         for (pair, count) in self.links(flight)? {
             let link = self.cluster.links.get_mut(&pair).expect("a link of this cluster");
-            let places = flight.number.map_or(0..count, |number| number - 1..number);
-            link.flight.range_mut(places).for_each(|flying| flying.not_before = until);
+            let positions = flight.number.map_or(0..count, |number| number - 1..number);
+            link.flight.range_mut(positions).for_each(|flying| flying.not_before = until);
         }
         Ok(())
     }
 
     /// Closes the links between different sides. Unlisted nodes stay fully connected.
-    fn partition(&mut self, sides: &[Vec<NodeId>]) -> Result<(), Trouble> {
+    fn partition(&mut self, sides: &[Vec<NodeId>]) -> Result<(), Failure> {
         for node in sides.iter().flatten() {
             self.cluster.node(*node)?;
         }
@@ -284,34 +286,36 @@ impl<L: Scripted> Run<L> {
     }
 
     /// Connects each node in `row` only to its neighbours. Unlisted nodes stay fully connected.
-    fn chain(&mut self, row: &[NodeId]) -> Result<(), Trouble> {
+    fn chain(&mut self, row: &[NodeId]) -> Result<(), Failure> {
         for node in row {
             self.cluster.node(*node)?;
         }
-        let place = |node| row.iter().position(|it| *it == node);
+        let position = |node| row.iter().position(|named| *named == node);
         self.cluster.part(|(from, to)| {
-            matches!((place(from), place(to)), (Some(a), Some(b)) if a.abs_diff(b) > 1)
+            matches!((position(from), position(to)), (Some(a), Some(b)) if a.abs_diff(b) > 1)
         })
     }
 
     /// Closes all links except those of `hub`.
-    fn star(&mut self, hub: NodeId) -> Result<(), Trouble> {
+    fn star(&mut self, hub: NodeId) -> Result<(), Failure> {
         self.cluster.node(hub)?;
         self.cluster.part(|(from, to)| from != hub && to != hub)
     }
 
-    fn cut(&mut self, Flight { from, to, .. }: &Flight) -> Result<(), Trouble> {
-        let meant = |(a, b): &Pair| from.is_none_or(|it| it == *a) && to.is_none_or(|it| it == *b);
+    fn cut(&mut self, Flight { from, to, .. }: &Flight) -> Result<(), Failure> {
+        let meant = |(a, b): &Pair| {
+            from.is_none_or(|named| named == *a) && to.is_none_or(|named| named == *b)
+        };
         let links: Vec<Pair> = self.cluster.links.keys().copied().filter(meant).collect();
         if links.is_empty() {
-            return Err(Trouble::Senseless("there is no such link".to_owned()));
+            return Err(Failure::Senseless("there is no such link".to_owned()));
         }
         self.cluster.cut.extend(links);
         Ok(())
     }
 
     /// Syncs the disk, even if the node is paused.
-    fn sync(&mut self, node: NodeId) -> Result<(), Trouble> {
+    fn sync(&mut self, node: NodeId) -> Result<(), Failure> {
         let is_paused = self.cluster.living(node)?.is_paused;
         self.cluster.sync(node)?;
         if is_paused {
@@ -322,7 +326,7 @@ impl<L: Scripted> Run<L> {
     }
 
     /// Time passes: messages arrive at once, timers fire as they come due.
-    fn wait(&mut self, time: Duration) -> Result<(), Trouble> {
+    fn wait(&mut self, time: Duration) -> Result<(), Failure> {
         let end = self.cluster.now + time;
         for _ in 0..ENDLESS * ENDLESS {
             self.settle(&[])?;
@@ -343,7 +347,7 @@ impl<L: Scripted> Run<L> {
             self.cluster.living(id)?.timers.remove(&timer);
             self.give(id, [Input::Timer(timer)])?;
         }
-        Err(Trouble::Broken("timers cause timers, and no time passes".to_owned()))
+        Err(Failure::Broken("timers cause timers, and no time passes".to_owned()))
     }
 
     /// The arrival time of the next delayed message.
@@ -352,7 +356,7 @@ impl<L: Scripted> Run<L> {
         flying.map(|flying| flying.not_before).min()
     }
 
-    fn settle(&mut self, nodes: &[NodeId]) -> Result<(), Trouble> {
+    fn settle(&mut self, nodes: &[NodeId]) -> Result<(), Failure> {
         let among = |id: &NodeId| nodes.is_empty() || nodes.contains(id);
         for _ in 0..ENDLESS {
             let now = self.cluster.now;
@@ -369,24 +373,24 @@ impl<L: Scripted> Run<L> {
             for (pair, count) in busy {
                 for _ in 0..count {
                     let flight = &self.cluster.links[&pair].flight;
-                    let place = flight.iter().position(|flying| flying.not_before <= now);
-                    self.cluster.deliver(pair, place.unwrap_or(0))?;
+                    let position = flight.iter().position(|flying| flying.not_before <= now);
+                    self.cluster.deliver(pair, position.unwrap_or(0))?;
                 }
             }
         }
-        Err(Trouble::Broken(format!("messages cause messages after {ENDLESS} rounds")))
+        Err(Failure::Broken(format!("messages cause messages after {ENDLESS} rounds")))
     }
 
-    fn deliver_first(&mut self, pair: Pair, count: usize) -> Result<(), Trouble> {
+    fn deliver_first(&mut self, pair: Pair, count: usize) -> Result<(), Failure> {
         (0..count).try_for_each(|_| self.cluster.deliver(pair, 0))
     }
 
-    fn snapshot(&mut self, id: NodeId) -> Result<(), Trouble> {
+    fn snapshot(&mut self, id: NodeId) -> Result<(), Failure> {
         self.blobs += 1;
         let node = self.cluster.living(id)?;
         let task = node.snapshot.take();
         let task =
-            task.ok_or_else(|| Trouble::Senseless(format!("{id} has not asked for a snapshot")))?;
+            task.ok_or_else(|| Failure::Senseless(format!("{id} has not asked for a snapshot")))?;
         let (index, state) = (node.user.applied(), node.user.commands().clone());
         let size_bytes = state.size_bytes();
         let blob = Blob { id: self.blobs, size_bytes, checksum: 0 };
@@ -394,7 +398,7 @@ impl<L: Scripted> Run<L> {
         self.give(id, [Input::TaskDone { id: task, output: Output::Snapshot { index, blob } }])
     }
 
-    fn show(&mut self, nodes: Vec<NodeId>) -> Result<(), Trouble> {
+    fn show(&mut self, nodes: Vec<NodeId>) -> Result<(), Failure> {
         let all = || self.cluster.nodes.keys().copied().collect();
         for id in if nodes.is_empty() { all() } else { nodes } {
             let text = match &self.cluster.node(id)?.engine {
@@ -406,19 +410,19 @@ impl<L: Scripted> Run<L> {
                     format!("{id}: {view} [{}]", epochs.join(" "))
                 }
             };
-            self.cluster.say(text);
+            self.cluster.print(text);
         }
         Ok(())
     }
 
-    fn expect(&mut self, nodes: &[NodeId], facts: &[Fact]) -> Result<(), Trouble> {
+    fn expect(&mut self, nodes: &[NodeId], facts: &[Fact]) -> Result<(), Failure> {
         for id in nodes {
             let known = self.cluster.node(*id)?.known();
             for fact in facts {
                 let found = fact.found(known.as_ref());
                 if found != *fact {
                     let what = format!("{id}: expected {fact}, found {found}");
-                    return Err(Trouble::Broken(what));
+                    return Err(Failure::Broken(what));
                 }
             }
         }

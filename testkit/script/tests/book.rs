@@ -173,7 +173,7 @@ expect n1 leader epoch=2 commit=3 applies=a
 }
 
 /// Returns the last output lines of these commands, on three nodes led by n1.
-fn said(commands: &str) -> String {
+fn output(commands: &str) -> String {
     let text = format!("nodes 3\nquiet tick n1 election\nquiet settle\n\n{commands}\n");
     let (_folder, path) = file(&text);
     rewrite::<Log>(&path, ALL()).expect("commands that make sense");
@@ -182,32 +182,32 @@ fn said(commands: &str) -> String {
 }
 
 /// Counts the heartbeats from n1 to this node, and those lost.
-fn spoken(said: &str, to: &str) -> (usize, usize) {
-    let lines = said.lines().filter(|line| line.starts_with(&format!("n1 -> {to} Heartbeat")));
+fn spoken(output: &str, to: &str) -> (usize, usize) {
+    let lines = output.lines().filter(|line| line.starts_with(&format!("n1 -> {to} Heartbeat")));
     let lines: Vec<_> = lines.collect();
     (lines.len(), lines.iter().filter(|line| line.ends_with("(lost)")).count())
 }
 
 #[test]
 fn what_is_sent_on_a_link_that_is_cut_is_lost_and_neither_end_knows() {
-    let cut = said("cut n1->*\ntick n1 heartbeat");
+    let cut = output("cut n1->*\ntick n1 heartbeat");
     assert_eq!((spoken(&cut, "n2"), spoken(&cut, "n3")), ((1, 1), (1, 1)), "{cut}");
-    let healed = said("cut n1->n3\nquiet heal\ntick n1 heartbeat");
+    let healed = output("cut n1->n3\nquiet heal\ntick n1 heartbeat");
     assert_eq!((spoken(&healed, "n2"), spoken(&healed, "n3")), ((1, 0), (1, 0)), "{healed}");
 }
 
 #[test]
 fn in_a_chain_and_a_star_links_are_closed_between_those_who_do_not_hear_each_other() {
     let beats = "quiet settle\ntick n1 heartbeat";
-    let chain = said(&format!("quiet chain n1 n2 n3\n{beats}"));
+    let chain = output(&format!("quiet chain n1 n2 n3\n{beats}"));
     assert_eq!((spoken(&chain, "n2"), spoken(&chain, "n3")), ((1, 0), (1, 1)), "{chain}");
-    let star = said(&format!("quiet star n3\n{beats}"));
+    let star = output(&format!("quiet star n3\n{beats}"));
     assert_eq!((spoken(&star, "n2"), spoken(&star, "n3")), ((1, 1), (1, 0)), "{star}");
 }
 
 #[test]
 fn a_message_that_is_duplicated_arrives_twice() {
-    let twice = said("quiet tick n1 heartbeat\nquiet duplicate n1->n2\nsettle");
+    let twice = output("quiet tick n1 heartbeat\nquiet duplicate n1->n2\nsettle");
     let answers = |from: &str| twice.lines().filter(|line| line.starts_with(from)).count();
     assert_eq!((answers("n2 -> n1"), answers("n3 -> n1")), (2, 1), "{twice}");
 }
@@ -216,23 +216,23 @@ fn a_message_that_is_duplicated_arrives_twice() {
 fn a_node_that_is_paused_takes_in_at_once_what_came_meanwhile() {
     let beat = "quiet tick n1 heartbeat\nquiet settle";
     let write = "quiet propose n1 a\nquiet settle\n\nexpect n2 last=1";
-    let said = said(&format!("pause n2\n{beat}\n{write}\nresume n2"));
-    assert!(said.contains("n2 -> n1 HeartbeatReply"), "{said}");
-    assert!(said.contains("n2 -> n1 AppendReply t1 matches 2"), "{said}");
+    let output = output(&format!("pause n2\n{beat}\n{write}\nresume n2"));
+    assert!(output.contains("n2 -> n1 HeartbeatReply"), "{output}");
+    assert!(output.contains("n2 -> n1 AppendReply t1 matches 2"), "{output}");
 }
 
 #[test]
 fn while_time_passes_timers_fire_and_messages_arrive() {
-    assert_eq!(said("quiet wait 60000ms\nexpect n1 leader epoch=1"), "ok\n");
-    let elected = said("quiet crash n1\nquiet wait 5000ms\nexpect n2 n3 epoch=2");
+    assert_eq!(output("quiet wait 60000ms\nexpect n1 leader epoch=1"), "ok\n");
+    let elected = output("quiet crash n1\nquiet wait 5000ms\nexpect n2 n3 epoch=2");
     assert!(elected.contains(" leader in epoch 2"), "{elected}");
 }
 
 #[test]
 fn a_message_that_is_delayed_arrives_when_its_time_has_come_and_not_before() {
     let beat = "quiet tick n1 heartbeat\nquiet delay n1->n2 20ms\nquiet settle";
-    assert_eq!(said(&format!("{beat}\nexpect n2 leader=n1\nsettle")), "ok\n");
-    let came = said(&format!("{beat}\nwait 20ms"));
+    assert_eq!(output(&format!("{beat}\nexpect n2 leader=n1\nsettle")), "ok\n");
+    let came = output(&format!("{beat}\nwait 20ms"));
     assert!(came.starts_with("n2 -> n1 HeartbeatReply"), "{came}");
 }
 
@@ -252,12 +252,12 @@ fn what_is_narrated_is_told_at_the_end_of_its_block() {
     assert_eq!(engine(&path).unwrap().as_deref(), Some("raft"));
     let Played { text, ended } = play::<Log>(&path, ALL(), false).unwrap();
     ended.unwrap();
-    let told = "n1 committed 2@1 (a), held by n1, a majority.\n";
-    assert!(text.ends_with(told), "{text}");
+    let narration = "n1 committed 2@1 (a), held by n1, a majority.\n";
+    assert!(text.ends_with(narration), "{text}");
     let plain = GOOD.replace("show\n", "");
     let (_folder, path) = file(&plain);
     assert_eq!(engine(&path).unwrap(), None);
-    assert!(play::<Log>(&path, ALL(), true).unwrap().text.ends_with(told));
+    assert!(play::<Log>(&path, ALL(), true).unwrap().text.ends_with(narration));
 }
 
 #[test]

@@ -46,7 +46,7 @@ pub struct Cluster<E: ReplicatedLog, I> {
     /// The coverage points reached.
     pub sometimes: Sometimes,
     invariants: I,
-    by_hand: Timers<E::Timer>,
+    manual_timers: Timers<E::Timer>,
 }
 
 impl<E, I> Cluster<E, I>
@@ -55,7 +55,7 @@ where
     I: Invariants<E> + Default,
 {
     /// Creates a cluster of newly started nodes.
-    pub fn of(nodes: impl IntoIterator<Item = Node<E>>, by_hand: Timers<E::Timer>) -> Self {
+    pub fn of(nodes: impl IntoIterator<Item = Node<E>>, manual_timers: Timers<E::Timer>) -> Self {
         let mut cluster = Self {
             nodes: nodes.into_iter().map(|node| (node.id().0, node)).collect(),
             network: Vec::new(),
@@ -64,7 +64,7 @@ where
             violation: None,
             sometimes: Sometimes::default(),
             invariants: I::default(),
-            by_hand,
+            manual_timers,
         };
         let ids: Vec<_> = cluster.nodes.keys().copied().collect();
         ids.iter().for_each(|id| cluster.recovered(*id));
@@ -192,7 +192,7 @@ where
 
     /// Closes the session between two nodes, dropping its messages in flight, and opens a new one.
     pub fn reconnect(&mut self, a: u64, b: u64) {
-        self.network.retain(|it| ![(a, b), (b, a)].contains(&(it.from, it.to)));
+        self.network.retain(|envelope| ![(a, b), (b, a)].contains(&(envelope.from, envelope.to)));
         for state in [LinkState::Closed, LinkState::Opened] {
             for (node, peer) in [(a, b), (b, a)] {
                 if self.nodes[&node].is_up {
@@ -203,10 +203,10 @@ where
     }
 
     /// Delivers the message at this index of `network`.
-    pub fn deliver(&mut self, place: usize) {
-        let Envelope { from, to, message } = self.network.remove(place);
+    pub fn deliver(&mut self, position: usize) {
+        let Envelope { from, to, message } = self.network.remove(position);
         if self.nodes[&to].is_up {
-            self.at(to, |node| node.hear(from, message));
+            self.at(to, |node| node.receive(from, message));
         }
     }
 
@@ -290,8 +290,8 @@ where
     }
 
     fn campaign_but(&mut self, id: u64, lost: impl FnMut(&Envelope<E::Message>) -> bool) {
-        let (patience, election) = (Duration::from_secs(1), self.by_hand.election);
-        self.nodes.values_mut().for_each(|node| node.wait(patience));
+        let (timeout, election) = (Duration::from_secs(1), self.manual_timers.election);
+        self.nodes.values_mut().for_each(|node| node.wait(timeout));
         self.at(id, |node| node.fire(election));
         self.settle_but(lost);
     }
@@ -313,7 +313,7 @@ where
 
     /// Runs two heartbeat rounds, so that the leader notices learners that have caught up.
     pub fn beat(&mut self, leader: u64) {
-        let heartbeat = self.by_hand.heartbeat;
+        let heartbeat = self.manual_timers.heartbeat;
         for _ in 0..2 {
             self.at(leader, |node| node.fire(heartbeat));
             self.settle();

@@ -53,7 +53,7 @@ pub struct Node<E: ReplicatedLog> {
     pub disk: Disk,
     /// The handling of tasks that read old log entries.
     pub old_log: OldLog,
-    /// Selects routine messages, which [`said_to`](Self::said_to) omits.
+    /// Selects routine messages, which [`sent_to`](Self::sent_to) omits.
     pub is_background: fn(&E::Message) -> bool,
     /// Whether the node is running.
     pub is_up: bool,
@@ -150,8 +150,9 @@ impl<E: ReplicatedLog> Node<E> {
     #[must_use]
     pub fn kept(&self) -> &[E::Record] {
         let durable = self.durable_records();
-        let oldest =
-            |(place, record): (usize, &E::Record)| Some(place - record.checkpoint()? as usize);
+        let oldest = |(position, record): (usize, &E::Record)| {
+            Some(position - record.checkpoint()? as usize)
+        };
         let oldest = durable.iter().enumerate().rev().find_map(oldest);
         &durable[oldest.unwrap_or(0)..]
     }
@@ -314,10 +315,10 @@ impl<E: ReplicatedLog> Node<E> {
     #[must_use]
     pub fn read_log(&self, task: Task) -> Output {
         let Task::ReadLog { first, last } = task else { panic!("{task:?} reads nothing") };
-        let place = |number: u64| self.counted_from + number as usize;
+        let position = |number: u64| self.counted_from + number as usize;
         let oldest = self.durable - self.kept().len();
-        match self.durable_records().get(place(first) - 1..place(last)) {
-            Some(records) if place(first) > oldest => {
+        match self.durable_records().get(position(first) - 1..position(last)) {
+            Some(records) if position(first) > oldest => {
                 Output::Log(records.iter().filter_map(LogRecord::entries).cloned().collect())
             }
             Some(_) | None => Output::LogFailed,
@@ -325,22 +326,22 @@ impl<E: ReplicatedLog> Node<E> {
     }
 
     /// Receives a message from a peer, then flushes.
-    pub fn hear(&mut self, from: u64, message: E::Message) {
+    pub fn receive(&mut self, from: u64, message: E::Message) {
         self.flushed(Input::Message { from: NodeId(from), message });
     }
 
-    /// Like [`hear`](Self::hear), and returns the replies to the sender.
+    /// Like [`receive`](Self::receive), and returns the replies to the sender.
     pub fn answer(&mut self, from: u64, message: E::Message) -> Vec<E::Message> {
         self.sent.clear();
-        self.hear(from, message);
-        self.said_to(from)
+        self.receive(from, message);
+        self.sent_to(from)
     }
 
     /// Removes and returns the messages sent to `peer`, omitting background messages.
-    pub fn said_to(&mut self, peer: u64) -> Vec<E::Message> {
+    pub fn sent_to(&mut self, peer: u64) -> Vec<E::Message> {
         let to_peer = |(to, _): &mut (NodeId, E::Message)| *to == NodeId(peer);
-        let said = self.sent.extract_if(.., to_peer).map(|(_, message)| message);
-        said.filter(|message| !(self.is_background)(message)).collect()
+        let sent = self.sent.extract_if(.., to_peer).map(|(_, message)| message);
+        sent.filter(|message| !(self.is_background)(message)).collect()
     }
 
     /// Opens or closes the session to a peer, then flushes.
@@ -376,8 +377,8 @@ impl<E: ReplicatedLog> Node<E> {
     }
 
     /// Requests a membership change.
-    pub fn change(&mut self, token: u64, wishes: impl Into<Vec<Change>>) {
-        self.request(token, Request::Change(wishes.into()));
+    pub fn change(&mut self, token: u64, changes: impl Into<Vec<Change>>) {
+        self.request(token, Request::Change(changes.into()));
     }
 
     /// Requests a leadership transfer to `successor`, or to the best candidate.
@@ -398,8 +399,8 @@ impl<E: ReplicatedLog> Node<E> {
     pub fn compact(&mut self, index: u64) -> Blob {
         self.input(Input::Applied(index));
         let is_snapshot = |(_, task): &(TaskId, Task)| matches!(task, Task::Snapshot);
-        let place = self.tasks.iter().position(is_snapshot).expect("a snapshot is due");
-        let (id, _) = self.tasks.remove(place);
+        let position = self.tasks.iter().position(is_snapshot).expect("a snapshot is due");
+        let (id, _) = self.tasks.remove(position);
         let Snapshot { index, blob, .. } = snapshot(index, 0);
         self.input(Input::TaskDone { id, output: Output::Snapshot { index, blob } });
         blob

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use synod_election::{Elects, Event, Reign, Request};
+use synod_election::{Elects, Event, Leadership, Request};
 use synod_engine::{Invariants, NodeId, Random, Token};
 use synod_sim::{Run, Sim};
 
@@ -68,7 +68,8 @@ fn settle<E: Elects, I: Invariants<E>>(
 fn leaders<E: Elects, I: Invariants<E>>(
     sim: &Sim<E, (), I, ()>,
     nodes: &[NodeId],
-) -> impl Iterator<Item = Reign> {
-    let reign = |node| sim.engine(node).and_then(E::reign).filter(|reign| reign.leader == node);
-    nodes.iter().copied().filter_map(reign)
+) -> impl Iterator<Item = Leadership> {
+    let leadership =
+        |node| sim.engine(node).and_then(E::reign).filter(|leadership| leadership.leader == node);
+    nodes.iter().copied().filter_map(leadership)
 }

@@ -100,8 +100,8 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
 
 /// Whether the primary of this shard is one of these nodes, by the latest that any of them knows.
 fn has_primary<R: Rules>(sim: &Cluster<R>, shard: usize, nodes: &[NodeId]) -> bool {
-    let known = nodes.iter().filter_map(|node| Some(sim.engine(*node)?.reigns()[shard]));
-    known.max().is_some_and(|reign| nodes.contains(&reign.leader))
+    let known = nodes.iter().filter_map(|node| Some(sim.engine(*node)?.leaderships()[shard]));
+    known.max().is_some_and(|leadership| nodes.contains(&leadership.leader))
 }
 
 /// Whether the isolated `core` contains a majority of the primaries.
@@ -174,18 +174,19 @@ fn use_it<R: Rules>(sim: &mut Cluster<R>, config: &Config<R>, random: &mut Rando
 
 /// Describes a node that does not follow its shard's primary, or a shard without one, if any.
 fn unsettled<R: Rules>(sim: &Cluster<R>, config: &Config<R>, nodes: &[NodeId]) -> Option<String> {
-    let reign = |node: NodeId| sim.engine(node).and_then(Failover::reign);
-    config.shards.iter().enumerate().find_map(|(place, shard)| {
-        if !shard.has_slots && !has_primary(sim, place, nodes) {
+    let leadership = |node: NodeId| sim.engine(node).and_then(Failover::reign);
+    config.shards.iter().enumerate().find_map(|(position, shard)| {
+        if !shard.has_slots && !has_primary(sim, position, nodes) {
             return None; // Nobody replaces it.
         }
         let mut nodes = shard.nodes.iter().copied().filter(|node| nodes.contains(node));
         let all: Vec<_> = nodes.clone().collect();
-        let leader = nodes.clone().find(|node| reign(*node).is_some_and(|it| it.leader == *node));
+        let leader =
+            nodes.clone().find(|node| leadership(*node).is_some_and(|known| known.leader == *node));
         let Some(leader) = leader else {
             return (!all.is_empty()).then(|| format!("nobody leads {all:?}"));
         };
-        let stray = nodes.find(|node| reign(*node) != reign(leader))?;
+        let stray = nodes.find(|node| leadership(*node) != leadership(leader))?;
         Some(format!("{stray} does not follow {leader}"))
     })
 }

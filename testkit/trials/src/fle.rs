@@ -102,17 +102,17 @@ type Cluster<R> = Sim<Fle<R>, Above, Safety, ()>;
 
 /// The time that each node has spent following a non-leader, or leading without a quorum.
 #[derive(Default)]
-struct Patience(BTreeMap<NodeId, Duration>);
+struct Timeouts(BTreeMap<NodeId, Duration>);
 
-impl Patience {
+impl Timeouts {
     /// Timeout for a leader to gain a quorum, and for a follower's leader to lead.
     const ENDS: Duration = Duration::from_secs(3);
 
     /// Advances the timeouts by one check interval, and restarts the election at nodes that timed
     /// out.
-    fn tell<R: Rules>(&mut self, sim: &mut Cluster<R>, world: &World) {
+    fn update<R: Rules>(&mut self, sim: &mut Cluster<R>, world: &World) {
         let (seated, vain): (Vec<_>, Vec<_>) =
-            sim.engines().map(|(node, _)| node).partition(|node| is_seated(sim, world, *node));
+            sim.engines().map(|(node, _)| node).partition(|node| is_settled(sim, world, *node));
         self.0.retain(|node, _| !seated.contains(node));
         for node in vain {
             let waited = self.0.entry(node).or_default();
@@ -126,7 +126,7 @@ impl Patience {
 }
 
 /// Whether a node is electing, follows an actual leader, or leads a quorum.
-fn is_seated<R: Rules>(sim: &Cluster<R>, world: &World, node: NodeId) -> bool {
+fn is_settled<R: Rules>(sim: &Cluster<R>, world: &World, node: NodeId) -> bool {
     let leader_of = |node| sim.engine(node).and_then(Fle::leader);
     match leader_of(node) {
         None => true,
@@ -182,16 +182,16 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
         (*node, config)
     });
     let mut sim = Sim::new(plan, engines, world.clone(), Safety::default(), ());
-    let mut patience = Patience::default();
+    let mut timeouts = Timeouts::default();
     for _ in 0..random.between(20, 400) {
         sim.run_for(GLANCE);
-        patience.tell(&mut sim, &world);
+        timeouts.update(&mut sim, &world);
     }
     sim.calm();
     let mut agreed = false;
     for _ in 0..2000 {
         sim.run_for(GLANCE);
-        patience.tell(&mut sim, &world);
+        timeouts.update(&mut sim, &world);
         agreed = all_agree(&sim, &world);
         if agreed && sim.now() > Duration::from_secs(30) {
             break;

@@ -6,7 +6,7 @@
 //! traffic in which members often pause for about the timeout, so that view changes overlap.
 
 mod catch_up;
-mod judge;
+mod checker;
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use synod_sim::{Mix, Plan, Run, Sim, Transport};
 
 use crate::Trial;
 use catch_up::Promise;
-use judge::{Judge, Message};
+use checker::{Checker, Message};
 
 pub(crate) const TRIAL: Trial = Trial {
     name: "multicast",
@@ -53,7 +53,7 @@ const RECOVERS_WITHIN: Duration = Duration::from_secs(60);
 /// Interval, in seeds, between runs with pauses. Coprime to the numbers of kinds and of mixes.
 const PAUSING_EVERY: u64 = 7;
 
-type Cluster<R> = Sim<Multicast<R>, (), Judge, ()>;
+type Cluster<R> = Sim<Multicast<R>, (), Checker, ()>;
 
 fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
     let nodes = random.between(1, 6);
@@ -74,21 +74,21 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
 }
 
 /// The message generator of a run.
-struct Talk {
+struct Workload {
     orders: Vec<Order>,
     uniform_ppm: u32,
     most_at_once: u64,
     long_ppm: u32,
-    said: u64,
+    sent: u64,
 }
 
-impl Talk {
+impl Workload {
     fn draw(seed: u64, random: &mut Random) -> Self {
         let kind = (seed % KINDS) as usize;
         let orders = Order::ALL.get(kind).map_or(Order::ALL.to_vec(), |order| vec![*order]);
         let uniform_ppm = [0, 300_000, 1_000_000][random.below(3) as usize];
         let most_at_once = [1, 5, 40][random.below(3) as usize];
-        Self { orders, uniform_ppm, most_at_once, long_ppm: 50_000, said: 0 }
+        Self { orders, uniform_ppm, most_at_once, long_ppm: 50_000, sent: 0 }
     }
 
     /// Sends one or more messages from a random member.
@@ -101,12 +101,12 @@ impl Talk {
     }
 
     fn next(&mut self, random: &mut Random) -> (Token, Request) {
-        self.said += 1;
+        self.sent += 1;
         let order = self.orders[random.below(self.orders.len() as u64) as usize];
         let uniform = random.chance(self.uniform_ppm);
         let longest = if random.chance(self.long_ppm) { 3000 } else { 40 };
-        let length = random.between(judge::HEAD_BYTES as u64, longest) as usize;
-        let message = Message { number: self.said, order, uniform };
+        let length = random.between(checker::HEAD_BYTES as u64, longest) as usize;
+        let message = Message { number: self.sent, order, uniform };
         let payload = message.payload(length);
         (message.token(), Request::Cast { order, uniform, payload })
     }
@@ -116,7 +116,7 @@ impl Talk {
 pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     let mut random = Random::new(plan.seed);
     let mut config = config(&mut random, rules);
-    let mut talk = Talk::draw(plan.seed, &mut random);
+    let mut workload = Workload::draw(plan.seed, &mut random);
     let leaver = random.chance(200_000).then(|| random.between(2, 6));
     if leaver.is_none() && random.chance(300_000) {
         // At most one side of a partition continues.
@@ -124,7 +124,7 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     }
     let is_pausing = plan.seed % PAUSING_EVERY == PAUSING_EVERY - 1;
     let promise = if is_pausing {
-        (talk.most_at_once, talk.long_ppm) = (1, 0);
+        (workload.most_at_once, workload.long_ppm) = (1, 0);
         (config.past_messages, config.max_payload_bytes) = (1000, 100_000);
         config.max_backlog_bytes = config.max_payload_bytes;
         Promise::NoGaps
@@ -138,8 +138,8 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     let engines: Vec<_> = engines.collect();
     // Everything is judged once, at the end.
     let plan = Plan { checkpoint_every: u64::MAX, ..plan };
-    let judge = Judge::of(Bounded::of(&config), promise);
-    let mut sim = Cluster::<R>::new(plan, engines, (), judge, ());
+    let checker = Checker::of(Bounded::of(&config), promise);
+    let mut sim = Cluster::<R>::new(plan, engines, (), checker, ());
     let heartbeat = Duration::from_millis(config.heartbeat_ms);
     let (interval, turns) = if is_pausing {
         (heartbeat, 150)
@@ -153,14 +153,14 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
             sim.pause(node, random.duration(timeout, timeout * 3));
             sim.reached("a member paused in a conversation");
         }
-        talk.go_on(&mut sim, &mut random);
+        workload.go_on(&mut sim, &mut random);
         sim.run_for(random.duration(Duration::ZERO, interval));
         if let Some(node) = leaver.filter(|_| turn == turns / 2) {
             sim.request(NodeId(node), Token(0), Request::Leave);
         }
     }
     sim.recover(RECOVERS_WITHIN, |sim| apart(sim, config.members.len()));
-    (0..5).for_each(|_| talk.go_on(&mut sim, &mut random));
+    (0..5).for_each(|_| workload.go_on(&mut sim, &mut random));
     sim.recover(RECOVERS_WITHIN, |sim| apart(sim, config.members.len()));
     sim.judge();
     sim.made()

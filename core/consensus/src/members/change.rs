@@ -8,7 +8,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
-use super::{Contact, DEFAULT_PRIORITY, MAX_MEMBERS, Member, Membership, Seat};
+use super::{Contact, DEFAULT_PRIORITY, MAX_MEMBERS, Member, MemberRole, Membership};
 
 /// A membership change that an operator requests.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -91,7 +91,7 @@ impl Membership {
     pub fn changed(&self, changes: &[Change]) -> Result<Self, BadChange> {
         let mut members = self.0.clone();
         for change in changes {
-            wish(&mut members, change)?;
+            apply_change(&mut members, change)?;
         }
         members.sort_by_key(|member| member.node);
         let next = Self(members);
@@ -127,10 +127,10 @@ impl Membership {
     /// they would treat the two incarnations as the same voter.
     fn reborn_voter(&self, next: &Self) -> Option<NodeId> {
         let (before, after) = (self.quorum(), next.quorum());
-        let lives_on = |member: &&Member| {
-            next.member(member.node).is_none_or(|later| member.lives_on_as(later))
+        let continues = |member: &&Member| {
+            next.member(member.node).is_none_or(|later| member.continues_as(later))
         };
-        let mut reborn = self.0.iter().filter(|member| !lives_on(member));
+        let mut reborn = self.0.iter().filter(|member| !continues(member));
         let decides = |node| before.contains(node) && after.contains(node);
         reborn.find(|member| decides(member.node)).map(|member| member.node)
     }
@@ -138,7 +138,8 @@ impl Membership {
     /// Finds a node that changes to or from the arbiter role, or an arbiter that is added or
     /// removed although `may_move` is false.
     fn reseated_arbiter(&self, next: &Self, may_move: bool) -> Option<NodeId> {
-        let mut arbiters = self.0.iter().chain(&next.0).filter(|it| it.seat == Seat::Arbiter);
+        let mut arbiters =
+            self.0.iter().chain(&next.0).filter(|member| member.seat == MemberRole::Arbiter);
         let is_misplaced = |node| match (self.member(node), next.member(node)) {
             (Some(before), Some(after)) => before.seat != after.seat,
             (None, _) | (_, None) => !may_move,
@@ -149,22 +150,23 @@ impl Membership {
     /// The joint membership between this one and `next`.
     fn towards(&self, next: &Self) -> Self {
         let votes = |member: Option<&Member>| {
-            member.is_some_and(|it| matches!(it.seat, Seat::Voter | Seat::Arbiter))
+            member.is_some_and(|member| {
+                matches!(member.seat, MemberRole::Voter | MemberRole::Arbiter)
+            })
         };
         let stays = next.0.iter().map(|member| {
             let seat = match (votes(self.member(member.node)), votes(Some(member))) {
                 (true, true) => member.seat,
-                (false, true) => Seat::Incoming,
-                (true, false) => Seat::Demoted,
-                (false, false) => Seat::Learner,
+                (false, true) => MemberRole::Incoming,
+                (true, false) => MemberRole::Demoted,
+                (false, false) => MemberRole::Learner,
             };
             Member { seat, ..member.clone() }
         });
-        let leaves = self
-            .0
-            .iter()
-            .filter(|member| member.seat == Seat::Voter && next.member(member.node).is_none());
-        let leaves = leaves.map(|member| Member { seat: Seat::Outgoing, ..member.clone() });
+        let leaves = self.0.iter().filter(|member| {
+            member.seat == MemberRole::Voter && next.member(member.node).is_none()
+        });
+        let leaves = leaves.map(|member| Member { seat: MemberRole::Outgoing, ..member.clone() });
         let mut members: Vec<_> = stays.chain(leaves).collect();
         members.sort_by_key(|member| member.node);
         Self(members)
@@ -172,37 +174,40 @@ impl Membership {
 }
 
 /// Applies one change. Does nothing if the change is already in effect.
-fn wish(members: &mut Vec<Member>, change: &Change) -> Result<(), BadChange> {
-    let place = |node: NodeId| members.iter().position(|member| member.node == node);
+fn apply_change(members: &mut Vec<Member>, change: &Change) -> Result<(), BadChange> {
+    let position = |node: NodeId| members.iter().position(|member| member.node == node);
     match change {
         Change::Add { node, contact } => {
             let contact = Some(contact.clone());
-            let (seat, priority) = (Seat::Learner, DEFAULT_PRIORITY);
+            let (seat, priority) = (MemberRole::Learner, DEFAULT_PRIORITY);
             enter(members, Member { node: *node, seat, priority, contact })?;
         }
         Change::AddArbiter { node, contact } => {
             let contact = Some(contact.clone());
-            enter(members, Member { node: *node, seat: Seat::Arbiter, priority: 0, contact })?;
+            enter(
+                members,
+                Member { node: *node, seat: MemberRole::Arbiter, priority: 0, contact },
+            )?;
         }
         Change::Remove(node) => {
-            if let Some(place) = place(*node) {
-                members.remove(place);
+            if let Some(position) = position(*node) {
+                members.remove(position);
             }
         }
         Change::Promote(node) => {
-            let place = place(*node).ok_or(BadChange::NoMember(*node))?;
-            members[place].seat = Seat::Voter;
+            let position = position(*node).ok_or(BadChange::NoMember(*node))?;
+            members[position].seat = MemberRole::Voter;
         }
         Change::Demote(node) => {
-            let place = place(*node).ok_or(BadChange::NoMember(*node))?;
-            members[place].seat = Seat::Learner;
+            let position = position(*node).ok_or(BadChange::NoMember(*node))?;
+            members[position].seat = MemberRole::Learner;
         }
         Change::Prioritise { node, priority } => {
-            let place = place(*node).ok_or(BadChange::NoMember(*node))?;
-            if members[place].seat == Seat::Arbiter {
+            let position = position(*node).ok_or(BadChange::NoMember(*node))?;
+            if members[position].seat == MemberRole::Arbiter {
                 return Err(BadChange::Arbiter(*node));
             }
-            members[place].priority = *priority;
+            members[position].priority = *priority;
         }
     }
     Ok(())
@@ -212,8 +217,10 @@ fn wish(members: &mut Vec<Member>, change: &Change) -> Result<(), BadChange> {
 fn enter(members: &mut Vec<Member>, newcomer: Member) -> Result<(), BadChange> {
     let node = newcomer.node;
     match members.iter_mut().find(|member| member.node == node) {
-        Some(member) if !member.lives_on_as(&newcomer) => Err(BadChange::IsMember(node)),
-        Some(member) if (member.seat == Seat::Arbiter) != (newcomer.seat == Seat::Arbiter) => {
+        Some(member) if !member.continues_as(&newcomer) => Err(BadChange::IsMember(node)),
+        Some(member)
+            if (member.seat == MemberRole::Arbiter) != (newcomer.seat == MemberRole::Arbiter) =>
+        {
             Err(BadChange::Arbiter(node))
         }
         Some(_) if newcomer.contact.as_ref().is_some_and(Contact::is_too_long) => {
@@ -328,13 +335,13 @@ mod tests {
     #[test]
     fn more_than_one_voter_changes_by_way_of_a_joint_membership() {
         let start = founded(&[1, 2, 3]).changed(&[add(4), add(5)]).unwrap();
-        let wishes = vec![
+        let changes = vec![
             Change::Promote(NodeId(4)),
             Change::Promote(NodeId(5)),
             Change::Remove(NodeId(2)),
             Change::Demote(NodeId(3)),
         ];
-        let joint = start.changed(&wishes).unwrap();
+        let joint = start.changed(&changes).unwrap();
         assert_eq!(joint.to_string(), "{n1,n2-,n3/,n4+,n5+}");
         assert_eq!(joint.quorum().to_string(), "{n1,n4,n5}&{n1,n2,n3}");
         assert_eq!(joint.after_joint().to_string(), "{n1,n3~,n4,n5}");
@@ -369,8 +376,8 @@ mod tests {
         assert_eq!((moved.to_string(), moved.is_joint()), (four.to_string(), false));
         let address = |node| Some(&*moved.member(NodeId(node))?.contact.as_ref()?.address);
         assert_eq!([1, 3, 4].map(address), [None, Some("new"), Some("new")]);
-        for (node, life) in [(3, Incarnation::founder(9)), (4, founder)] {
-            let another = moved.changed(&[add_at(node, life, "new")]);
+        for (node, incarnation) in [(3, Incarnation::founder(9)), (4, founder)] {
+            let another = moved.changed(&[add_at(node, incarnation, "new")]);
             assert_eq!(another, Err(BadChange::IsMember(NodeId(node))));
         }
         let long = add_at(3, founder, &"x".repeat(crate::MAX_ADDRESS_BYTES + 1));
@@ -390,8 +397,8 @@ mod tests {
         assert_eq!(three.quorum().to_string(), "{n1,n2,n3}");
         let arbiter = NodeId(3);
         let never = Change::Prioritise { node: arbiter, priority: 1 };
-        for wish in [Change::Promote(arbiter), Change::Demote(arbiter), never, add(3)] {
-            assert_eq!(three.changed(&[wish]), Err(BadChange::Arbiter(arbiter)));
+        for change in [Change::Promote(arbiter), Change::Demote(arbiter), never, add(3)] {
+            assert_eq!(three.changed(&[change]), Err(BadChange::Arbiter(arbiter)));
         }
         assert_eq!(three.changed(&[add_arbiter(3)]), Err(BadChange::Unchanged));
         assert_eq!(three.changed(&[Change::Remove(arbiter)]), Ok(two));
@@ -417,9 +424,9 @@ mod tests {
         assert_eq!(joint.to_string(), "{n1,n2-,n3*,n4+}");
         assert_eq!(joint.quorum().to_string(), "{n1,n3,n4}&{n1,n2,n3}");
         assert_eq!(joint.after_joint().to_string(), "{n1,n3*,n4}");
-        for (wish, arbiter) in [(Change::Remove(NodeId(3)), 3), (add_arbiter(5), 5)] {
-            let wishes = [Change::Promote(NodeId(4)), wish];
-            assert_eq!(start.changed(&wishes), Err(BadChange::Arbiter(NodeId(arbiter))));
+        for (change, arbiter) in [(Change::Remove(NodeId(3)), 3), (add_arbiter(5), 5)] {
+            let changes = [Change::Promote(NodeId(4)), change];
+            assert_eq!(start.changed(&changes), Err(BadChange::Arbiter(NodeId(arbiter))));
         }
     }
 
@@ -441,8 +448,8 @@ mod tests {
         assert!(learns.changed(&[Change::Promote(three)]).is_ok(), "and one came");
         for also in [Change::Promote(three), Change::Promote(NodeId(4)), Change::Demote(NodeId(1))]
         {
-            let wishes = [&exchange[..], &[also]].concat();
-            assert_eq!(known.changed(&wishes), Err(BadChange::OtherLife(three)), "{wishes:?}");
+            let changes = [&exchange[..], &[also]].concat();
+            assert_eq!(known.changed(&changes), Err(BadChange::OtherLife(three)), "{changes:?}");
         }
     }
 }

@@ -5,14 +5,14 @@ use alloc::vec::Vec;
 
 use synod_engine::NodeId;
 
-use super::{Change, Contact, Member, Membership, Seat};
+use super::{Change, Contact, Member, MemberRole, Membership};
 
 impl Membership {
     /// Returns the next changes, to be applied together, that move this membership towards that of
     /// `cluster`. The list is empty once they match. Neither membership may be joint.
     ///
     /// A new member is first added as a learner, and is promoted in the same step that removes
-    /// others. A learner for which `is_heard` is false does not delay other changes, since it may
+    /// others. A learner for which `is_responsive` is false does not delay other changes, since it may
     /// not host this group. `contact` looks up founding members, for which `cluster` may have no
     /// contact.
     #[must_use]
@@ -20,9 +20,9 @@ impl Membership {
         &self,
         cluster: &Self,
         contact: impl Fn(NodeId) -> Option<Contact>,
-        is_heard: impl Fn(NodeId) -> bool,
+        is_responsive: impl Fn(NodeId) -> bool,
     ) -> Vec<Change> {
-        let comes = cluster.iter().filter_map(|wanted| self.takes_in(wanted, &contact));
+        let comes = cluster.iter().filter_map(|wanted| self.admits(wanted, &contact));
         let comes: Vec<_> = comes.collect();
         if let Some(arbiter) = comes.iter().find(|change| change.adds_arbiter()) {
             return vec![arbiter.clone()];
@@ -33,20 +33,20 @@ impl Membership {
         let mut changes = Vec::new();
         for member in self.iter() {
             let node = member.node;
-            let Some(wanted) = cluster.member(node).filter(|wanted| member.goes_on_as(wanted))
+            let Some(wanted) = cluster.member(node).filter(|wanted| member.follows_as(wanted))
             else {
                 let goes = Change::Remove(node);
-                if member.seat == Seat::Arbiter {
+                if member.seat == MemberRole::Arbiter {
                     return vec![goes];
                 }
                 changes.push(goes);
                 continue;
             };
             match (member.seat, wanted.seat) {
-                (Seat::Learner, Seat::Voter) if is_heard(node) => {
+                (MemberRole::Learner, MemberRole::Voter) if is_responsive(node) => {
                     changes.push(Change::Promote(node));
                 }
-                (Seat::Voter, Seat::Learner) => changes.push(Change::Demote(node)),
+                (MemberRole::Voter, MemberRole::Learner) => changes.push(Change::Demote(node)),
                 _ => {}
             }
             if member.priority != wanted.priority {
@@ -58,7 +58,7 @@ impl Membership {
 
     /// Returns the change that adds a cluster member or updates its address. A new incarnation is
     /// not added while the old one is still a member.
-    fn takes_in(
+    fn admits(
         &self,
         wanted: &Member,
         contact: impl Fn(NodeId) -> Option<Contact>,
@@ -67,13 +67,13 @@ impl Membership {
         let founder = || contact(node).filter(|contact| !contact.incarnation.is_newcomer());
         let contact = match self.member(node) {
             None => wanted.contact.clone().or_else(founder)?,
-            Some(member) if member.goes_on_as(wanted) && member.contact != wanted.contact => {
+            Some(member) if member.follows_as(wanted) && member.contact != wanted.contact => {
                 wanted.contact.clone()?
             }
             Some(_) => return None,
         };
         Some(match wanted.seat {
-            Seat::Arbiter => Change::AddArbiter { node, contact },
+            MemberRole::Arbiter => Change::AddArbiter { node, contact },
             _ => Change::Add { node, contact },
         })
     }
@@ -83,7 +83,7 @@ impl Member {
     /// Whether both entries refer to the same data directory. A founding member's incarnation may
     /// be recorded in one entry and absent from the other.
     #[must_use]
-    pub fn is_same_life(&self, other: &Self) -> bool {
+    pub fn is_same_incarnation(&self, other: &Self) -> bool {
         match (&self.contact, &other.contact) {
             (Some(one), Some(other)) => one.incarnation == other.incarnation,
             (Some(named), None) | (None, Some(named)) => !named.incarnation.is_newcomer(),
@@ -92,8 +92,9 @@ impl Member {
     }
 
     /// Whether `wanted` is the same incarnation, in a role that this member can change to.
-    fn goes_on_as(&self, wanted: &Self) -> bool {
-        self.is_same_life(wanted) && (self.seat == Seat::Arbiter) == (wanted.seat == Seat::Arbiter)
+    fn follows_as(&self, wanted: &Self) -> bool {
+        self.is_same_incarnation(wanted)
+            && (self.seat == MemberRole::Arbiter) == (wanted.seat == MemberRole::Arbiter)
     }
 }
 
@@ -105,13 +106,13 @@ mod tests {
 
     use super::*;
 
-    fn contact(node: u64, life: u64) -> Contact {
-        let incarnation = Incarnation::newcomer(life);
+    fn contact(node: u64, number: u64) -> Contact {
+        let incarnation = Incarnation::newcomer(number);
         Contact { incarnation, address: node.to_string(), client_address: "here".into() }
     }
 
-    fn add(node: u64, life: u64) -> Change {
-        Change::Add { node: NodeId(node), contact: contact(node, life) }
+    fn add(node: u64, incarnation: u64) -> Change {
+        Change::Add { node: NodeId(node), contact: contact(node, incarnation) }
     }
 
     fn founded(ids: &[u64]) -> Membership {
@@ -119,8 +120,8 @@ mod tests {
     }
 
     fn changed(members: &Membership, steps: &[&[Change]]) -> Membership {
-        let step = |members: Membership, wishes: &&[Change]| {
-            let next = members.changed(wishes).unwrap();
+        let step = |members: Membership, changes: &&[Change]| {
+            let next = members.changed(changes).unwrap();
             if next.is_joint() { next.after_joint() } else { next }
         };
         steps.iter().fold(members.clone(), step)
@@ -159,8 +160,8 @@ mod tests {
     #[test]
     fn another_life_of_a_member_comes_after_the_one_before_has_gone() {
         let three = founded(&[1, 2, 3]);
-        let reborn = |members: &Membership, life| {
-            let (node, again) = (NodeId(3), add(3, life));
+        let reborn = |members: &Membership, incarnation| {
+            let (node, again) = (NodeId(3), add(3, incarnation));
             changed(members, &[&[Change::Remove(node)], &[again], &[Change::Promote(node)]])
         };
         let once = reborn(&three, 7);
@@ -175,8 +176,8 @@ mod tests {
         let never = Change::Prioritise { node: NodeId(4), priority: 0 };
         let moved = Contact { address: "there".into(), ..contact(4, 1) };
         let moved = Change::Add { node: NodeId(4), contact: moved };
-        let wishes = [never, moved, Change::Demote(NodeId(3))];
-        let cluster = changed(&four, &[&wishes]);
+        let changes = [never, moved, Change::Demote(NodeId(3))];
+        let cluster = changed(&four, &[&changes]);
         assert_eq!(way(&four, &cluster, &[]), ["{n1,n2,n3,n4~}", "{n1,n2,n3~,n4~}"]);
         let arbiter = Change::AddArbiter { node: NodeId(5), contact: contact(5, 1) };
         let with_arbiter = changed(&cluster, &[&[arbiter]]);

@@ -10,19 +10,19 @@ use crate::puppet::{Order, Word, puppets};
 #[test]
 fn what_a_stalled_disk_held_for_a_link_ends_with_it() {
     let budget = Budget { crashes: 1, stalls: 1, ..Budget::NONE };
-    let scope = Scope { budget, ..puppets(3, &[Order::Say(Word::Hello)]) };
-    let commands = ["hold n1", "say(hello)", "crash n2", "restart n2", "release n1"];
+    let scope = Scope { budget, ..puppets(3, &[Order::Send(Word::Hello)]) };
+    let commands = ["hold n1", "send(hello)", "crash n2", "restart n2", "release n1"];
     let followed = Exploration::from(scope).follow(&commands.map(str::to_owned));
-    let (_, said) = followed.expect("it can happen").told.pop().expect("something did");
-    assert_eq!(said, ["n1 -> n3 hello"]);
+    let (_, lines) = followed.expect("it can happen").told.pop().expect("something did");
+    assert_eq!(lines, ["n1 -> n3 hello"]);
 }
 
 #[test]
 fn messages_overtake_those_of_other_lanes_only() {
     let overtakes = |network, words: [Word; 2]| {
-        let scope = Scope { network, ..puppets(2, &words.map(Order::Say)) };
-        let say = words.map(|word| format!("say({word:?})").to_lowercase());
-        let commands = [say.to_vec(), vec!["deliver n1->n2 #2".to_owned()]].concat();
+        let scope = Scope { network, ..puppets(2, &words.map(Order::Send)) };
+        let send = words.map(|word| format!("send({word:?})").to_lowercase());
+        let commands = [send.to_vec(), vec!["deliver n1->n2 #2".to_owned()]].concat();
         Exploration::from(scope).follow(&commands).is_ok()
     };
     assert!(!overtakes(Network::Links, [Word::Hello, Word::Ball]));
@@ -34,7 +34,7 @@ fn messages_overtake_those_of_other_lanes_only() {
 #[test]
 fn a_datagram_that_is_ignored_is_as_good_as_late() {
     let states = |network| {
-        let scope = Scope { network, ..puppets(2, &[Order::Say(Word::Hello)]) };
+        let scope = Scope { network, ..puppets(2, &[Order::Send(Word::Hello)]) };
         let limits =
             Limits { jobs: NonZeroUsize::MIN, states: 1000, time: Duration::from_secs(60) };
         Exploration::from(scope).explore(limits, &mut |_| {}).states

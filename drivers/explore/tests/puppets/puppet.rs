@@ -13,7 +13,7 @@ use synod_explore::{Ask, Budget, Network, Scope};
 #[derive(Clone, Debug)]
 pub(crate) struct Puppet {
     /// Whether the fingerprint covers the whole state.
-    is_told: bool,
+    is_notified: bool,
     last: u64,
     pub(crate) shown: Option<u64>,
 }
@@ -28,7 +28,7 @@ pub(crate) enum Order {
     /// Cancel the timer.
     Unwind,
     /// Persist a record, then send this message to all peers.
-    Say(Word),
+    Send(Word),
 }
 
 /// A message between puppets.
@@ -80,8 +80,8 @@ impl Engine for Puppet {
     type Rules = Sound;
     type View = u64;
 
-    fn new(is_told: bool) -> Self {
-        Self { is_told, last: 0, shown: None }
+    fn new(is_notified: bool) -> Self {
+        Self { is_notified, last: 0, shown: None }
     }
 
     fn replay(&mut self, _: Note) -> Result<(), Corrupt> {
@@ -96,7 +96,7 @@ impl Engine for Puppet {
             }
             Input::Request { request: Order::Take(number), .. } => self.last = number,
             Input::Request { request: Order::Unwind, .. } => context.cancel_timer(()),
-            Input::Request { request: Order::Say(word), .. } => {
+            Input::Request { request: Order::Send(word), .. } => {
                 context.persist(Note);
                 context.send_others(word);
             }
@@ -107,7 +107,7 @@ impl Engine for Puppet {
     }
 
     fn fingerprint<H: Hasher>(&self, _: Instant, hasher: &mut H) {
-        (self.shown, self.is_told.then_some(self.last)).hash(hasher);
+        (self.shown, self.is_notified.then_some(self.last)).hash(hasher);
     }
 
     fn view(&self) -> u64 {

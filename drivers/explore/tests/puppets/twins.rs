@@ -5,9 +5,9 @@ use synod_explore::{Budget, Exploration, Scope};
 
 use crate::puppet::{Order, puppets};
 
-fn taker(is_told: bool) -> Exploration {
+fn taker(is_notified: bool) -> Exploration {
     Exploration::from(Scope {
-        nodes: vec![(NodeId(1), is_told)],
+        nodes: vec![(NodeId(1), is_notified)],
         budget: Budget { timeouts: 1, ..Budget::NONE },
         ..puppets(1, &[Order::Take(1), Order::Take(2)])
     })

@@ -9,34 +9,35 @@ use crate::{Event, Health, Member, Rules, Swim, Update};
 
 impl<R: Rules> Swim<R> {
     pub(super) fn learn(&mut self, context: &mut Context<'_, Self>, update: Update) {
-        let Update { member: mut heard, accusers } = update;
-        let (node, rules) = (heard.node, self.config.rules);
-        if heard.address.len() > Member::MAX_ADDRESS_BYTES {
+        let Update { member: mut reported, accusers } = update;
+        let (node, rules) = (reported.node, self.config.rules);
+        if reported.address.len() > Member::MAX_ADDRESS_BYTES {
             return;
         }
         if node == self.own.node {
-            return self.refute(context, heard);
+            return self.refute(context, reported);
         }
         let Some((incarnation, health)) = self.members.get(node).map(Member::rank) else {
             // Accept an unknown member only as alive, or forgotten members would circulate forever.
-            if heard.health == Health::Alive && self.members.live().len() < self.config.max_members
+            if reported.health == Health::Alive
+                && self.members.live().len() < self.config.max_members
             {
-                self.believe(context, heard);
+                self.believe(context, reported);
             }
             return;
         };
-        if heard.incarnation < incarnation && rules.old_incarnations_are_ignored() {
+        if reported.incarnation < incarnation && rules.old_incarnations_are_ignored() {
             return;
         }
-        let reported_dead = heard.health == Health::Dead;
-        heard.health = match heard.health {
+        let reported_dead = reported.health == Health::Dead;
+        reported.health = match reported.health {
             Health::Dead if health.is_live() && rules.suspicion_precedes_death() => Health::Suspect,
             // A suspicion or death report does not revive a departed member.
             Health::Suspect | Health::Dead if !health.is_live() => health,
             other => other,
         };
-        if heard.incarnation != incarnation || heard.health > health {
-            self.believe(context, heard);
+        if reported.incarnation != incarnation || reported.health > health {
+            self.believe(context, reported);
         }
         if let Some(suspicion) = self.suspicions.get_mut(&node) {
             suspicion.reported_dead |= reported_dead;
@@ -48,20 +49,20 @@ impl<R: Rules> Swim<R> {
 
     /// Overrides a wrong record of this node by raising its incarnation. A restarted node finds its
     /// new incarnation this way.
-    fn refute(&mut self, context: &mut Context<'_, Self>, heard: Member) {
-        if heard.rank() < self.own.rank()
-            || heard == self.own
+    fn refute(&mut self, context: &mut Context<'_, Self>, reported: Member) {
+        if reported.rank() < self.own.rank()
+            || reported == self.own
             || !self.config.rules.members_refute()
         {
             return;
         }
-        self.own.incarnation = heard.incarnation.saturating_add(1);
+        self.own.incarnation = reported.incarnation.saturating_add(1);
         self.spread(self.own.node);
-        if heard.health == Health::Suspect {
+        if reported.health == Health::Suspect {
             self.slow_down();
         }
-        if heard.address != self.own.address {
-            context.emit_now(Event::Namesake(heard.address));
+        if reported.address != self.own.address {
+            context.emit_now(Event::Namesake(reported.address));
         }
     }
 

@@ -95,8 +95,8 @@ mod tests {
             ("delay_ms", Config { delay_ms: 0, ..config() }),
             ("silence_ms", Config { silence_ms: 400, ..config() }),
         ];
-        for (knob, config) in contradictions {
-            assert!(config.check().unwrap_err().to_string().starts_with(knob), "{knob}");
+        for (name, config) in contradictions {
+            assert!(config.check().unwrap_err().to_string().starts_with(name), "{name}");
         }
     }
 }

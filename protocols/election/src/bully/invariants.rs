@@ -8,12 +8,12 @@ use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, Viola
 
 use super::{Bully, Role, Rules};
 use crate::Event;
-use crate::promises::{Reigns, ensure};
+use crate::promises::{LeadershipCheck, ensure};
 
 /// The three invariants of the guide.
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Safety {
-    reigns: Reigns,
+    leaderships: LeadershipCheck,
     now: BTreeMap<NodeId, Role>,
 }
 
@@ -39,10 +39,10 @@ impl<R: Rules> Invariants<Bully<R>> for Safety {
 
     fn performed(&mut self, node: NodeId, effect: &Effect<Bully<R>>) -> Result<(), Violation> {
         let Effect::Emit { event, .. } = effect else { return Ok(()) };
-        self.reigns.told(node, *event)?;
-        let Event::Led(reign) = event else { return Ok(()) };
-        ensure(reign.leader >= node, "Nobody is led by a lower id", || {
-            format!("{node} is led by {reign}")
+        self.leaderships.check_event(node, *event)?;
+        let Event::Led(leadership) = event else { return Ok(()) };
+        ensure(leadership.leader >= node, "Nobody is led by a lower id", || {
+            format!("{node} is led by {leadership}")
         })
     }
 

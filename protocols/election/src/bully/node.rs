@@ -10,7 +10,7 @@ use synod_engine::{Context, Corrupt, Engine, Input, Instant, NodeId, Sound};
 
 use super::{Config, Message, Role, Rules, View};
 use crate::past::Past;
-use crate::{Begun, Elects, Event, Reign, Request};
+use crate::{Begun, Elects, Event, Leadership, Request};
 
 /// A node that runs the bully algorithm.
 #[derive(Clone)]
@@ -43,8 +43,8 @@ impl<R: Rules> Engine for Bully<R> {
         Self { config: Arc::new(config), past: Past::default(), role: Role::Asking }
     }
 
-    fn replay(&mut self, Begun(reign): Begun) -> Result<(), Corrupt> {
-        self.past.hear(reign.epoch);
+    fn replay(&mut self, Begun(leadership): Begun) -> Result<(), Corrupt> {
+        self.past.observe(leadership.epoch);
         Ok(())
     }
 
@@ -53,7 +53,7 @@ impl<R: Rules> Engine for Bully<R> {
         match input {
             Input::Start | Input::Request { request: Request::Elect, .. } => self.ask(context),
             Input::Message { from, message } => self.receive(context, from, message),
-            Input::Timer(Timer::Patience) => self.lose_patience(context),
+            Input::Timer(Timer::Patience) => self.timed_out(context),
             Input::TaskDone { output, .. } => match output {},
             Input::Link { .. } | Input::Cancel(_) | Input::Applied(_) | Input::Flush => {}
         }
@@ -69,10 +69,10 @@ impl<R: Rules> Engine for Bully<R> {
 }
 
 impl<R: Rules> Elects for Bully<R> {
-    fn reign(&self) -> Option<Reign> {
+    fn reign(&self) -> Option<Leadership> {
         match self.role {
             Role::Asking | Role::Yielding => None,
-            Role::Following(reign) | Role::Leading(reign) => Some(reign),
+            Role::Following(leadership) | Role::Leading(leadership) => Some(leadership),
         }
     }
 }
@@ -80,7 +80,7 @@ impl<R: Rules> Elects for Bully<R> {
 impl<R: Rules> Bully<R> {
     fn receive(&mut self, context: &mut Context<'_, Self>, from: NodeId, message: Message) {
         let before = self.past.known();
-        self.past.hear(message.epoch());
+        self.past.observe(message.epoch());
         match message {
             Message::Election { known } => self.asked(context, from, known),
             Message::Ok { .. } => {
@@ -89,13 +89,13 @@ impl<R: Rules> Bully<R> {
                 }
             }
             Message::Coordinator { epoch } | Message::Heartbeat { epoch } => {
-                let reign = Reign { epoch, leader: from };
+                let leadership = Leadership { epoch, leader: from };
                 if from < self.config.node && self.config.rules.higher_id_takes_over() {
-                    self.challenge(context, reign);
+                    self.challenge(context, leadership);
                 } else if epoch < before && self.config.rules.late_announcement_loses() {
                     context.send(from, Message::Election { known: before });
                 } else {
-                    self.follow(context, reign);
+                    self.follow(context, leadership);
                 }
             }
         }
@@ -106,7 +106,7 @@ impl<R: Rules> Bully<R> {
     fn asked(&mut self, context: &mut Context<'_, Self>, from: NodeId, known: Epoch) {
         context.send(from, Message::Ok { known: self.past.known() });
         match self.role {
-            Role::Leading(Reign { epoch, .. }) if known <= epoch => {
+            Role::Leading(Leadership { epoch, .. }) if known <= epoch => {
                 context.send(from, Message::Coordinator { epoch });
             }
             Role::Following(_) | Role::Leading(_) => self.ask(context),
@@ -116,9 +116,9 @@ impl<R: Rules> Bully<R> {
 
     /// Handles an announcement from a lower node. The later epoch wins, so this node either repeats
     /// its own announcement or starts an election for a new epoch.
-    fn challenge(&mut self, context: &mut Context<'_, Self>, lower: Reign) {
+    fn challenge(&mut self, context: &mut Context<'_, Self>, lower: Leadership) {
         match self.role {
-            Role::Leading(Reign { epoch, .. }) if lower.epoch < epoch => {
+            Role::Leading(Leadership { epoch, .. }) if lower.epoch < epoch => {
                 context.send(lower.leader, Message::Coordinator { epoch });
             }
             Role::Following(_) | Role::Leading(_) => self.ask(context),
@@ -126,12 +126,12 @@ impl<R: Rules> Bully<R> {
         }
     }
 
-    fn lose_patience(&mut self, context: &mut Context<'_, Self>) {
+    fn timed_out(&mut self, context: &mut Context<'_, Self>) {
         match self.role {
             Role::Asking => self.lead(context),
             Role::Yielding if !self.config.rules.vain_ok_restarts() => {}
             Role::Yielding | Role::Following(_) => self.ask(context),
-            Role::Leading(Reign { epoch, .. }) => {
+            Role::Leading(Leadership { epoch, .. }) => {
                 for other in self.config.candidates.others(self.config.node) {
                     context.send(other, Message::Heartbeat { epoch });
                 }
@@ -160,24 +160,24 @@ impl<R: Rules> Bully<R> {
         let known = self.past.known();
         let epoch =
             if rules.own_epochs() { candidates.epoch_after(known, *node) } else { known.next() };
-        let reign = Reign { epoch, leader: *node };
-        self.past.begin(context, reign, rules.epoch_is_durable());
+        let leadership = Leadership { epoch, leader: *node };
+        self.past.begin(context, leadership, rules.epoch_is_durable());
         for lower in candidates.below(*node) {
             context.send(*lower, Message::Coordinator { epoch });
         }
-        self.turn(context, Role::Leading(reign), self.config.heartbeat());
+        self.turn(context, Role::Leading(leadership), self.config.heartbeat());
     }
 
     /// Follows a leader and restarts the heartbeat timeout.
-    fn follow(&mut self, context: &mut Context<'_, Self>, reign: Reign) {
-        if self.reign() != Some(reign) {
-            self.past.begin(context, reign, self.config.rules.epoch_is_durable());
+    fn follow(&mut self, context: &mut Context<'_, Self>, leadership: Leadership) {
+        if self.reign() != Some(leadership) {
+            self.past.begin(context, leadership, self.config.rules.epoch_is_durable());
         }
-        self.turn(context, Role::Following(reign), self.config.silence());
+        self.turn(context, Role::Following(leadership), self.config.silence());
     }
 
-    fn turn(&mut self, context: &mut Context<'_, Self>, role: Role, patience: Duration) {
+    fn turn(&mut self, context: &mut Context<'_, Self>, role: Role, timeout: Duration) {
         self.role = role;
-        context.set_timer(Timer::Patience, patience);
+        context.set_timer(Timer::Patience, timeout);
     }
 }

@@ -4,7 +4,7 @@ use core::fmt;
 
 use synod_consensus::Epoch;
 
-use crate::Reign;
+use crate::Leadership;
 
 /// A node's role in the election.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -14,9 +14,9 @@ pub enum Role {
     /// Waits for a live higher node to announce itself.
     Yielding,
     /// Follows a leader.
-    Following(Reign),
+    Following(Leadership),
     /// Leads.
-    Leading(Reign),
+    Leading(Leadership),
 }
 
 /// A node's election state.
@@ -33,8 +33,8 @@ impl fmt::Display for View {
         match self.role {
             Role::Asking => write!(f, "asking")?,
             Role::Yielding => write!(f, "yielding")?,
-            Role::Following(reign) => write!(f, "following {reign}")?,
-            Role::Leading(Reign { epoch, .. }) => write!(f, "leading in epoch {epoch}")?,
+            Role::Following(leadership) => write!(f, "following {leadership}")?,
+            Role::Leading(Leadership { epoch, .. }) => write!(f, "leading in epoch {epoch}")?,
         }
         write!(f, ", knows of epoch {}", self.known)
     }

@@ -7,7 +7,7 @@ use core::time::Duration;
 use synod_consensus::Epoch;
 use synod_engine::{ConfigError, NodeId, Sound};
 
-use crate::{Candidates, Reign};
+use crate::{Candidates, Leadership};
 
 /// The shard layout and the timeouts. All nodes use the same values, apart from `node`.
 #[derive(Clone, Debug)]
@@ -104,10 +104,10 @@ impl<R> Config<R> {
     }
 
     /// The initial leader of each shard.
-    pub(crate) fn first_reigns(&self) -> Vec<Reign> {
+    pub(crate) fn first_leaderships(&self) -> Vec<Leadership> {
         let first = |shard: &Shard| {
             let leader = shard.nodes[0];
-            Reign { epoch: self.candidates.epoch_after(Epoch(0), leader), leader }
+            Leadership { epoch: self.candidates.epoch_after(Epoch(0), leader), leader }
         };
         self.shards.iter().map(first).collect()
     }
@@ -159,8 +159,8 @@ mod tests {
             ("timeout_ms", Config { timeout_ms: 400, ..config() }),
             ("stand_ms", Config { stand_ms: 400, ..config() }),
         ];
-        for (knob, config) in contradictions {
-            assert!(config.check().unwrap_err().to_string().starts_with(knob), "{knob}");
+        for (name, config) in contradictions {
+            assert!(config.check().unwrap_err().to_string().starts_with(name), "{name}");
         }
     }
 }

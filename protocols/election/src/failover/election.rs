@@ -6,7 +6,7 @@ use synod_consensus::Epoch;
 use synod_engine::{Context, NodeId};
 
 use super::{Cause, Config, Failover, Message, Role, Rules, Timer};
-use crate::Reign;
+use crate::Leadership;
 
 impl<R: Rules> Failover<R> {
     /// Handles the loss of the primary: this replica waits for its turn to stand.
@@ -48,7 +48,8 @@ impl<R: Rules> Failover<R> {
         let epoch = candidates.epoch_after(self.known, owner.unwrap_or(*node));
         let request = Message::AuthRequest { epoch, reign: self.latest(), cause };
         let voters = self.memory.voters(&self.config);
-        for other in candidates.iter().filter(|it| voters.contains(*it) || !rules.primaries_vote())
+        for other in
+            candidates.iter().filter(|node| voters.contains(*node) || !rules.primaries_vote())
         {
             context.send(other, request.clone());
         }
@@ -57,13 +58,13 @@ impl<R: Rules> Failover<R> {
         context.set_timer(Timer::Stand, self.config.timeout());
     }
 
-    /// Handles a replica's request to replace the leader of `reign` and lead in `epoch`.
+    /// Handles a replica's request to replace the leader of `leadership` and lead in `epoch`.
     pub(super) fn vote(
         &mut self,
         context: &mut Context<'_, Self>,
         candidate: NodeId,
         epoch: Epoch,
-        reign: Reign,
+        leadership: Leadership,
         cause: Cause,
     ) {
         let Config { node, candidates, rules, .. } = &*self.config;
@@ -73,12 +74,12 @@ impl<R: Rules> Failover<R> {
         // For two timeouts after a vote, no other replica of the shard gets one, except at an
         // operator's request. Redis has no exception: not even the same replica gets another.
         let is_due = cause != Cause::Failed
-            || self.has_failed(reign.leader)
-                && self.truces.get(&shard).is_none_or(|it| *it == candidate);
+            || self.has_failed(leadership.leader)
+                && self.truces.get(&shard).is_none_or(|chosen| *chosen == candidate);
         self.known = self.known.max(epoch);
         if !has_vote
             || has_voted && rules.one_vote_per_epoch()
-            || reign != self.memory.reigns[shard]
+            || leadership != self.memory.leaderships[shard]
             || !is_due
         {
             return;
@@ -111,7 +112,7 @@ impl<R: Rules> Failover<R> {
             votes.len() >= voters.majority()
         };
         if is_elected || !rules.majority_elects() {
-            self.learn(context, Reign { epoch, leader: *node });
+            self.learn(context, Leadership { epoch, leader: *node });
             self.beat(context);
         }
     }

@@ -9,15 +9,15 @@ use synod_consensus::Epoch;
 use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, To, Violation};
 
 use super::{Cause, Config, Event, Failover, Message, Role, Rules, Shard, View};
-use crate::promises::{Reigns, ensure};
-use crate::{Candidates, Event as Told};
+use crate::promises::{LeadershipCheck, ensure};
+use crate::{Candidates, Event as ElectionEvent};
 
 /// The six invariants of the guide.
 #[derive(Clone, Hash, Debug)]
 pub struct Safety {
     shards: Arc<[Shard]>,
     candidates: Candidates,
-    reigns: Reigns,
+    leaderships: LeadershipCheck,
     /// The candidate that each node voted for in each block of epochs.
     votes: BTreeMap<(u64, NodeId), NodeId>,
     /// For each epoch, the shards whose nodes voted for it.
@@ -34,7 +34,7 @@ impl Safety {
         Self {
             shards: config.shards.clone(),
             candidates: config.candidates.clone(),
-            reigns: Reigns::where_leaders_return(),
+            leaderships: LeadershipCheck::where_leaders_return(),
             votes: BTreeMap::new(),
             support: BTreeMap::new(),
             missed: BTreeMap::new(),
@@ -43,8 +43,8 @@ impl Safety {
     }
 
     fn shard_of(&self, node: NodeId) -> usize {
-        let place = self.shards.iter().position(|shard| shard.nodes.contains(&node));
-        place.expect("a node of the cluster")
+        let position = self.shards.iter().position(|shard| shard.nodes.contains(&node));
+        position.expect("a node of the cluster")
     }
 
     /// Whether these shards are a majority of those with slots.
@@ -132,12 +132,12 @@ impl<R: Rules> Invariants<Failover<R>> for Safety {
                     format!("{node} votes for {to} in epoch {epoch}, and has voted for {whose}")
                 })
             }
-            Effect::Emit { event: Event::Led(reign), .. } => {
-                self.reigns.told(node, Told::Led(*reign))?;
-                let is_first = self.candidates.block(reign.epoch) == 1;
-                let is_elected = is_first || self.is_majority(self.support.get(&reign.epoch));
+            Effect::Emit { event: Event::Led(leadership), .. } => {
+                self.leaderships.check_event(node, ElectionEvent::Led(*leadership))?;
+                let is_first = self.candidates.block(leadership.epoch) == 1;
+                let is_elected = is_first || self.is_majority(self.support.get(&leadership.epoch));
                 ensure(is_elected, "A majority elects", || {
-                    format!("{node} is led by {reign}, for whom few have voted")
+                    format!("{node} is led by {leadership}, for whom few have voted")
                 })
             }
             _ => Ok(()),

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use synod_consensus::Epoch;
 use synod_engine::{Class, NodeId};
 
-use crate::Reign;
+use crate::Leadership;
 
 /// A node's position in its shard's data. A later epoch outranks any offset in an earlier one.
 #[derive(
@@ -43,7 +43,7 @@ pub enum Message {
         /// The highest epoch that the sender knows of (`currentEpoch`).
         known: Epoch,
         /// The leader of the sender's shard, and its epoch (`configEpoch`).
-        reign: Reign,
+        reign: Leadership,
         /// The sender's position in its shard's data.
         progress: Progress,
         /// The primaries that the sender suspects (`PFAIL`). Empty from replicas, whose suspicions
@@ -51,13 +51,13 @@ pub enum Message {
         misses: Vec<NodeId>,
     },
     /// Corrects a node that named an outdated leader of a shard (`UPDATE`).
-    Update(Reign),
+    Update(Leadership),
     /// A vote request from a replica to all primaries with slots (`FAILOVER_AUTH_REQUEST`).
     AuthRequest {
         /// The epoch in which it would lead.
         epoch: Epoch,
         /// The leader that the replica would replace.
-        reign: Reign,
+        reign: Leadership,
         /// The reason for the failover.
         cause: Cause,
     },
@@ -109,7 +109,7 @@ impl fmt::Display for Message {
                 }
                 Ok(())
             }
-            Self::Update(reign) => write!(f, "UPDATE: led by {reign}"),
+            Self::Update(leadership) => write!(f, "UPDATE: led by {leadership}"),
             Self::AuthRequest { epoch, reign, cause } => {
                 write!(f, "AUTH_REQUEST for epoch {epoch}: {reign} {cause}")
             }

@@ -14,7 +14,7 @@ use super::data::Data;
 use super::operator::Mandate;
 use super::peers::Peers;
 use super::{Cause, Config, Event, Memory, Message, Request, Role, Rules, Timer, View};
-use crate::{Elects, Reign};
+use crate::{Elects, Leadership};
 
 /// A node of a shard.
 #[derive(Clone)]
@@ -61,7 +61,7 @@ impl<R: Rules> Engine for Failover<R> {
     }
 
     fn replay(&mut self, memory: Memory) -> Result<(), Corrupt> {
-        let (are, were) = (self.memory.reigns.len(), memory.reigns.len());
+        let (are, were) = (self.memory.leaderships.len(), memory.leaderships.len());
         if are != were {
             return Err(Corrupt(format!("{were} shards, and the configuration has {are}")));
         }
@@ -95,7 +95,7 @@ impl<R: Rules> Engine for Failover<R> {
 
 impl<R: Rules> Elects for Failover<R> {
     /// The leadership of this node's shard.
-    fn reign(&self) -> Option<Reign> {
+    fn reign(&self) -> Option<Leadership> {
         matches!(self.role, Role::Leading | Role::Following).then(|| self.latest())
     }
 }
@@ -103,19 +103,21 @@ impl<R: Rules> Elects for Failover<R> {
 impl<R: Rules> Failover<R> {
     /// The current or last known leader of each shard, in configuration order.
     #[must_use]
-    pub fn reigns(&self) -> &[Reign] {
-        &self.memory.reigns
+    pub fn leaderships(&self) -> &[Leadership] {
+        &self.memory.leaderships
     }
 
     /// The current or last leader of this node's shard.
-    pub(super) fn latest(&self) -> Reign {
-        self.memory.reigns[self.shard]
+    pub(super) fn latest(&self) -> Leadership {
+        self.memory.leaderships[self.shard]
     }
 
     fn start(&mut self, context: &mut Context<'_, Self>) {
         let Config { node, candidates, .. } = &*self.config;
         let timeout = self.config.timeout();
-        candidates.others(*node).for_each(|it| context.set_timer(Timer::Silence(it), timeout));
+        candidates
+            .others(*node)
+            .for_each(|other| context.set_timer(Timer::Silence(other), timeout));
         if self.latest().leader != *node {
             context.emit(Event::Led(self.latest()));
         } else if self.memory.stopped.is_some() {
@@ -131,21 +133,21 @@ impl<R: Rules> Failover<R> {
             return;
         }
         match message {
-            Message::Heartbeat { known, reign, progress, misses } => {
+            Message::Heartbeat { known, reign: leadership, progress, misses } => {
                 self.known = self.known.max(known);
-                self.peers.heard(from, progress, misses);
+                self.peers.record_heartbeat(from, progress, misses);
                 context.set_timer(Timer::Silence(from), self.config.timeout());
-                self.compare(context, from, reign);
+                self.compare(context, from, leadership);
             }
-            Message::Update(reign) => self.learn(context, reign),
-            Message::AuthRequest { epoch, reign, cause } => {
-                self.compare(context, from, reign);
-                self.vote(context, from, epoch, reign, cause);
+            Message::Update(leadership) => self.learn(context, leadership),
+            Message::AuthRequest { epoch, reign: leadership, cause } => {
+                self.compare(context, from, leadership);
+                self.vote(context, from, epoch, leadership, cause);
             }
             Message::AuthAck { epoch } => self.count(context, from, epoch),
             Message::HandOver => self.hand_over(context, from),
             Message::Stopped { epoch, progress } => {
-                self.inherit(Reign { epoch, leader: from }, progress);
+                self.inherit(Leadership { epoch, leader: from }, progress);
             }
         }
     }
@@ -220,12 +222,13 @@ impl<R: Rules> Failover<R> {
     /// Sends heartbeats, and repeats a pending handover request.
     pub(super) fn beat(&mut self, context: &mut Context<'_, Self>) {
         let Config { node, candidates, shards, .. } = &*self.config;
-        let leaders = self.memory.reigns.iter().map(|reign| reign.leader);
+        let leaders = self.memory.leaderships.iter().map(|leadership| leadership.leader);
         let is_primary = self.memory.is_primary(*node);
-        let misses: Vec<_> = leaders.filter(|it| is_primary && self.misses(*it)).collect();
+        let misses: Vec<_> = leaders.filter(|peer| is_primary && self.misses(*peer)).collect();
         // Replicas of different shards do not exchange heartbeats.
         let fellows = &shards[self.shard].nodes;
-        let cares = |it: &NodeId| is_primary || fellows.contains(it) || self.memory.is_primary(*it);
+        let cares =
+            |peer: &NodeId| is_primary || fellows.contains(peer) || self.memory.is_primary(*peer);
         for other in candidates.others(*node).filter(cares) {
             let heartbeat = Message::Heartbeat {
                 known: self.known,
@@ -242,26 +245,26 @@ impl<R: Rules> Failover<R> {
     }
 
     /// Handles a peer's view of its shard's leader, and corrects the peer if that view is outdated.
-    fn compare(&mut self, context: &mut Context<'_, Self>, from: NodeId, reign: Reign) {
-        let Some(shard) = self.config.shard_of(reign.leader) else { return };
-        let latest = self.memory.reigns[shard];
-        if reign.epoch < latest.epoch {
+    fn compare(&mut self, context: &mut Context<'_, Self>, from: NodeId, leadership: Leadership) {
+        let Some(shard) = self.config.shard_of(leadership.leader) else { return };
+        let latest = self.memory.leaderships[shard];
+        if leadership.epoch < latest.epoch {
             context.send(from, Message::Update(latest));
         }
-        self.learn(context, reign);
+        self.learn(context, leadership);
     }
 
     /// Records a newer leader of a shard. Changes this node's role if the shard is its own.
-    pub(super) fn learn(&mut self, context: &mut Context<'_, Self>, reign: Reign) {
+    pub(super) fn learn(&mut self, context: &mut Context<'_, Self>, leadership: Leadership) {
         let Config { node, rules, .. } = &*self.config;
-        let Some(shard) = self.config.shard_of(reign.leader) else { return };
-        let latest = &mut self.memory.reigns[shard];
-        let is_past = reign.epoch <= latest.epoch && rules.late_announcement_loses();
-        if reign == *latest || is_past {
+        let Some(shard) = self.config.shard_of(leadership.leader) else { return };
+        let latest = &mut self.memory.leaderships[shard];
+        let is_past = leadership.epoch <= latest.epoch && rules.late_announcement_loses();
+        if leadership == *latest || is_past {
             return;
         }
-        *latest = reign;
-        self.known = self.known.max(reign.epoch);
+        *latest = leadership;
+        self.known = self.known.max(leadership.epoch);
         let is_own = shard == self.shard;
         if is_own {
             self.memory.stopped = None;
@@ -270,13 +273,13 @@ impl<R: Rules> Failover<R> {
             context.persist(self.memory.clone());
         }
         if is_own {
-            let leads = reign.leader == *node;
+            let leads = leadership.leader == *node;
             self.role = if leads { Role::Leading } else { Role::Following };
             self.mandate = None;
             for timer in [Timer::Return, Timer::Stand, Timer::Mandate] {
                 context.cancel_timer(timer);
             }
-            context.emit(Event::Led(reign));
+            context.emit(Event::Led(leadership));
         }
     }
 
@@ -303,13 +306,13 @@ impl<R: Rules> Failover<R> {
             if voter == *node {
                 self.misses(primary)
             } else {
-                self.peers.says_missed(voter, primary)
+                self.peers.reports_missing(voter, primary)
             }
         })
     }
 
     fn hears_majority(&self) -> bool {
         let voters = self.memory.voters(&self.config);
-        voters.is_quorum(|voter| voter == self.config.node || self.peers.hears(voter))
+        voters.is_quorum(|voter| voter == self.config.node || self.peers.is_alive(voter))
     }
 }

@@ -8,7 +8,7 @@
 use synod_engine::{Context, NodeId};
 
 use super::{Cause, Config, Event, Failover, Message, Progress, Request, Role, Rules, Timer};
-use crate::Reign;
+use crate::Leadership;
 
 /// The state of an operator's failover request on this replica.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -83,7 +83,7 @@ impl<R: Rules> Failover<R> {
     }
 
     /// Handles the primary's confirmation that it stopped at `progress`.
-    pub(super) fn inherit(&mut self, ended: Reign, progress: Progress) {
+    pub(super) fn inherit(&mut self, ended: Leadership, progress: Progress) {
         if self.mandate == Some(Mandate::TakeOver) && ended == self.latest() {
             self.mandate = Some(Mandate::Inherit(progress));
         }

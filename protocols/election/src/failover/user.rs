@@ -5,7 +5,7 @@ use core::fmt;
 use synod_engine::NodeId;
 
 use super::Progress;
-use crate::Reign;
+use crate::Leadership;
 
 /// A request from the local user. Requests get no direct answer, so their tokens are ignored.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -29,7 +29,7 @@ pub enum Request {
 pub enum Event {
     /// The shard's leader as far as this node knows, possibly the node itself. The epoch is durable
     /// here, and no lower than any epoch reported before.
-    Led(Reign),
+    Led(Leadership),
     /// A replica is to take over. Stop writing, then confirm with [`Request::Stopped`].
     Stop,
     /// This node knows no leader of the shard. If it was the leader, it no longer is.
@@ -58,7 +58,7 @@ pub enum Timer {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Led(reign) => write!(f, "led by {reign}"),
+            Self::Led(leadership) => write!(f, "led by {leadership}"),
             Self::Stop => write!(f, "stop"),
             Self::Leaderless => write!(f, "leaderless"),
         }

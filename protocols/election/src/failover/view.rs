@@ -7,7 +7,7 @@ use synod_consensus::Epoch;
 use synod_engine::NodeId;
 
 use super::Progress;
-use crate::Reign;
+use crate::Leadership;
 
 /// A node's role in its shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -47,7 +47,7 @@ pub struct View {
     /// The node's role.
     pub role: Role,
     /// The current or last leader of the node's shard.
-    pub reign: Reign,
+    pub reign: Leadership,
     /// The node's position in the shard's data.
     pub progress: Progress,
 }

@@ -99,8 +99,8 @@ mod tests {
             ("notify_max_ms must be at least", Config { notify_max_ms: 199, ..config() }),
             ("notify_max_ms must be at most", Config { notify_max_ms: MAX_MS + 1, ..config() }),
         ];
-        for (knob, config) in contradictions {
-            assert!(config.check().unwrap_err().to_string().starts_with(knob), "{knob}");
+        for (name, config) in contradictions {
+            assert!(config.check().unwrap_err().to_string().starts_with(name), "{name}");
         }
     }
 

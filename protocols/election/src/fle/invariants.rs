@@ -88,7 +88,7 @@ impl Safety {
         let (is_news, was_closing) = (now.looks, now.is_closing);
         now.looks = false;
         let seat = (vote.leader, vote.epoch);
-        if !is_news || *found == Found::Told {
+        if !is_news || *found == Found::Assigned {
             self.settled.entry(seat).or_default().insert(node);
             return Ok(());
         }

@@ -123,12 +123,17 @@ impl<R: Rules> Fle<R> {
         self.role = Role::Looking(looking);
     }
 
-    fn receive(&mut self, context: &mut Context<'_, Self>, from: NodeId, said: Notification) {
+    fn receive(
+        &mut self,
+        context: &mut Context<'_, Self>,
+        from: NodeId,
+        notification: Notification,
+    ) {
         let settled = match &mut self.role {
             Role::Idle => None,
-            Role::Looking(looking) => looking.hear(&self.config, context, from, said),
+            Role::Looking(looking) => looking.receive(&self.config, context, from, notification),
             Role::Settled(settled) => {
-                settled.hear(&self.config, context, from, said);
+                settled.receive(&self.config, context, from, notification);
                 None
             }
         };
@@ -162,7 +167,8 @@ impl<R: Rules> Fle<R> {
         let zxid = known.filter(|vote| vote.leader == leader).map(|vote| vote.zxid);
         let vote = Vote { epoch, zxid: zxid.unwrap_or(Zxid::new(epoch, 0)), leader };
         self.stop_looking(context);
-        self.role = Role::Settled(Settled { state, vote, round: self.round(), found: Found::Told });
+        self.role =
+            Role::Settled(Settled { state, vote, round: self.round(), found: Found::Assigned });
     }
 
     fn stop_looking(&self, context: &mut Context<'_, Self>) {

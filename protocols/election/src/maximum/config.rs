@@ -115,8 +115,8 @@ mod tests {
             ("settle_ms", Config { settle_ms: 99, ..config() }),
             ("silence_ms", Config { silence_ms: 900, ..config() }),
         ];
-        for (knob, config) in contradictions {
-            assert!(config.check().unwrap_err().to_string().starts_with(knob), "{knob}");
+        for (name, config) in contradictions {
+            assert!(config.check().unwrap_err().to_string().starts_with(name), "{name}");
         }
     }
 }

@@ -8,12 +8,12 @@ use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, Viola
 
 use super::{Maximum, Rules, View};
 use crate::Event;
-use crate::promises::{Reigns, ensure};
+use crate::promises::{LeadershipCheck, ensure};
 
 /// The three invariants of the guide.
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Safety {
-    reigns: Reigns,
+    leaderships: LeadershipCheck,
     now: BTreeMap<NodeId, View>,
 }
 
@@ -29,7 +29,7 @@ impl<R: Rules> Invariants<Maximum<R>> for Safety {
         if before.best.node > after.best.node {
             sometimes.reached("the highest was forgotten");
         }
-        let led = |view: View| view.reign.is_some_and(|reign| reign.leader == step.node);
+        let led = |view: View| view.reign.is_some_and(|leadership| leadership.leader == step.node);
         match (led(before), led(after)) {
             (true, true) if before.reign != after.reign => sometimes.reached("a leader led anew"),
             (true, false) if after.reign.is_some() => sometimes.reached("a leader gave way"),
@@ -40,10 +40,10 @@ impl<R: Rules> Invariants<Maximum<R>> for Safety {
 
     fn performed(&mut self, node: NodeId, effect: &Effect<Maximum<R>>) -> Result<(), Violation> {
         let Effect::Emit { event, .. } = effect else { return Ok(()) };
-        self.reigns.told(node, *event)?;
-        let Event::Led(reign) = event else { return Ok(()) };
-        ensure(reign.leader >= node, "Nobody is led by a lower id", || {
-            format!("{node} is led by {reign}")
+        self.leaderships.check_event(node, *event)?;
+        let Event::Led(leadership) = event else { return Ok(()) };
+        ensure(leadership.leader >= node, "Nobody is led by a lower id", || {
+            format!("{node} is led by {leadership}")
         })
     }
 

@@ -10,7 +10,7 @@ use synod_engine::{Context, Corrupt, Engine, Input, Instant, NodeId, Sound};
 
 use super::{Claim, Config, Direction, Message, Rules, View};
 use crate::past::Past;
-use crate::{Begun, Elects, Event, Reign, Request};
+use crate::{Begun, Elects, Event, Leadership, Request};
 
 /// A node that gossips the highest id.
 #[derive(Clone)]
@@ -23,7 +23,7 @@ pub struct Maximum<R = Sound> {
     best: Claim,
     /// The expiry time of `best`, if it is another node's claim.
     until: Instant,
-    reign: Option<Reign>,
+    leadership: Option<Leadership>,
 }
 
 /// The timers of a node.
@@ -54,12 +54,12 @@ impl<R: Rules> Engine for Maximum<R> {
             past: Past::default(),
             beat: 0,
             until: Instant::START,
-            reign: None,
+            leadership: None,
         }
     }
 
-    fn replay(&mut self, Begun(reign): Begun) -> Result<(), Corrupt> {
-        self.past.hear(reign.epoch);
+    fn replay(&mut self, Begun(leadership): Begun) -> Result<(), Corrupt> {
+        self.past.observe(leadership.epoch);
         Ok(())
     }
 
@@ -88,17 +88,17 @@ impl<R: Rules> Engine for Maximum<R> {
     }
 
     fn fingerprint<H: Hasher>(&self, now: Instant, hasher: &mut H) {
-        (self.past, self.beat, self.best, self.until.since(now), self.reign).hash(hasher);
+        (self.past, self.beat, self.best, self.until.since(now), self.leadership).hash(hasher);
     }
 
     fn view(&self) -> View {
-        View { best: self.best, reign: self.reign }
+        View { best: self.best, reign: self.leadership }
     }
 }
 
 impl<R: Rules> Elects for Maximum<R> {
-    fn reign(&self) -> Option<Reign> {
-        self.reign
+    fn reign(&self) -> Option<Leadership> {
+        self.leadership
     }
 }
 
@@ -114,7 +114,8 @@ impl<R: Rules> Maximum<R> {
         if candidates.len() > 1 {
             let draw = context.random().below(candidates.len() as u64 - 1);
             if let Some(other) = candidates.others(*node).nth(draw as usize) {
-                let claim = (*direction != Direction::Pull).then(|| self.tell(context.now()));
+                let claim =
+                    (*direction != Direction::Pull).then(|| self.current_claim(context.now()));
                 let asks = *direction != Direction::Push;
                 context.send(other, Message { known: self.past.known(), claim, asks });
             }
@@ -122,23 +123,23 @@ impl<R: Rules> Maximum<R> {
     }
 
     /// The highest claim, and its age.
-    fn tell(&self, now: Instant) -> (Claim, Duration) {
+    fn current_claim(&self, now: Instant) -> (Claim, Duration) {
         let is_own = self.best.node == self.config.node;
         let left = if is_own { self.config.silence() } else { self.until.since(now) };
         (self.best, self.config.silence().saturating_sub(left))
     }
 
     fn receive(&mut self, context: &mut Context<'_, Self>, from: NodeId, message: Message) {
-        self.past.hear(message.known);
+        self.past.observe(message.known);
         if let Some((claim, age)) = message.claim {
             let counts = self.config.rules.claims_age();
             self.compare(context, claim, if counts { age } else { Duration::ZERO });
         }
         if message.asks {
-            let claim = Some(self.tell(context.now()));
+            let claim = Some(self.current_claim(context.now()));
             context.send(from, Message { known: self.past.known(), claim, asks: false });
         }
-        let leads = self.best.node == self.config.node && self.reign.is_some();
+        let leads = self.best.node == self.config.node && self.leadership.is_some();
         if leads && self.best.epoch < Some(self.past.known()) {
             // Another node has led in a later epoch, so its followers would ignore this node's
             // epoch.
@@ -163,21 +164,23 @@ impl<R: Rules> Maximum<R> {
         let counts =
             |epoch: &Epoch| *epoch >= self.past.known() || !rules.late_announcement_loses();
         if let Some(epoch) = claim.epoch.filter(counts) {
-            self.be_led(context, Some(Reign { epoch, leader: claim.node }));
-        } else if self.reign.is_some_and(|reign| reign.leader == claim.node) {
-            self.be_led(context, None);
+            self.set_leadership(context, Some(Leadership { epoch, leader: claim.node }));
+        } else if self.leadership.is_some_and(|leadership| leadership.leader == claim.node) {
+            self.set_leadership(context, None);
         }
         // Otherwise a higher node will lead soon. Until then, the current leader stays.
     }
 
     /// Sets or clears the leader, and reports a change.
-    fn be_led(&mut self, context: &mut Context<'_, Self>, reign: Option<Reign>) {
-        if self.reign == reign {
+    fn set_leadership(&mut self, context: &mut Context<'_, Self>, leadership: Option<Leadership>) {
+        if self.leadership == leadership {
             return;
         }
-        self.reign = reign;
-        match reign {
-            Some(reign) => self.past.begin(context, reign, self.config.rules.epoch_is_durable()),
+        self.leadership = leadership;
+        match leadership {
+            Some(leadership) => {
+                self.past.begin(context, leadership, self.config.rules.epoch_is_durable());
+            }
             None => context.emit(Event::Leaderless),
         }
     }
@@ -186,7 +189,7 @@ impl<R: Rules> Maximum<R> {
     fn forget(&mut self, context: &mut Context<'_, Self>) {
         self.best = Claim { node: self.config.node, beat: self.beat, epoch: None };
         context.set_timer(Timer::Patience, self.config.settle());
-        self.be_led(context, None);
+        self.set_leadership(context, None);
     }
 
     /// Becomes the leader in a new epoch.
@@ -198,6 +201,6 @@ impl<R: Rules> Maximum<R> {
         self.beat += 1;
         self.best = Claim { node: *node, beat: self.beat, epoch: Some(epoch) };
         context.cancel_timer(Timer::Patience);
-        self.be_led(context, Some(Reign { epoch, leader: *node }));
+        self.set_leadership(context, Some(Leadership { epoch, leader: *node }));
     }
 }

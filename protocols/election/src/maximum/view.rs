@@ -3,7 +3,7 @@
 use core::fmt;
 
 use super::Claim;
-use crate::Reign;
+use crate::Leadership;
 
 /// A node's election state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -11,7 +11,7 @@ pub struct View {
     /// The highest claim.
     pub best: Claim,
     /// The leader and its epoch, if known.
-    pub reign: Option<Reign>,
+    pub reign: Option<Leadership>,
 }
 
 impl fmt::Display for View {

@@ -124,8 +124,8 @@ mod tests {
             ("tries", Config { tries: 0, ..config() }),
             ("silence_ms", Config { silence_ms: 300, ..config() }),
         ];
-        for (knob, config) in contradictions {
-            assert!(config.check().unwrap_err().to_string().starts_with(knob), "{knob}");
+        for (name, config) in contradictions {
+            assert!(config.check().unwrap_err().to_string().starts_with(name), "{name}");
         }
     }
 }

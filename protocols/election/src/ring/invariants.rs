@@ -8,12 +8,12 @@ use synod_consensus::Epoch;
 use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, Violation};
 
 use super::{Message, Ring, Role, Rules, Token, View};
-use crate::promises::{Reigns, ensure};
+use crate::promises::{LeadershipCheck, ensure};
 
 /// The three invariants of the guide.
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Safety {
-    reigns: Reigns,
+    leaderships: LeadershipCheck,
     /// Each node's last role and round, and the highest candidate that it passed on in that round.
     now: BTreeMap<NodeId, (Role, Epoch, Option<NodeId>)>,
 }
@@ -43,10 +43,10 @@ impl<R: Rules> Invariants<Ring<R>> for Safety {
         }
         let before = core::mem::replace(before, role);
         match (before, role) {
-            (Role::Electing, Role::Leading(reign)) => {
+            (Role::Electing, Role::Leading(leadership)) => {
                 sometimes.reached(if successor.is_some() { "a token came home" } else { "alone" });
                 ensure(*highest <= Some(step.node), "The highest wins", || {
-                    format!("{reign} leads, and has passed on {highest:?} in round {round}")
+                    format!("{leadership} leads, and has passed on {highest:?} in round {round}")
                 })?;
             }
             (Role::Leading(_), Role::Following(_)) => sometimes.reached("a leader gave way"),
@@ -57,7 +57,7 @@ impl<R: Rules> Invariants<Ring<R>> for Safety {
 
     fn performed(&mut self, node: NodeId, effect: &Effect<Ring<R>>) -> Result<(), Violation> {
         match effect {
-            Effect::Emit { event, .. } => self.reigns.told(node, *event),
+            Effect::Emit { event, .. } => self.leaderships.check_event(node, *event),
             _ => Ok(()),
         }
     }

@@ -38,7 +38,7 @@ impl Lap {
     }
 
     /// Decides how to react to another candidate's token of this round.
-    pub(crate) fn judge<R>(&mut self, config: &Config<R>, candidate: NodeId) -> Verdict {
+    pub(crate) fn evaluate<R>(&mut self, config: &Config<R>, candidate: NodeId) -> Verdict {
         let verdict = match config.variant {
             Variant::ChangRoberts => {
                 let passes = candidate > config.node && Some(candidate) > self.best();
@@ -72,11 +72,11 @@ mod tests {
         let mut config = Config::new(NodeId(5), (1..=9).map(NodeId));
         config.variant = variant;
         let mut lap = Lap::new(Epoch(1));
-        let judge = |candidate: &u64| {
-            let Verdict { passes, begins } = lap.judge(&config, NodeId(*candidate));
+        let evaluate = |candidate: &u64| {
+            let Verdict { passes, begins } = lap.evaluate(&config, NodeId(*candidate));
             (passes, begins)
         };
-        candidates.iter().map(judge).collect()
+        candidates.iter().map(evaluate).collect()
     }
 
     #[test]

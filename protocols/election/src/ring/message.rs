@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use synod_consensus::Epoch;
 use synod_engine::{Class, NodeId};
 
-use crate::Reign;
+use crate::Leadership;
 
 /// A token that circulates in the ring.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ pub enum Token {
         node: NodeId,
     },
     /// The announcement of a leader.
-    Leader(Reign),
+    Leader(Leadership),
 }
 
 /// The messages between neighbours, and the leader's heartbeat.
@@ -47,7 +47,7 @@ impl Token {
     pub const fn number(self) -> Epoch {
         match self {
             Self::Candidate { round, .. } => round,
-            Self::Leader(reign) => reign.epoch,
+            Self::Leader(leadership) => leadership.epoch,
         }
     }
 }
@@ -62,7 +62,7 @@ impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Candidate { round, node } => write!(f, "candidate {node} in round {round}"),
-            Self::Leader(reign) => write!(f, "leader {reign}"),
+            Self::Leader(leadership) => write!(f, "leader {leadership}"),
         }
     }
 }

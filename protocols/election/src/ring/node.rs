@@ -12,7 +12,7 @@ use super::lap::Lap;
 use super::passing::Passing;
 use super::{Config, Message, Role, Rules, Token, View};
 use crate::past::Past;
-use crate::{Begun, Elects, Event, Reign, Request};
+use crate::{Begun, Elects, Event, Leadership, Request};
 
 /// A node in a ring.
 #[derive(Clone)]
@@ -55,8 +55,8 @@ impl<R: Rules> Engine for Ring<R> {
         }
     }
 
-    fn replay(&mut self, Begun(reign): Begun) -> Result<(), Corrupt> {
-        self.past.hear(reign.epoch);
+    fn replay(&mut self, Begun(leadership): Begun) -> Result<(), Corrupt> {
+        self.past.observe(leadership.epoch);
         Ok(())
     }
 
@@ -66,19 +66,19 @@ impl<R: Rules> Engine for Ring<R> {
             Input::Start => context.set_timer(Timer::Patience, self.config.silence()),
             Input::Request { request: Request::Elect, .. } => self.begin_round(context),
             Input::Message { from, message } => {
-                self.passing.heard(from);
+                self.passing.record_contact(from);
                 self.receive(context, from, message);
             }
-            Input::Timer(Timer::Patience) => self.lose_patience(context),
+            Input::Timer(Timer::Patience) => self.timed_out(context),
             Input::Timer(Timer::Taking) => {
                 let left = self.passing.offer_again(&self.config, context);
-                self.come_home(context, &left);
+                self.token_returned(context, &left);
             }
             Input::Link { peer, state: LinkState::Closed } => {
                 let left = self.passing.skip(&self.config, context, peer);
-                self.come_home(context, &left);
+                self.token_returned(context, &left);
             }
-            Input::Link { peer, state: LinkState::Opened } => self.passing.heard(peer),
+            Input::Link { peer, state: LinkState::Opened } => self.passing.record_contact(peer),
             Input::TaskDone { output, .. } => match output {},
             Input::Cancel(_) | Input::Applied(_) | Input::Flush => {}
         }
@@ -99,10 +99,10 @@ impl<R: Rules> Engine for Ring<R> {
 }
 
 impl<R: Rules> Elects for Ring<R> {
-    fn reign(&self) -> Option<Reign> {
+    fn reign(&self) -> Option<Leadership> {
         match self.role {
             Role::Waiting | Role::Electing => None,
-            Role::Following(reign) | Role::Leading(reign) => Some(reign),
+            Role::Following(leadership) | Role::Leading(leadership) => Some(leadership),
         }
     }
 }
@@ -118,13 +118,13 @@ impl<R: Rules> Ring<R> {
             Message::Pass(token) => {
                 context.send(from, Message::Taken(token));
                 match token {
-                    Token::Candidate { round, node } => self.judge(context, round, node),
+                    Token::Candidate { round, node } => self.evaluate(context, round, node),
                     // The announcement has travelled the whole ring.
-                    Token::Leader(reign) if reign.leader == self.config.node => {}
+                    Token::Leader(leadership) if leadership.leader == self.config.node => {}
                     // A repeated announcement does not show that the leader is still alive.
-                    Token::Leader(reign) if self.reign() == Some(reign) => {}
-                    Token::Leader(reign) => {
-                        if self.follow(context, reign) {
+                    Token::Leader(leadership) if self.reign() == Some(leadership) => {}
+                    Token::Leader(leadership) => {
+                        if self.follow(context, leadership) {
                             self.pass(context, token);
                         }
                     }
@@ -132,13 +132,13 @@ impl<R: Rules> Ring<R> {
             }
             Message::Taken(token) => self.passing.taken(context, token),
             Message::Heartbeat { epoch } => {
-                self.follow(context, Reign { epoch, leader: from });
+                self.follow(context, Leadership { epoch, leader: from });
             }
         }
     }
 
     /// Handles a candidate's token. Tokens of past rounds are ignored.
-    fn judge(&mut self, context: &mut Context<'_, Self>, round: Epoch, candidate: NodeId) {
+    fn evaluate(&mut self, context: &mut Context<'_, Self>, round: Epoch, candidate: NodeId) {
         if round <= self.past.known() || round < self.lap.round {
             return;
         }
@@ -153,8 +153,8 @@ impl<R: Rules> Ring<R> {
             self.take_part(context);
         }
         // The candidate is alive, and must not be skipped when its token returns.
-        self.passing.heard(candidate);
-        let verdict = self.lap.judge(&self.config, candidate);
+        self.passing.record_contact(candidate);
+        let verdict = self.lap.evaluate(&self.config, candidate);
         // Send this node's token first: with LeLann, a node must have seen all other tokens when
         // its own returns.
         if verdict.begins {
@@ -165,11 +165,11 @@ impl<R: Rules> Ring<R> {
         }
     }
 
-    fn lose_patience(&mut self, context: &mut Context<'_, Self>) {
+    fn timed_out(&mut self, context: &mut Context<'_, Self>) {
         match self.role {
             Role::Electing if !self.config.rules.lost_token_is_replaced() => {}
             Role::Waiting | Role::Electing | Role::Following(_) => self.begin_round(context),
-            Role::Leading(Reign { epoch, .. }) => {
+            Role::Leading(Leadership { epoch, .. }) => {
                 for other in self.config.candidates.others(self.config.node) {
                     context.send(other, Message::Heartbeat { epoch });
                 }
@@ -197,12 +197,12 @@ impl<R: Rules> Ring<R> {
     /// Passes a token on, or handles it locally if there is no successor.
     fn pass(&mut self, context: &mut Context<'_, Self>, token: Token) {
         if !self.passing.pass(&self.config, context, token) {
-            self.come_home(context, &[token]);
+            self.token_returned(context, &[token]);
         }
     }
 
     /// Handles tokens that have no successor left. The node's own token counts as returned.
-    fn come_home(&mut self, context: &mut Context<'_, Self>, tokens: &[Token]) {
+    fn token_returned(&mut self, context: &mut Context<'_, Self>, tokens: &[Token]) {
         let own = Token::Candidate { round: self.lap.round, node: self.config.node };
         if self.role == Role::Electing && tokens.contains(&own) {
             self.win(context);
@@ -219,26 +219,26 @@ impl<R: Rules> Ring<R> {
         let known = self.present();
         let epoch =
             if rules.own_epochs() { candidates.epoch_after(known, *node) } else { known.next() };
-        let reign = Reign { epoch, leader: *node };
-        self.past.begin(context, reign, rules.epoch_is_durable());
-        self.turn(context, Role::Leading(reign), self.config.heartbeat());
-        self.pass(context, Token::Leader(reign));
+        let leadership = Leadership { epoch, leader: *node };
+        self.past.begin(context, leadership, rules.epoch_is_durable());
+        self.turn(context, Role::Leading(leadership), self.config.heartbeat());
+        self.pass(context, Token::Leader(leadership));
     }
 
     /// Follows a leader. Returns false, and does nothing, if its epoch is outdated.
-    fn follow(&mut self, context: &mut Context<'_, Self>, reign: Reign) -> bool {
-        if reign.epoch < self.present() && self.config.rules.late_announcement_loses() {
+    fn follow(&mut self, context: &mut Context<'_, Self>, leadership: Leadership) -> bool {
+        if leadership.epoch < self.present() && self.config.rules.late_announcement_loses() {
             return false;
         }
-        if self.reign() != Some(reign) {
-            self.past.begin(context, reign, self.config.rules.epoch_is_durable());
+        if self.reign() != Some(leadership) {
+            self.past.begin(context, leadership, self.config.rules.epoch_is_durable());
         }
-        self.turn(context, Role::Following(reign), self.config.silence());
+        self.turn(context, Role::Following(leadership), self.config.silence());
         true
     }
 
-    fn turn(&mut self, context: &mut Context<'_, Self>, role: Role, patience: Duration) {
+    fn turn(&mut self, context: &mut Context<'_, Self>, role: Role, timeout: Duration) {
         self.role = role;
-        context.set_timer(Timer::Patience, patience);
+        context.set_timer(Timer::Patience, timeout);
     }
 }

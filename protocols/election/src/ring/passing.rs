@@ -21,8 +21,8 @@ pub(crate) struct Passing {
 impl Passing {
     /// The next node in the ring that is not skipped; `None` if there is none.
     pub(crate) fn successor<R>(&self, config: &Config<R>) -> Option<NodeId> {
-        let place = config.order.iter().position(|node| *node == config.node)?;
-        let (before, after) = config.order.split_at(place);
+        let position = config.order.iter().position(|node| *node == config.node)?;
+        let (before, after) = config.order.split_at(position);
         let mut others = after[1..].iter().chain(before).copied();
         others.find(|node| !self.silent.contains(node))
     }
@@ -91,7 +91,7 @@ impl Passing {
     }
 
     /// Stops skipping a node that is known to be alive.
-    pub(crate) fn heard(&mut self, node: NodeId) {
+    pub(crate) fn record_contact(&mut self, node: NodeId) {
         self.silent.remove(&node);
     }
 

@@ -5,7 +5,7 @@ use core::fmt;
 use synod_consensus::Epoch;
 use synod_engine::NodeId;
 
-use crate::Reign;
+use crate::Leadership;
 
 /// A node's role in the election.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -15,9 +15,9 @@ pub enum Role {
     /// Takes part in a round.
     Electing,
     /// Follows a leader.
-    Following(Reign),
+    Following(Leadership),
     /// Leads.
-    Leading(Reign),
+    Leading(Leadership),
 }
 
 /// A node's election state.
@@ -38,8 +38,8 @@ impl fmt::Display for View {
         match self.role {
             Role::Waiting => write!(f, "waiting")?,
             Role::Electing => write!(f, "electing in round {}", self.round)?,
-            Role::Following(reign) => write!(f, "following {reign}")?,
-            Role::Leading(Reign { epoch, .. }) => write!(f, "leading in epoch {epoch}")?,
+            Role::Following(leadership) => write!(f, "following {leadership}")?,
+            Role::Leading(Leadership { epoch, .. }) => write!(f, "leading in epoch {epoch}")?,
         }
         if let (Role::Electing, Some(best)) = (self.role, self.best) {
             write!(f, ", best {best}")?;

@@ -1,7 +1,7 @@
 //! Tests of the standalone elections: step-by-step behaviour, message counts, safety and liveness
 //! under faults, and cases with two leaders.
 
-mod hand;
+mod harness;
 mod prints;
 mod swarm;
 mod times;

@@ -8,42 +8,42 @@ use synod_election::{Elects, bully, maximum, ring};
 use synod_engine::{Engine, Input, Instant, NodeId};
 
 use crate::failover::behaviour as shards;
-use crate::hand::Hand;
+use crate::harness::Harness;
 
-fn print<E: Engine>(node: &Hand<E>) -> u64 {
+fn print<E: Engine>(node: &Harness<E>) -> u64 {
     let mut hasher = DefaultHasher::new();
     node.engine.fingerprint(Instant::START, &mut hasher);
     hasher.finish()
 }
 
 /// Asserts that two nodes start with equal fingerprints, and differ once one receives `message`.
-fn tells_apart<E: Elects>(start: impl Fn() -> Hand<E>, message: E::Message) {
+fn distinguishes<E: Elects>(start: impl Fn() -> Harness<E>, message: E::Message) {
     let (one, mut other) = (start(), start());
     assert_eq!(print(&one), print(&other));
-    other.hears(3, message);
+    other.receive(3, message);
     assert_ne!(print(&one), print(&other));
 }
 
 #[test]
 fn nodes_that_know_different_leaders_have_different_fingerprints() {
     let (epoch, known, nodes) = (Epoch(6), Epoch(6), || [1, 2, 3].map(NodeId));
-    fn start<E: Elects>(config: E::Config) -> Hand<E> {
-        let mut node = Hand::new(config, []);
+    fn start<E: Elects>(config: E::Config) -> Harness<E> {
+        let mut node = Harness::new(config, []);
         node.step(Input::Start);
         node
     }
-    tells_apart(
+    distinguishes(
         || start::<bully::Bully>(bully::Config::new(NodeId(1), nodes())),
         bully::Message::Heartbeat { epoch },
     );
-    tells_apart(
+    distinguishes(
         || start::<ring::Ring>(ring::Config::new(NodeId(1), nodes())),
         ring::Message::Heartbeat { epoch },
     );
-    tells_apart(
+    distinguishes(
         || start::<maximum::Maximum>(maximum::Config::new(NodeId(1), nodes())),
         maximum::Message { known, claim: None, asks: false },
     );
-    let deposed = synod_election::failover::Message::Update(shards::reign(6, 12));
-    tells_apart(|| shards::node(1, &[]), deposed);
+    let deposed = synod_election::failover::Message::Update(shards::leadership(6, 12));
+    distinguishes(|| shards::node(1, &[]), deposed);
 }

@@ -23,10 +23,10 @@ pub(crate) fn holds(name: &str, seeds: u64) {
 }
 
 /// Asserts that disabling each rule causes a failure within the given number of seeds, under
-/// frequent crashes. The rules in `stories` have their own tests.
-pub(crate) fn misses<const N: usize>(name: &str, missed: [(&str, u64); N], stories: &[&str]) {
+/// frequent crashes. The rules in `by_scenario` have their own tests.
+pub(crate) fn misses<const N: usize>(name: &str, missed: [(&str, u64); N], by_scenario: &[&str]) {
     let trial = named(name);
-    let rules = trial.rules.iter().filter(|rule| !stories.contains(rule));
+    let rules = trial.rules.iter().filter(|rule| !by_scenario.contains(rule));
     assert!(rules.eq(missed.iter().map(|(rule, _)| rule)), "all rules, in their order");
     for (rule, seeds) in missed {
         let rules = Without::named(trial.rules, &[rule]).expect("its rule");

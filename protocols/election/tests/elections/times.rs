@@ -13,7 +13,7 @@ fn a_leader_of_five_is_replaced_in_about_the_time_that_it_takes_to_miss_it() {
         ("Redis Cluster's", [2109, 2724, 2726]),
     ] {
         let succession =
-            SUCCESSIONS.iter().find(|it| it.election == election).expect("it is there");
+            SUCCESSIONS.iter().find(|row| row.election == election).expect("it is there");
         let Times { missed_ms, led_ms, known_ms } = (succession.times)(SEEDS);
         let found = [missed_ms, led_ms, known_ms];
         let is_near = found

@@ -8,7 +8,7 @@ use synod_elections::fle;
 use synod_engine::Random;
 use synod_sim::{Mix, Span};
 
-use crate::hand::Hand;
+use crate::harness::Harness;
 
 /// A message in flight: sender, receiver and content.
 type Flying = (u64, u64, Notification);
@@ -16,22 +16,22 @@ type Flying = (u64, u64, Notification);
 /// The number of messages that n nodes send until none is in flight. `next` chooses the delivery
 /// order.
 fn messages(n: u64, mut next: impl FnMut(&[Flying]) -> usize) -> u64 {
-    let mut nodes: Vec<Hand> = (1..=n).map(|id| Hand::new(id, n)).collect();
+    let mut nodes: Vec<Harness> = (1..=n).map(|id| Harness::new(id, n)).collect();
     let mut flying: Vec<Flying> = Vec::new();
     let mut sent = 0;
-    let mut send = |flying: &mut Vec<Flying>, from, did: Vec<(u64, Notification)>| {
-        sent += did.len() as u64;
-        flying.extend(did.into_iter().map(|(to, said)| (from, to, said)));
+    let mut send = |flying: &mut Vec<Flying>, from, outputs: Vec<(u64, Notification)>| {
+        sent += outputs.len() as u64;
+        flying.extend(outputs.into_iter().map(|(to, notification)| (from, to, notification)));
     };
     for id in 1..=n {
-        let did = nodes[id as usize - 1].looks(5);
-        send(&mut flying, id, did.sent());
+        let outputs = nodes[id as usize - 1].looks(5);
+        send(&mut flying, id, outputs.sent());
     }
     while !flying.is_empty() {
-        let place = next(&flying);
-        let (from, to, said) = flying.remove(place);
-        let did = nodes[to as usize - 1].hears(from, said);
-        send(&mut flying, to, did.sent());
+        let position = next(&flying);
+        let (from, to, notification) = flying.remove(position);
+        let outputs = nodes[to as usize - 1].receive(from, notification);
+        send(&mut flying, to, outputs.sent());
     }
     assert!(
         nodes.iter().all(|node| node.is() == (State::Looking, 1, Some(n)) && node.is_closing())

@@ -7,22 +7,22 @@ use synod_election::fle::{Config, Event, Round, Rules, Safety, State, Timer};
 use synod_engine::{Engine, Instant, Invariants, NodeId, Sometimes, Stepped, Violation};
 use synod_quorum::Voters;
 
-use crate::hand::{Hand, answer, following, leading, looking, vote};
+use crate::harness::{Harness, answer, following, leading, looking, vote};
 
 /// Runs the checker on this node's current state.
-fn step<R: Rules>(safety: &mut Safety, node: u64, hand: &Hand<R>) -> Result<(), Violation> {
-    step_and_count(safety, node, hand).map(drop)
+fn step<R: Rules>(safety: &mut Safety, node: u64, harness: &Harness<R>) -> Result<(), Violation> {
+    step_and_count(safety, node, harness).map(drop)
 }
 
 /// Like `step`, but returns the coverage points reached.
 fn step_and_count<R: Rules>(
     safety: &mut Safety,
     node: u64,
-    hand: &Hand<R>,
+    harness: &Harness<R>,
 ) -> Result<Vec<&'static str>, Violation> {
     let (node, now) = (NodeId(node), Instant::START);
     let (stepped, mut sometimes) =
-        (Stepped { node, now, effects: &[], after: hand.engine() }, Sometimes::default());
+        (Stepped { node, now, effects: &[], after: harness.engine() }, Sometimes::default());
     safety.stepped(&stepped, &mut sometimes)?;
     Ok(sometimes.iter().map(|(point, _)| point).collect())
 }
@@ -32,12 +32,12 @@ fn found(result: Result<(), Violation>) -> Option<&'static str> {
 }
 
 /// One of three nodes, looking in `round` with a vote for `leader`.
-fn voting(node: u64, round: u64, leader: u64, counter: u32) -> Hand {
-    let mut hand = Hand::new(node, 3);
-    (0..round).for_each(|_| drop(hand.looks(1)));
-    hand.hears(2, looking(round, vote(leader, counter)));
-    assert_eq!(hand.is(), (State::Looking, round, Some(leader)));
-    hand
+fn voting(node: u64, round: u64, leader: u64, counter: u32) -> Harness {
+    let mut harness = Harness::new(node, 3);
+    (0..round).for_each(|_| drop(harness.looks(1)));
+    harness.receive(2, looking(round, vote(leader, counter)));
+    assert_eq!(harness.is(), (State::Looking, round, Some(leader)));
+    harness
 }
 
 #[test]
@@ -64,16 +64,16 @@ fn a_round_that_falls_is_found_unless_the_node_has_restarted() {
 
 #[test]
 fn a_vote_below_the_own_standing_is_found() {
-    let mut hand = Hand::without("standing_before_id", 1, 3);
-    hand.looks(9);
-    hand.hears(3, looking(1, vote(3, 4)));
-    let below = step(&mut Safety::default(), 1, &hand);
+    let mut harness = Harness::without("standing_before_id", 1, 3);
+    harness.looks(9);
+    harness.receive(3, looking(1, vote(3, 4)));
+    let below = step(&mut Safety::default(), 1, &harness);
     assert_eq!(found(below), Some("Nobody votes below himself"));
 }
 
 #[test]
 fn a_leader_of_no_quorum_is_found() {
-    let mut alone = Hand::without("quorum_of_votes", 3, 3);
+    let mut alone = Harness::without("quorum_of_votes", 3, 3);
     let mut safety = Safety::default();
     alone.looks(5);
     assert_eq!(step(&mut safety, 3, &alone), Ok(()));
@@ -81,9 +81,9 @@ fn a_leader_of_no_quorum_is_found() {
     assert_eq!(found(step(&mut safety.clone(), 3, &alone)), Some("A quorum elects"));
     for (round, leader, elects) in [(1, 3, true), (2, 3, false), (1, 2, false)] {
         let mut safety = safety.clone();
-        let mut other = Hand::new(1, 3);
+        let mut other = Harness::new(1, 3);
         (0..round).for_each(|_| drop(other.looks(1)));
-        other.hears(2, looking(round, vote(leader, 5)));
+        other.receive(2, looking(round, vote(leader, 5)));
         assert_eq!(step(&mut safety, 1, &other), Ok(()));
         let result = step(&mut safety, 3, &alone);
         assert_eq!(result.is_ok(), elects, "round {round}, leader {leader}");
@@ -94,14 +94,14 @@ fn a_leader_of_no_quorum_is_found() {
 #[test]
 fn who_joins_a_leader_whom_no_quorum_follows_is_found() {
     let mut safety = Safety::default();
-    let mut late = Hand::without("quorum_follows", 1, 3);
+    let mut late = Harness::without("quorum_follows", 1, 3);
     late.looks(1);
     assert_eq!(step(&mut safety, 1, &late), Ok(()));
-    late.hears(3, leading(7, vote(3, 5)));
+    late.receive(3, leading(7, vote(3, 5)));
     assert_eq!(found(step(&mut safety.clone(), 1, &late)), Some("A quorum elects"));
     // Two of three are settled on it, as their outer engine says.
     for id in [2, 3] {
-        let mut settled = Hand::new(id, 3);
+        let mut settled = Harness::new(id, 3);
         settled.looks(1);
         assert_eq!(step(&mut safety, id, &settled), Ok(()));
         settled.is_led(3, 1);
@@ -114,22 +114,22 @@ fn who_joins_a_leader_whom_no_quorum_follows_is_found() {
 fn who_joins_a_stranger_that_knows_less_is_found() {
     let mut safety = Safety::default();
     for other in [2, 3] {
-        let mut settled = Hand::new(other, 3);
+        let mut settled = Harness::new(other, 3);
         settled.looks(1);
         assert_eq!(step(&mut safety, other, &settled), Ok(()));
         settled.is_led(9, 1);
         assert_eq!(step(&mut safety, other, &settled), Ok(()));
     }
-    let mut hand = Hand::without("voters_only", 1, 3);
-    hand.looks(5);
-    assert_eq!(step(&mut safety, 1, &hand), Ok(()));
-    hand.hears(9, leading(7, vote(9, 4)));
+    let mut harness = Harness::without("voters_only", 1, 3);
+    harness.looks(5);
+    assert_eq!(step(&mut safety, 1, &harness), Ok(()));
+    harness.receive(9, leading(7, vote(9, 4)));
     for other in [2, 3] {
-        hand.hears(other, following(7, vote(9, 4)));
+        harness.receive(other, following(7, vote(9, 4)));
     }
-    assert_eq!((hand.is().0, hand.is().2), (State::Following, Some(9)));
-    let stranger = step(&mut safety, 1, &hand);
-    assert_eq!(found(stranger), Some("Voters lead, voters follow"));
+    assert_eq!((harness.is().0, harness.is().2), (State::Following, Some(9)));
+    let non_member = step(&mut safety, 1, &harness);
+    assert_eq!(found(non_member), Some("Voters lead, voters follow"));
 }
 
 #[test]
@@ -145,11 +145,11 @@ fn a_violation_tells_what_was_and_what_is() {
 fn who_elects_a_stranger_that_is_better_is_fine() {
     for counter in [5, 6] {
         let mut safety = Safety::default();
-        let mut hands = [1, 2, 3].map(|id| Hand::new(id, 3));
-        for (hand, id) in hands.iter_mut().zip(1..) {
-            hand.looks(5);
-            hand.hears(id % 3 + 1, looking(1, vote(9, counter)));
-            assert_eq!(step(&mut safety, id, hand), Ok(()));
+        let mut hands = [1, 2, 3].map(|id| Harness::new(id, 3));
+        for (harness, id) in hands.iter_mut().zip(1..) {
+            harness.looks(5);
+            harness.receive(id % 3 + 1, looking(1, vote(9, counter)));
+            assert_eq!(step(&mut safety, id, harness), Ok(()));
         }
         hands[0].fires(Timer::Finalize);
         assert_eq!(hands[0].is(), (State::Following, 1, Some(9)));
@@ -163,36 +163,36 @@ fn who_follows_itself_is_found_whether_it_votes_or_observes() {
     for (id, state) in [(1, State::Following), (9, State::Observing)] {
         let mut safety = Safety::default();
         for other in [2, 3] {
-            let mut settled = Hand::new(other, 3);
+            let mut settled = Harness::new(other, 3);
             settled.looks(1);
             assert_eq!(step(&mut safety, other, &settled), Ok(()));
             settled.is_led(id, 1);
             assert_eq!(step(&mut safety, other, &settled), Ok(()));
         }
-        let mut hand = Hand::without("leader_confirms", id, 3);
-        hand.looks(5);
-        assert_eq!(step(&mut safety, id, &hand), Ok(()));
+        let mut harness = Harness::without("leader_confirms", id, 3);
+        harness.looks(5);
+        assert_eq!(step(&mut safety, id, &harness), Ok(()));
         for other in [2, 3] {
-            hand.hears(other, following(7, vote(id, 6)));
+            harness.receive(other, following(7, vote(id, 6)));
         }
-        assert_eq!((hand.is().0, hand.is().2), (state, Some(id)));
-        let itself = step(&mut safety, id, &hand);
+        assert_eq!((harness.is().0, harness.is().2), (state, Some(id)));
+        let itself = step(&mut safety, id, &harness);
         assert_eq!(found(itself), Some("Voters lead, voters follow"), "{state}");
     }
 }
 
 #[test]
 fn what_a_run_reached_while_nodes_look_is_counted() {
-    let mut alone = Hand::new(1, 5);
+    let mut alone = Harness::new(1, 5);
     alone.looks(5);
-    let mut polled = Hand::new(1, 3);
+    let mut polled = Harness::new(1, 3);
     polled.looks(5);
-    polled.hears(2, looking(1, vote(3, 7)));
+    polled.receive(2, looking(1, vote(3, 7)));
     assert!(polled.is_closing() && !alone.is_closing());
-    let mut better = Hand::new(1, 5);
+    let mut better = Harness::new(1, 5);
     better.looks(5);
-    better.hears(2, looking(1, vote(3, 8)));
-    let reaches = |from: &Hand, to: &Hand| {
+    better.receive(2, looking(1, vote(3, 8)));
+    let reaches = |from: &Harness, to: &Harness| {
         let mut safety = Safety::default();
         step(&mut safety, 1, from).unwrap();
         step_and_count(&mut safety, 1, to).unwrap()
@@ -202,10 +202,10 @@ fn what_a_run_reached_while_nodes_look_is_counted() {
     let reopened = ["a better vote adopted", "the poll was opened again"];
     assert_eq!(reaches(&polled, &better), reopened);
     let [later, equal, worse] = [(3, 9), (3, 8), (3, 7)].map(|(leader, counter)| {
-        let mut hand = voting(1, 2, leader, counter);
-        hand.looks_among(1, Voters::new([1, 2, 3].map(NodeId)).into());
-        hand.hears(2, looking(3, vote(leader, counter)));
-        hand
+        let mut harness = voting(1, 2, leader, counter);
+        harness.looks_among(1, Voters::new([1, 2, 3].map(NodeId)).into());
+        harness.receive(2, looking(3, vote(leader, counter)));
+        harness
     });
     let before = voting(1, 2, 3, 8);
     assert_eq!(reaches(&before, &later), [""; 0], "another round, a better vote");
@@ -216,14 +216,14 @@ fn what_a_run_reached_while_nodes_look_is_counted() {
 #[test]
 fn how_a_leader_was_found_is_counted() {
     let mut safety = Safety::default();
-    let mut hands = [1, 2, 3].map(|id| Hand::new(id, 3));
-    let mut observer = Hand::new(9, 3);
-    for (hand, id) in hands.iter_mut().zip(1..) {
-        hand.looks(5);
+    let mut hands = [1, 2, 3].map(|id| Harness::new(id, 3));
+    let mut observer = Harness::new(9, 3);
+    for (harness, id) in hands.iter_mut().zip(1..) {
+        harness.looks(5);
         for other in 1..=3 {
-            hand.hears(other, looking(1, vote(3, 5)));
+            harness.receive(other, looking(1, vote(3, 5)));
         }
-        step(&mut safety, id, hand).unwrap();
+        step(&mut safety, id, harness).unwrap();
     }
     observer.looks(5);
     step(&mut safety, 9, &observer).unwrap();
@@ -232,9 +232,9 @@ fn how_a_leader_was_found_is_counted() {
         hands[id - 1].fires(Timer::Finalize);
         assert_eq!(step_and_count(&mut safety, id as u64, &hands[id - 1]).unwrap(), polled);
     }
-    for hand in [&mut hands[0], &mut observer] {
-        hand.hears(3, leading(1, vote(3, 5)));
-        hand.hears(2, following(1, vote(3, 5)));
+    for harness in [&mut hands[0], &mut observer] {
+        harness.receive(3, leading(1, vote(3, 5)));
+        harness.receive(2, following(1, vote(3, 5)));
     }
     // Node 1 also has a quorum of votes, so the poll is what is counted.
     assert_eq!(step_and_count(&mut safety, 1, &hands[0]).unwrap(), polled);
@@ -249,15 +249,15 @@ fn two_leaders_of_one_round_are_counted_and_one_of_each_of_two_are_not() {
         let mut safety = Safety::default();
         let mut leads = |id: u64, round: u64| {
             for voter in [1, id] {
-                let mut hand = Hand::new(voter, 3);
-                (0..round).for_each(|_| drop(hand.looks(1)));
-                hand.hears(if voter == 1 { id } else { 1 }, looking(round, vote(id, 5)));
-                safety.recovered(NodeId(voter), hand.engine()).unwrap();
-                step(&mut safety, voter, &hand).unwrap();
+                let mut harness = Harness::new(voter, 3);
+                (0..round).for_each(|_| drop(harness.looks(1)));
+                harness.receive(if voter == 1 { id } else { 1 }, looking(round, vote(id, 5)));
+                safety.recovered(NodeId(voter), harness.engine()).unwrap();
+                step(&mut safety, voter, &harness).unwrap();
                 if voter == id {
-                    hand.fires(Timer::Finalize);
-                    assert_eq!(hand.is().0, State::Leading);
-                    let points = step_and_count(&mut safety, id, &hand).unwrap();
+                    harness.fires(Timer::Finalize);
+                    assert_eq!(harness.is().0, State::Leading);
+                    let points = step_and_count(&mut safety, id, &harness).unwrap();
                     return points.contains(&"two leaders in one round");
                 }
             }
@@ -268,28 +268,28 @@ fn two_leaders_of_one_round_are_counted_and_one_of_each_of_two_are_not() {
     }
 }
 
-fn fingerprint(hand: &Hand) -> u64 {
+fn fingerprint(harness: &Harness) -> u64 {
     let mut hasher = DefaultHasher::new();
-    hand.engine().fingerprint(Instant::START, &mut hasher);
+    harness.engine().fingerprint(Instant::START, &mut hasher);
     hasher.finish()
 }
 
 #[test]
 fn states_that_differ_have_other_fingerprints() {
-    let mut hand = Hand::new(1, 3);
-    let mut seen = vec![fingerprint(&hand)];
-    let mut differs = |hand: &Hand| {
-        assert!(!seen.contains(&fingerprint(hand)));
-        seen.push(fingerprint(hand));
+    let mut harness = Harness::new(1, 3);
+    let mut seen = vec![fingerprint(&harness)];
+    let mut differs = |harness: &Harness| {
+        assert!(!seen.contains(&fingerprint(harness)));
+        seen.push(fingerprint(harness));
     };
-    hand.looks(5);
-    differs(&hand);
-    hand.hears(2, looking(1, vote(2, 5)));
-    differs(&hand);
-    hand.fires(Timer::Notify);
-    differs(&hand);
-    hand.fires(Timer::Finalize);
-    differs(&hand);
+    harness.looks(5);
+    differs(&harness);
+    harness.receive(2, looking(1, vote(2, 5)));
+    differs(&harness);
+    harness.fires(Timer::Notify);
+    differs(&harness);
+    harness.fires(Timer::Finalize);
+    differs(&harness);
 }
 
 #[test]
@@ -298,13 +298,13 @@ fn what_happened_is_said_in_words() {
     assert_eq!(event(State::Leading).to_string(), "leads, elected in round 2");
     let follows = "is following n3 (epoch 1, zxid 1.5), elected in round 2";
     assert_eq!(event(State::Following).to_string(), follows);
-    for (said, words) in [
+    for (text, words) in [
         (looking(2, vote(3, 5)), "looking, round 2: n3 (epoch 1, zxid 1.5)"),
         (answer(2, vote(3, 5)), "looking, round 2: n3 (epoch 1, zxid 1.5)"),
         (leading(2, vote(3, 5)), "leading, round 2"),
         (following(2, vote(3, 5)), "following n3 (epoch 1, zxid 1.5), round 2"),
     ] {
-        assert_eq!(said.to_string(), words);
+        assert_eq!(text.to_string(), words);
     }
 }
 

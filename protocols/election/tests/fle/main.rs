@@ -4,6 +4,6 @@
 mod behaviour;
 mod counts;
 mod folds;
-mod hand;
+mod harness;
+mod non_voters;
 mod simulation;
-mod strangers;

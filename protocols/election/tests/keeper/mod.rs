@@ -16,8 +16,8 @@ use synod_consensus::{
 };
 use synod_election::fle::{self, Fle, Notification, Safety, State, Timer, View, Zxid};
 use synod_engine::{
-    Context, Corrupt, Embeds, Engine, Input, Instant, Invariants, LinkState, NodeId, Scene,
-    Sometimes, Sound, Stepped, Tale, Tells, Token, Violation,
+    Context, Corrupt, Embeds, Engine, Input, Instant, Invariants, LinkState, Narrate, Narrative,
+    NodeId, Scene, Sometimes, Sound, Stepped, Token, Violation,
 };
 use synod_quorum::Voters;
 
@@ -134,27 +134,29 @@ impl Keeper {
         let Standing { epoch, zxid } = self.standing;
         let request = fle::Request::Look { epoch, zxid, voters: self.config.voters.clone().into() };
         self.elect(context, Input::Request { token: Token(0), request });
-        self.tell(context);
+        self.announce(context);
     }
 
     fn elect(&mut self, context: &mut Context<'_, Self>, input: Input<Fle>) {
         if !context.embed(&mut self.fle, input).is_empty() {
-            self.tell(context);
+            self.announce(context);
         }
     }
 
-    fn tell(&self, context: &mut Context<'_, Self>) {
+    fn announce(&self, context: &mut Context<'_, Self>) {
         let Status { role, leader, epoch, .. } = self.status();
         context.emit(Event::Leadership { role, leader, epoch });
     }
 
     /// Whether the node has no link to its leader or, as the leader, to a quorum.
     fn is_alone(&self) -> bool {
-        let hears = |node| node == self.config.node || self.links.contains(&node);
+        let is_reachable = |node| node == self.config.node || self.links.contains(&node);
         match self.fle.leader() {
             None => false,
-            Some(leader) if leader == self.config.node => !self.config.voters.is_quorum(hears),
-            Some(leader) => !hears(leader),
+            Some(leader) if leader == self.config.node => {
+                !self.config.voters.is_quorum(is_reachable)
+            }
+            Some(leader) => !is_reachable(leader),
         }
     }
 }
@@ -210,9 +212,9 @@ impl Invariants<Keeper> for Kept {
     }
 }
 
-impl Tells for Keeper {
+impl Narrate for Keeper {
     /// Adds no narrative, because the scripts show the messages.
-    fn tell(_: &Scene<'_, Self>, _: &mut Tale) {}
+    fn tell(_: &Scene<'_, Self>, _: &mut Narrative) {}
 }
 
 impl Scripted for Keeper {

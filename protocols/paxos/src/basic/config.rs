@@ -67,7 +67,7 @@ pub enum Learning {
 impl Learning {
     /// Whether acceptors notify `learner` directly.
     #[must_use]
-    pub fn is_told(&self, learner: NodeId) -> bool {
+    pub fn is_notified(&self, learner: NodeId) -> bool {
         match self {
             Self::Everyone => true,
             Self::One(one) => *one == learner,
@@ -145,28 +145,28 @@ impl<R> Config<R> {
     }
 
     /// The learners that acceptors notify directly.
-    pub(crate) fn told(&self) -> impl Iterator<Item = NodeId> {
-        self.learners.iter().copied().filter(|node| self.learning.is_told(*node))
+    pub(crate) fn notified(&self) -> impl Iterator<Item = NodeId> {
+        self.learners.iter().copied().filter(|node| self.learning.is_notified(*node))
     }
 
     /// The learners that receive the outcome from distinguished learners.
-    pub(crate) fn untold(&self) -> impl Iterator<Item = NodeId> {
-        self.learners.iter().copied().filter(|node| !self.learning.is_told(*node))
+    pub(crate) fn not_notified(&self) -> impl Iterator<Item = NodeId> {
+        self.learners.iter().copied().filter(|node| !self.learning.is_notified(*node))
     }
 
     /// Whether acceptors notify `node` of their acceptances.
-    pub(crate) fn is_told(&self, node: NodeId) -> bool {
-        self.learners.contains(&node) && self.learning.is_told(node)
+    pub(crate) fn is_notified(&self, node: NodeId) -> bool {
+        self.learners.contains(&node) && self.learning.is_notified(node)
     }
 
-    /// The minimum timeout of an attempt after `vain` failed ones.
-    pub(crate) fn attempt(&self, vain: u32) -> Duration {
-        doubled(self.attempt_ms, vain, self.attempt_max_ms)
+    /// The minimum timeout of an attempt after `failed` failed ones.
+    pub(crate) fn attempt(&self, failed: u32) -> Duration {
+        doubled(self.attempt_ms, failed, self.attempt_max_ms)
     }
 
-    /// The maximum backoff after a refusal that follows `vain` failed attempts.
-    pub(crate) fn backoff(&self, vain: u32) -> Duration {
-        doubled(self.backoff_ms, vain, self.backoff_max_ms)
+    /// The maximum backoff after a refusal that follows `failed` failed attempts.
+    pub(crate) fn backoff(&self, failed: u32) -> Duration {
+        doubled(self.backoff_ms, failed, self.backoff_max_ms)
     }
 
     pub(crate) fn resend(&self) -> Duration {
@@ -219,19 +219,19 @@ mod tests {
             ("max_open_requests", 1, |config, to| config.max_open_requests = to as usize),
             ("learners", 1, |config, to| config.learners = (0..to).map(NodeId).collect()),
         ];
-        for (knob, low, set) in lowest {
+        for (name, low, set) in lowest {
             let mut config = Config::new(NodeId(0), [NodeId(0)]);
             set(&mut config, low);
-            assert_eq!(config.check(), Ok(()), "{knob}");
+            assert_eq!(config.check(), Ok(()), "{name}");
             set(&mut config, low - 1);
-            assert!(config.check().unwrap_err().to_string().starts_with(knob), "{knob}");
+            assert!(config.check().unwrap_err().to_string().starts_with(name), "{name}");
         }
     }
 
     #[test]
     fn the_delay_doubles_with_each_vain_attempt_up_to_its_bound() {
         let config = Config::new(NodeId(1), [NodeId(1)]);
-        let delays = [0, 1, 2, 5, 6, 63, 1000].map(|vain| config.backoff(vain).as_millis());
+        let delays = [0, 1, 2, 5, 6, 63, 1000].map(|failed| config.backoff(failed).as_millis());
         assert_eq!(delays, [20, 40, 80, 640, 1000, 1000, 1000]);
     }
 }

@@ -26,12 +26,12 @@ pub struct Safety {
     accepted: BTreeSet<(Ballot, NodeId)>,
     /// The lowest ballot in which a majority has accepted.
     chosen: Option<Proposal>,
-    told: BTreeMap<NodeId, Told>,
+    revealed: BTreeMap<NodeId, Revealed>,
 }
 
 /// The state that a node has revealed, and must therefore never forget.
 #[derive(Clone, Hash, Debug, Default)]
-struct Told {
+struct Revealed {
     promised: Option<Ballot>,
     accepted: Option<Ballot>,
     outcome: Option<Value>,
@@ -48,7 +48,7 @@ impl Safety {
             proposed: BTreeMap::new(),
             accepted: BTreeSet::new(),
             chosen: None,
-            told: BTreeMap::new(),
+            revealed: BTreeMap::new(),
         }
     }
 
@@ -75,24 +75,24 @@ impl Safety {
         self.chosen_once()
     }
 
-    fn told_promise(&mut self, node: NodeId, ballot: Ballot, accepted: Option<&Proposal>) {
-        let told = self.told.entry(node).or_default();
-        told.promised = told.promised.max(Some(ballot));
-        told.accepted = told.accepted.max(accepted.map(|proposal| proposal.ballot));
+    fn promise_sent(&mut self, node: NodeId, ballot: Ballot, accepted: Option<&Proposal>) {
+        let revealed = self.revealed.entry(node).or_default();
+        revealed.promised = revealed.promised.max(Some(ballot));
+        revealed.accepted = revealed.accepted.max(accepted.map(|proposal| proposal.ballot));
     }
 
-    fn told_accepted(&mut self, node: NodeId, proposal: &Proposal) -> Result<(), Violation> {
+    fn accepted_sent(&mut self, node: NodeId, proposal: &Proposal) -> Result<(), Violation> {
         let ballot = proposal.ballot;
-        let told = self.told.entry(node).or_default();
-        let again = told.accepted == Some(ballot);
-        ensure(again || told.promised <= Some(ballot), "Promises are kept", || {
-            format!("{node} accepted {proposal} after it promised {}", shown(told.promised))
+        let revealed = self.revealed.entry(node).or_default();
+        let again = revealed.accepted == Some(ballot);
+        ensure(again || revealed.promised <= Some(ballot), "Promises are kept", || {
+            format!("{node} accepted {proposal} after it promised {}", shown(revealed.promised))
         })?;
-        ensure(told.accepted <= Some(ballot), "Acceptance does not fall", || {
-            format!("{node} accepted {proposal} after one in {}", shown(told.accepted))
+        ensure(revealed.accepted <= Some(ballot), "Acceptance does not fall", || {
+            format!("{node} accepted {proposal} after one in {}", shown(revealed.accepted))
         })?;
-        told.promised = told.promised.max(Some(ballot));
-        told.accepted = Some(ballot);
+        revealed.promised = revealed.promised.max(Some(ballot));
+        revealed.accepted = Some(ballot);
         self.accepted.insert((ballot, node));
         let lowest = self.chosen.as_ref().is_none_or(|chosen| ballot < chosen.ballot);
         if lowest && self.acceptors.is_quorum(|node| self.accepted.contains(&(ballot, node))) {
@@ -115,23 +115,23 @@ impl Safety {
 
     /// Checks that a node still knows everything that it has revealed.
     fn remembers<R>(&self, node: NodeId, engine: &Paxos<R>) -> Result<(), Violation> {
-        let Some(told) = self.told.get(&node) else { return Ok(()) };
+        let Some(revealed) = self.revealed.get(&node) else { return Ok(()) };
         let acceptor = engine.acceptor.as_ref();
         let promised = acceptor.and_then(|acceptor| acceptor.promised);
-        ensure(told.promised <= promised, "Promises are kept", || {
-            let (told, known) = (shown(told.promised), shown(promised));
-            format!("{node} had promised {told} and knows of {known}")
+        ensure(revealed.promised <= promised, "Promises are kept", || {
+            let (revealed, known) = (shown(revealed.promised), shown(promised));
+            format!("{node} had promised {revealed} and knows of {known}")
         })?;
         let accepted = acceptor.and_then(|acceptor| acceptor.accepted.as_ref());
         let accepted = accepted.map(|proposal| proposal.ballot);
-        ensure(told.accepted <= accepted, "Acceptance does not fall", || {
-            let (told, known) = (shown(told.accepted), shown(accepted));
-            format!("{node} had accepted in {told} and knows of {known}")
+        ensure(revealed.accepted <= accepted, "Acceptance does not fall", || {
+            let (revealed, known) = (shown(revealed.accepted), shown(accepted));
+            format!("{node} had accepted in {revealed} and knows of {known}")
         })?;
         ensure(
-            told.outcome.is_none() || told.outcome == engine.outcome,
+            revealed.outcome.is_none() || revealed.outcome == engine.outcome,
             "The outcome is stable",
-            || format!("{node} had told {:?} and knows {:?}", told.outcome, engine.outcome),
+            || format!("{node} had told {:?} and knows {:?}", revealed.outcome, engine.outcome),
         )
     }
 }
@@ -178,14 +178,14 @@ impl<R: Rules> Invariants<Paxos<R>> for Safety {
     fn performed(&mut self, node: NodeId, effect: &Effect<Paxos<R>>) -> Result<(), Violation> {
         match effect {
             Effect::Send { message: Message::Promise { ballot, accepted }, .. } => {
-                self.told_promise(node, *ballot, accepted.as_ref());
+                self.promise_sent(node, *ballot, accepted.as_ref());
             }
             Effect::Send { message: Message::Accepted { proposal }, .. } => {
-                self.told_accepted(node, proposal)?;
+                self.accepted_sent(node, proposal)?;
             }
             Effect::Emit { event: Event::Chosen { value, .. }, .. }
             | Effect::Send { message: Message::Chosen { value }, .. } => {
-                self.told.entry(node).or_default().outcome = Some(value.clone());
+                self.revealed.entry(node).or_default().outcome = Some(value.clone());
             }
             _ => {}
         }

@@ -185,7 +185,7 @@ impl<R: Rules> Paxos<R> {
                     acceptor.ask(context, from);
                 }
             }
-            Message::Chosen { value } => self.told(context, value),
+            Message::Chosen { value } => self.outcome_received(context, value),
         }
     }
 
@@ -198,16 +198,16 @@ impl<R: Rules> Paxos<R> {
         let Proposal { ballot, value } = proposal;
         self.conclude(context, value.clone());
         let config = &*self.config;
-        if config.is_told(config.node) {
-            for learner in config.untold() {
+        if config.is_notified(config.node) {
+            for learner in config.not_notified() {
                 context.send(learner, Message::Chosen { value: value.clone() });
             }
         }
-        Self::tell_proposer(config, context, ballot.proposer, &value);
+        Self::notify_proposer(config, context, ballot.proposer, &value);
     }
 
     /// Handles another node's report that `value` is chosen.
-    fn told(&mut self, context: &mut Context<'_, Self>, value: Value) {
+    fn outcome_received(&mut self, context: &mut Context<'_, Self>, value: Value) {
         if self.config.rules.commit_is_durable() {
             context.persist(Record::Commit(value.clone()));
         }
@@ -246,20 +246,20 @@ impl<R: Rules> Paxos<R> {
                 }
             }
             Message::Accepted { proposal } => {
-                Self::tell_proposer(config, context, proposal.ballot.proposer, value);
+                Self::notify_proposer(config, context, proposal.ballot.proposer, value);
             }
             Message::Promise { .. } | Message::Refused { .. } | Message::Chosen { .. } => {}
         }
     }
 
     /// Sends the outcome to a proposer that acceptors do not notify.
-    fn tell_proposer(
+    fn notify_proposer(
         config: &Config<R>,
         context: &mut Context<'_, Self>,
         proposer: NodeId,
         value: &Value,
     ) {
-        if !config.is_told(proposer) && proposer != config.node {
+        if !config.is_notified(proposer) && proposer != config.node {
             context.send(proposer, Message::Chosen { value: value.clone() });
         }
     }

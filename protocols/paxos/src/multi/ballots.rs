@@ -19,10 +19,10 @@ use crate::multi::{Message, MultiPaxos, Rules, Timer};
 impl<R: Rules> MultiPaxos<R> {
     /// Whether a message from a leader other than `node` arrived within the shortest election
     /// timeout. Always true on a leader, which steps down when no majority responds.
-    fn hears_other_than(&self, node: NodeId, now: Instant) -> bool {
+    fn follows_other_than(&self, node: NodeId, now: Instant) -> bool {
         match &self.role {
             Role::Follower(follower) => {
-                follower.leader != Some(node) && follower.hears_leader(&self.state, now)
+                follower.leader != Some(node) && follower.has_live_leader(&self.state, now)
             }
             Role::Candidate(_) => false,
             Role::Leader(_) => true,
@@ -34,7 +34,7 @@ impl<R: Rules> MultiPaxos<R> {
         let is_leader =
             matches!(&self.role, Role::Follower(follower) if follower.leader == Some(node));
         let is_unbound = is_leader || self.state.bound_for(now).is_zero();
-        is_unbound && !(self.state.config.sticky_leader && self.hears_other_than(node, now))
+        is_unbound && !(self.state.config.sticky_leader && self.follows_other_than(node, now))
     }
 
     /// Phase 1a (§2.2): promises the ballot if it is the highest, and reports the accepted values.
@@ -48,13 +48,13 @@ impl<R: Rules> MultiPaxos<R> {
         from: Index,
         handover: Option<Ballot>,
     ) {
-        self.state.hear(ballot);
+        self.state.observe_ballot(ballot);
         let highest = match &self.role {
             Role::Candidate(candidate) => candidate.ballot.max(self.state.promised),
             Role::Follower(_) | Role::Leader(_) => self.state.promised,
         };
-        let is_wished = handover.is_some_and(|wish| self.state.promised <= wish);
-        let is_free = is_wished || self.is_free_for(node, context.now());
+        let is_handover = handover.is_some_and(|handover| self.state.promised <= handover);
+        let is_free = is_handover || self.is_free_for(node, context.now());
         let is_kept = ballot >= highest || !self.state.rules().promises_are_kept();
         if ballot != self.state.promised && !(is_free && is_kept) {
             context.send(node, Message::Refused { ballot, promised: highest });
@@ -79,7 +79,7 @@ impl<R: Rules> MultiPaxos<R> {
         leader: NodeId,
         ballot: Ballot,
     ) -> Option<(&mut Follower, &mut State<R>)> {
-        self.state.hear(ballot);
+        self.state.observe_ballot(ballot);
         let promised = self.state.promised;
         if ballot < promised && self.state.rules().promises_are_kept() {
             context.send(leader, Message::Refused { ballot, promised });
@@ -97,7 +97,7 @@ impl<R: Rules> MultiPaxos<R> {
         }
         let Role::Follower(follower) = &mut self.role else { return None };
         self.state.led();
-        follower.hear(&self.state, context);
+        follower.record_contact(&self.state, context);
         Some((follower, &mut self.state))
     }
 
@@ -131,9 +131,9 @@ impl<R: Rules> MultiPaxos<R> {
         ballot: Ballot,
         promised: Ballot,
     ) {
-        self.state.hear(promised);
+        self.state.observe_ballot(promised);
         self.state.answered(ballot);
-        if self.asks_around(context.now()) && self.state.promised == ballot && promised > ballot {
+        if self.polls_peers(context.now()) && self.state.promised == ballot && promised > ballot {
             return self.enter(context, promised);
         }
         let becomes = match &mut self.role {
@@ -153,14 +153,14 @@ impl<R: Rules> MultiPaxos<R> {
     }
 
     /// Whether this node has no leader, may not lead, and is free to promise any ballot.
-    fn asks_around(&self, now: Instant) -> bool {
+    fn polls_peers(&self, now: Instant) -> bool {
         let is_alone = matches!(&self.role, Role::Follower(follower) if follower.leader.is_none());
         is_alone && !self.state.may_lead() && self.state.bound_for(now).is_zero()
     }
 
     /// Handles `TakeOver`. Starts phase 1 at once if this node has exactly the values that the
     /// leader had proposed. A node that has fallen behind since would only stall the group.
-    pub(crate) fn told_to_take_over(
+    pub(crate) fn take_over(
         &mut self,
         context: &mut Context<'_, Self>,
         from: NodeId,
@@ -194,7 +194,7 @@ impl<R: Rules> MultiPaxos<R> {
                     context.emit_all_now(transfer.end(None));
                 }
                 follower.wait(&self.state, context);
-                self.state.ask_around(context);
+                self.state.poll_peers(context);
                 // This node may have been removed, and its last known leader may be out of date.
                 Becomes::Follower { leader: None }
             }

@@ -87,7 +87,7 @@ impl<R: Rules> State<R> {
         self.slots.compact(snapshot.index);
         self.snapshot = Some(snapshot);
         self.write_checkpoint_with(context, 0);
-        self.tell_members(context);
+        self.emit_members(context);
         self.commit = snapshot.index;
         context.emit_now(Event::Install(snapshot));
     }

@@ -94,36 +94,36 @@ mod tests {
     fn every_knob_is_refused_from_its_bound_on() {
         type Set = fn(&mut Config, u64);
         let day_ms = 86_400_000;
-        let knobs: [(&str, Set, u64, u64); 6] = [
-            ("initial_voters", |it, to| it.part.node = NodeId(to), 3, 4),
-            ("heartbeat_ms", |it, to| it.timing.heartbeat_ms = to, 1, 0),
-            ("max_append_bytes", |it, to| it.bounds.max_append_bytes = to as usize, 1, 0),
+        let settings: [(&str, Set, u64, u64); 6] = [
+            ("initial_voters", |config, to| config.part.node = NodeId(to), 3, 4),
+            ("heartbeat_ms", |config, to| config.timing.heartbeat_ms = to, 1, 0),
+            ("max_append_bytes", |config, to| config.bounds.max_append_bytes = to as usize, 1, 0),
             (
                 "priority_takeover_ms",
-                |it, to| it.priority_takeover_ms = Some(to),
+                |config, to| config.priority_takeover_ms = Some(to),
                 day_ms,
                 day_ms + 1,
             ),
             (
                 "max_uncommitted_bytes",
-                |it, to| it.bounds.max_uncommitted_bytes = to as usize,
+                |config, to| config.bounds.max_uncommitted_bytes = to as usize,
                 1 << 30,
                 (1 << 30) + 1,
             ),
             (
                 "node",
-                |it, to| (it.part.node, it.part.initial_voters) = (NodeId(to), None),
+                |config, to| (config.part.node, config.part.initial_voters) = (NodeId(to), None),
                 65_535,
                 65_536,
             ),
         ];
-        for (knob, set, passes, refused) in knobs {
+        for (name, set, passes, refused) in settings {
             let mut config = Config::new(NodeId(1), [1, 2, 3].map(NodeId));
             set(&mut config, passes);
-            assert_eq!(config.check(), Ok(()), "{knob} {passes}");
+            assert_eq!(config.check(), Ok(()), "{name} {passes}");
             set(&mut config, refused);
-            let fault = config.check().expect_err(knob).to_string();
-            assert!(fault.starts_with(knob), "{knob} {refused}: {fault}");
+            let fault = config.check().expect_err(name).to_string();
+            assert!(fault.starts_with(name), "{name} {refused}: {fault}");
         }
     }
 }

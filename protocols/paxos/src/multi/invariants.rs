@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use synod_codec::hash_chained;
 use synod_consensus::{Batch, Event, Index, Payload};
 use synod_engine::{Effect, NodeId, Sometimes, Stepped, To, Violation};
-use synod_log::Places;
+use synod_log::ForwardedIndexes;
 use synod_quorum::Quorum;
 
 use crate::Ballot;
@@ -29,7 +29,7 @@ pub struct Invariants {
     quorums: Vec<(Index, Quorum)>,
     nodes: BTreeMap<NodeId, Node>,
     /// The index that a leader assigned to each forwarded proposal.
-    places: Places,
+    forwarded: ForwardedIndexes,
 }
 
 /// The history of one instance.
@@ -56,7 +56,7 @@ struct Node {
     /// The highest prefix that the node acknowledged.
     prefix: Index,
     /// The last instance reported to the node's user as chosen.
-    told: Index,
+    delivered: Index,
     leads: Option<Ballot>,
 }
 
@@ -75,23 +75,25 @@ impl<R: Rules> synod_engine::Invariants<MultiPaxos<R>> for Invariants {
                     self.quorums.push((Index::ZERO, checkpoint.members.quorum()));
                 }
                 Effect::Emit { event: Event::Committed { batch, .. }, .. } => {
-                    self.told(step.node, batch, sometimes)?;
+                    self.delivered(step.node, batch, sometimes)?;
                 }
                 Effect::Emit { event: Event::Install(snapshot), .. } => {
                     let node = self.nodes.entry(step.node).or_default();
-                    if node.told < snapshot.index {
+                    if node.delivered < snapshot.index {
                         sometimes.reached("snapshot installed");
                     }
-                    node.told = snapshot.index;
+                    node.delivered = snapshot.index;
                     self.installed(step.node, snapshot.index)?;
                 }
                 Effect::Send { message: Message::Learned { .. }, .. } => {
                     sometimes.reached("chosen values learned");
                 }
-                Effect::Send { to: To::Node(heir), message: Message::TakeOver { .. }, .. } => {
+                Effect::Send {
+                    to: To::Node(target), message: Message::TakeOver { .. }, ..
+                } => {
                     sometimes.reached("leadership handed over");
                     let state = &step.after.state;
-                    if state.members.priority(*heir) > state.members.priority(step.node) {
+                    if state.members.priority(*target) > state.members.priority(step.node) {
                         sometimes.reached("leadership goes to a higher priority");
                     }
                 }
@@ -101,7 +103,7 @@ impl<R: Rules> synod_engine::Invariants<MultiPaxos<R>> for Invariants {
                     ..
                 } => {
                     let of = (ballot.epoch(), *to, *lane);
-                    let answered = self.places.answered(of, *first, answers);
+                    let answered = self.forwarded.answered(of, *first, answers);
                     answered.map_err(|detail| violation("Forwarded Once", detail))?;
                 }
                 _ => {}
@@ -132,7 +134,7 @@ impl<R: Rules> synod_engine::Invariants<MultiPaxos<R>> for Invariants {
     fn recovered(&mut self, id: NodeId, engine: &MultiPaxos<R>) -> Result<(), Violation> {
         let state = &engine.state;
         let node = self.nodes.entry(id).or_default();
-        (node.told, node.leads) = (state.commit, None);
+        (node.delivered, node.leads) = (state.commit, None);
         if node.promised.is_some_and(|promised| state.promised < promised) {
             let detail = format!("{id} forgot that it promised {:?}", node.promised);
             return Err(violation("Promises are kept", detail));
@@ -165,9 +167,9 @@ impl<R: Rules> synod_engine::Invariants<MultiPaxos<R>> for Invariants {
             let in_order = state.slots.base() <= state.commit
                 && state.applied <= state.commit
                 && state.commit <= state.slots.contiguous(state.commit, None);
-            let told = self.nodes.get(&id).map_or(Index::ZERO, |node| node.told);
-            if !in_order || told != state.commit {
-                let detail = format!("{id} has {}, and told {told}", engine.state.slots);
+            let delivered = self.nodes.get(&id).map_or(Index::ZERO, |node| node.delivered);
+            if !in_order || delivered != state.commit {
+                let detail = format!("{id} has {}, and told {delivered}", engine.state.slots);
                 return Err(violation("Agreement", detail));
             }
         }
@@ -219,7 +221,7 @@ impl Invariants {
                 continue;
             }
             let value = known.value;
-            if instance.accepted.iter().any(|it| it.ballot > ballot && it.value != value) {
+            if instance.accepted.iter().any(|other| other.ballot > ballot && other.value != value) {
                 let detail = format!("{index} is chosen in {ballot}, and not proposed in a higher");
                 return Err(violation("Chosen once", detail));
             }
@@ -233,18 +235,18 @@ impl Invariants {
     }
 
     /// Checks values reported to a user: 1. Agreement, 6. Only what is chosen is told.
-    fn told(
+    fn delivered(
         &mut self,
         id: NodeId,
         batch: &Batch,
         sometimes: &mut Sometimes,
     ) -> Result<(), Violation> {
         let node = self.nodes.entry(id).or_default();
-        if batch.first() != node.told.next() {
-            let detail = format!("{id} was told {batch} after {}", node.told);
+        if batch.first() != node.delivered.next() {
+            let detail = format!("{id} was told {batch} after {}", node.delivered);
             return Err(violation("Agreement", detail));
         }
-        node.told = batch.last();
+        node.delivered = batch.last();
         for (index, payload) in batch.iter() {
             match self.instance(index).chosen {
                 Some((_, chosen)) if chosen == value(payload) => {}
@@ -275,7 +277,7 @@ impl Invariants {
 
     /// Checks that a snapshot contains only chosen values.
     fn installed(&mut self, id: NodeId, index: Index) -> Result<(), Violation> {
-        match index.previous().and_then(|place| self.instances.get(place.0 as usize)) {
+        match index.previous().and_then(|offset| self.instances.get(offset.0 as usize)) {
             Some(Instance { chosen: Some(_), .. }) => Ok(()),
             Some(_) | None => {
                 let detail = format!("{id} has a snapshot to {index}, which is not chosen");
@@ -352,11 +354,11 @@ impl Invariants {
     }
 
     fn instance(&mut self, index: Index) -> &mut Instance {
-        let place = index.0 as usize - 1;
-        if self.instances.len() <= place {
-            self.instances.resize_with(place + 1, Instance::default);
+        let offset = index.0 as usize - 1;
+        if self.instances.len() <= offset {
+            self.instances.resize_with(offset + 1, Instance::default);
         }
-        &mut self.instances[place]
+        &mut self.instances[offset]
     }
 }
 

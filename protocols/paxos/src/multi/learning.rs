@@ -86,7 +86,7 @@ impl<R: Rules> State<R> {
     /// may not lead. A missed membership change may allow it to lead, and only the removed members
     /// may know that the change is chosen. A non-member with no accepted values beyond the chosen
     /// ones does not ask.
-    pub(crate) fn ask_around(&self, context: &mut Context<'_, MultiPaxos<R>>) {
+    pub(crate) fn poll_peers(&self, context: &mut Context<'_, MultiPaxos<R>>) {
         let (me, members) = (self.me(), self.members.current());
         if !members.contains(me) && self.slots.last() <= self.commit {
             return;

@@ -248,7 +248,7 @@ impl Message {
 
     /// Whether the message is internally consistent, so that a correct node could have sent it.
     /// Decoding does not check this.
-    pub(crate) fn makes_sense(&self) -> bool {
+    pub(crate) fn is_well_formed(&self) -> bool {
         match self {
             Self::Promise { ballot, from, accepted, next, chosen } => {
                 is_in_order(*from, accepted)
@@ -433,7 +433,7 @@ mod tests {
             (read(most), "the last there may be"),
         ];
         for (message, what) in pairs {
-            assert!(message.makes_sense(), "{message}: {what}");
+            assert!(message.is_well_formed(), "{message}: {what}");
         }
         let nonsense = [
             (promise(vec![value(4, 6)], None, 0), "from before what was asked about"),
@@ -457,7 +457,7 @@ mod tests {
             (read(end), "beyond all bounds"),
         ];
         for (message, what) in nonsense {
-            assert!(!message.makes_sense(), "{message}: {what}");
+            assert!(!message.is_well_formed(), "{message}: {what}");
         }
     }
 

@@ -110,7 +110,7 @@ impl<R: Rules> Engine for MultiPaxos<R> {
         self.state.fingerprint(now, hasher);
         self.role.hash(hasher);
         match &self.role {
-            Role::Follower(follower) => follower.content_for(&self.state, now).hash(hasher),
+            Role::Follower(follower) => follower.contact_valid_for(&self.state, now).hash(hasher),
             Role::Candidate(_) => {}
             Role::Leader(leader) => leader.promises.hash_ages(now, hasher),
         }
@@ -193,7 +193,7 @@ impl<R: Rules> MultiPaxos<R> {
             self.state.write_checkpoint(context);
         }
         self.state.begin(context.now());
-        self.state.tell_members(context);
+        self.state.emit_members(context);
         if let Some(snapshot) = self.state.snapshot {
             context.emit_now(Event::Install(snapshot));
         }
@@ -210,7 +210,7 @@ impl<R: Rules> MultiPaxos<R> {
 
     /// Dispatches a message to its handler.
     fn receive(&mut self, context: &mut Context<'_, Self>, node: NodeId, message: Message) {
-        if !self.is_credible(node, &message) {
+        if !self.is_plausible(node, &message) {
             return;
         }
         match message {
@@ -238,7 +238,7 @@ impl<R: Rules> MultiPaxos<R> {
                     if let Some(round) = round {
                         follower.confirm(state, context, node, round);
                     }
-                    follower.beat(state, context, (chosen, prefix), last);
+                    follower.heartbeat(state, context, chosen, prefix, last);
                 }
             }
             Message::HeartbeatReply { ballot, round, promise_ms } => {
@@ -259,7 +259,7 @@ impl<R: Rules> MultiPaxos<R> {
                 }
             }
             Message::TakeOver { ballot, last } => {
-                self.told_to_take_over(context, node, ballot, last);
+                self.take_over(context, node, ballot, last);
             }
             Message::ReadIndex { ballot, id } => self.read_asked(context, node, ballot, id),
             Message::ReadIndexReply { ballot, id, result } => {
@@ -286,21 +286,21 @@ impl<R: Rules> MultiPaxos<R> {
     /// sender may be a member that this node's log does not list yet, so its messages are accepted,
     /// but its replies count in no quorum. A node sends itself only confirmations that its records
     /// are durable.
-    fn is_credible(&self, from: NodeId, message: &Message) -> bool {
+    fn is_plausible(&self, from: NodeId, message: &Message) -> bool {
         let ballot = message.ballot();
         let may_speak = from != self.state.me()
             || matches!(message, Message::Promise { .. } | Message::Accepted { .. });
         let is_own = !message.is_of_proposer() || ballot.proposer == from;
-        let heard = match message {
+        let seen = match message {
             Message::Refused { promised, .. } => ballot.max(*promised),
             _ => ballot,
         };
         let furthest = self.state.promised.round.saturating_add(MAX_ROUND_LEAP).min(LAST_ROUND);
         may_speak
             && is_own
-            && heard.round <= furthest
-            && heard.proposer <= Ballot::LAST_PROPOSER
-            && message.makes_sense()
+            && seen.round <= furthest
+            && seen.proposer <= Ballot::LAST_PROPOSER
+            && message.is_well_formed()
     }
 
     /// The leader state, if this node leads `ballot`. Replies in other ballots are ignored (§2.2).
@@ -386,8 +386,8 @@ impl<R: Rules> MultiPaxos<R> {
                 leader.propose(&self.state, context, token, command);
             }
             (Role::Leader(leader), Request::Read) => leader.read(&self.state, context, token),
-            (Role::Leader(leader), Request::Change(wishes)) => {
-                leader.change(&mut self.state, context, token, &wishes);
+            (Role::Leader(leader), Request::Change(changes)) => {
+                leader.change(&mut self.state, context, token, &changes);
             }
             (Role::Leader(leader), Request::Transfer(target)) => {
                 leader.transfer(&self.state, context, token, target);
@@ -417,7 +417,7 @@ impl<R: Rules> MultiPaxos<R> {
             }
             Becomes::Candidate { handover } => {
                 let mut candidate = Candidate::new(state, context, handover);
-                let next = candidate.go_on(state, context);
+                let next = candidate.advance(state, context);
                 (Role::Candidate(candidate), next)
             }
             Becomes::Leader => {

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use synod_consensus::Index;
-use synod_log::{Presence, Pursuit, Standing, Window};
+use synod_log::{CatchUp, Presence, Standing, Window};
 
 /// A follower's progress, and the messages in flight to it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -23,14 +23,14 @@ pub(crate) struct Progress {
     pub(crate) next: Index,
     floor: Index,
     /// The chosen index last sent to the follower.
-    pub(crate) told_chosen: Index,
+    pub(crate) announced_chosen: Index,
     window: Window,
     /// Whether the link broke. No values are sent until the follower responds again.
     is_silent: bool,
     /// The last read round that the follower confirmed.
     pub(crate) round: u64,
     /// Whether the follower keeps up with new entries.
-    pub(crate) pursuit: Pursuit,
+    pub(crate) catch_up: CatchUp,
 }
 
 impl Progress {
@@ -43,17 +43,17 @@ impl Progress {
             chosen: Index::ZERO,
             next,
             floor: next,
-            told_chosen: Index::ZERO,
+            announced_chosen: Index::ZERO,
             window: Window::default(),
             is_silent: false,
             round: 0,
-            pursuit: Pursuit::default(),
+            catch_up: CatchUp::default(),
         }
     }
 
     /// Records a response from the follower.
-    pub(crate) fn hear(&mut self) {
-        self.presence.hear();
+    pub(crate) fn record_response(&mut self) {
+        self.presence.record_response();
         self.is_silent = false;
     }
 
@@ -117,8 +117,8 @@ impl Progress {
 
     /// Summarizes the follower's progress.
     pub(crate) fn standing(&self) -> Standing {
-        let is_heard = self.presence.is_heard();
-        Standing { matched: self.prefix, caught_up: self.pursuit.has_caught_up(), is_heard }
+        let is_heard = self.presence.is_responsive();
+        Standing { matched: self.prefix, caught_up: self.catch_up.has_caught_up(), is_heard }
     }
 
     /// Counts a heartbeat. Returns whether a removed follower can be dropped: it knows of its
@@ -150,7 +150,7 @@ mod tests {
         assert!(!progress.has_room(5, 1000) && !progress.has_room(9, 50));
         progress.lost();
         assert!(!progress.has_room(5, 1000));
-        progress.hear();
+        progress.record_response();
         assert!(progress.has_room(5, 50) && progress.next == Index(5));
         progress.accepted(Index(7), None);
         assert_eq!(progress.next, Index(8));
@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn who_lacks_only_what_was_not_sent_yet_still_has_the_rest_under_way() {
         let mut progress = Progress::new(Index(1), Presence::default());
-        progress.hear();
+        progress.record_response();
         progress.sent(Index(3), 10);
         progress.lacks(Index(4));
         assert!(!progress.has_room(1, 1000), "the first message is not answered");

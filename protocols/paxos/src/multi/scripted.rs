@@ -27,7 +27,7 @@ impl<R: Rules> Scripted for MultiPaxos<R> {
         for (name, value) in options {
             match name.as_str() {
                 "forward" => config.forward_proposals = *value > 0,
-                _ if config.bounds.turn(name, *value) => {}
+                _ if config.bounds.set(name, *value) => {}
                 _ => return Err(format!("there is no option {name:?}")),
             }
         }

@@ -55,7 +55,10 @@ impl Slots {
             return self.runs.at(index).map(Batch::epoch);
         }
         let after = self.ballots.partition_point(|(begin, _)| *begin <= index);
-        self.ballots.get(after.checked_sub(1)?).filter(|_| index > self.base).map(|(_, it)| *it)
+        self.ballots
+            .get(after.checked_sub(1)?)
+            .filter(|_| index > self.base)
+            .map(|(_, epoch)| *epoch)
     }
 
     /// The next part of `batch`, at `from` or later, that is not accepted in its ballot or a higher one.
@@ -234,7 +237,7 @@ mod tests {
         slots.compact(Index(2));
         let there = |slots: &Slots| {
             (1..=9)
-                .map(|index| slots.epoch_at(Index(index)).map_or(0, |it| it.0))
+                .map(|index| slots.epoch_at(Index(index)).map_or(0, |epoch| epoch.0))
                 .collect::<Vec<_>>()
         };
         assert_eq!(there(&slots), [0, 0, 2, 2, 1, 1, 0, 3, 3]);

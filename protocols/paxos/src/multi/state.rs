@@ -25,7 +25,7 @@ pub(crate) struct State<R> {
     /// The highest ballot that the acceptor has promised.
     pub(crate) promised: Ballot,
     /// The highest ballot seen in this run.
-    heard: Ballot,
+    highest_seen: Ballot,
     /// The number of campaigns since this node last had a leader.
     campaigns: u32,
     backoff: Backoff,
@@ -64,7 +64,7 @@ impl<R: Rules> State<R> {
         Self {
             config,
             promised: Ballot::LOWEST,
-            heard: Ballot::LOWEST,
+            highest_seen: Ballot::LOWEST,
             campaigns: 0,
             backoff: Backoff::default(),
             members,
@@ -135,7 +135,8 @@ impl<R: Rules> State<R> {
     /// Whether this node may lead: a voter of priority 0 never does.
     pub(crate) fn may_lead(&self) -> bool {
         let me = self.members.current().member(self.me());
-        self.is_voter() && me.is_some_and(|me| me.priority > 0 && self.config.part.is_this_life(me))
+        self.is_voter()
+            && me.is_some_and(|me| me.priority > 0 && self.config.part.is_this_incarnation(me))
     }
 
     /// The other voters.
@@ -256,14 +257,14 @@ impl<R: Rules> State<R> {
     }
 
     /// Records that some node used or promised this ballot.
-    pub(crate) fn hear(&mut self, ballot: Ballot) {
-        self.heard = self.heard.max(ballot);
+    pub(crate) fn observe_ballot(&mut self, ballot: Ballot) {
+        self.highest_seen = self.highest_seen.max(ballot);
     }
 
     /// Returns a ballot above all that this node has seen, so it never led in it.
     pub(crate) fn next_ballot(&mut self) -> Ballot {
-        let ballot = self.promised.max(self.heard).after(self.me());
-        self.hear(ballot);
+        let ballot = self.promised.max(self.highest_seen).after(self.me());
+        self.observe_ballot(ballot);
         self.campaigns += 1;
         ballot
     }
@@ -271,17 +272,17 @@ impl<R: Rules> State<R> {
     /// Resets the campaign count, because a leader exists.
     pub(crate) fn led(&mut self) {
         self.campaigns = 0;
-        self.backoff.reset(self.heard.epoch());
+        self.backoff.reset(self.highest_seen.epoch());
     }
 
     /// The election timer fired.
     pub(crate) fn timed_out(&mut self) {
-        self.backoff.timed_out(self.heard.epoch());
+        self.backoff.timed_out(self.highest_seen.epoch());
     }
 
     /// An acceptor answered this node's `ballot`.
     pub(crate) fn answered(&mut self, ballot: Ballot) {
-        self.backoff.answered(ballot.epoch(), self.heard.epoch());
+        self.backoff.answered(ballot.epoch(), self.highest_seen.epoch());
     }
 
     /// How long to wait for a leader, or for the own phase 1 to end. Proposers whose phase 1 takes longer than
@@ -289,8 +290,8 @@ impl<R: Rules> State<R> {
     /// waits for up to two, and then four, times as long. Late answers lengthen the wait further.
     pub(crate) fn election_timeout(&self, random: &mut Random) -> Duration {
         let timing = &self.config.timing;
-        let patience = self.backoff.factor() << self.campaigns.saturating_sub(1).min(2);
-        random.duration(timing.election_timeout_min(), timing.election_timeout_max() * patience)
+        let factor = self.backoff.factor() << self.campaigns.saturating_sub(1).min(2);
+        random.duration(timing.election_timeout_min(), timing.election_timeout_max() * factor)
     }
 
     /// Stores in memory the values of `batch` that are not yet accepted in its ballot or a higher
@@ -328,7 +329,7 @@ impl<R: Rules> State<R> {
         self.commit = to;
         if let Some(index) = changed {
             self.mark_chosen(context, index);
-            self.tell_members(context);
+            self.emit_members(context);
         }
     }
 
@@ -341,7 +342,7 @@ impl<R: Rules> State<R> {
     }
 
     /// Reports the current membership to the driver.
-    pub(crate) fn tell_members(&self, context: &mut Context<'_, R>) {
+    pub(crate) fn emit_members(&self, context: &mut Context<'_, R>) {
         context.emit_now(Event::Members(self.members.current().clone()));
     }
 
@@ -370,8 +371,8 @@ impl<R: Rules> State<R> {
 
     pub(crate) fn fingerprint<H: core::hash::Hasher>(&self, now: Instant, hasher: &mut H) {
         use core::hash::Hash;
-        let Self { config: _, promised, heard, members, slots, snapshot, commit, .. } = self;
-        (promised, heard, members, slots, snapshot, commit).hash(hasher);
+        let Self { config: _, promised, highest_seen, members, slots, snapshot, commit, .. } = self;
+        (promised, highest_seen, members, slots, snapshot, commit).hash(hasher);
         let Self { applied, known, marked, is_based, fresh_bytes, written, snapshots, .. } = self;
         (applied, known, marked, is_based, fresh_bytes, written, snapshots).hash(hasher);
         self.backoff.hash(hasher);

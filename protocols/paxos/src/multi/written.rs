@@ -95,16 +95,16 @@ impl Written {
     /// Some of what they hold may have been replaced.
     pub(crate) fn holding(&self, from: Index, max_bytes: usize) -> Option<(u64, u64)> {
         let holds = |stretch: &Stretch| (stretch.first..=stretch.last).contains(&from);
-        let place = self.stretches.iter().rposition(holds)?;
-        let (mut size_bytes, mut end) = (0, place);
+        let position = self.stretches.iter().rposition(holds)?;
+        let (mut size_bytes, mut end) = (0, position);
         while let Some(stretch) = self.stretches.get(end)
-            && (end == place || size_bytes + stretch.size_bytes <= max_bytes)
+            && (end == position || size_bytes + stretch.size_bytes <= max_bytes)
         {
             size_bytes += stretch.size_bytes;
             end += 1;
         }
         let last = self.stretches.get(end).map_or(self.count, |next| next.number - 1);
-        Some((self.stretches[place].number, last))
+        Some((self.stretches[position].number, last))
     }
 
     /// Only the newest `keeps` records are kept.

@@ -6,7 +6,7 @@ use synod_engine::{
 };
 use synod_paxos::basic::{Config, Event, Message, Paxos, Record, Request, Safety, Value};
 
-use crate::hand::{accept, accepted, ballot, promise, proposal};
+use crate::harness::{accept, accepted, ballot, promise, proposal};
 
 /// The invariant checker for three nodes.
 struct Fold {
@@ -35,7 +35,7 @@ fn sent(message: Message) -> Effect<Paxos> {
     Effect::Send { to: To::Node(NodeId(3)), message, when: When::Held }
 }
 
-fn told(value: &'static str) -> Effect<Paxos> {
+fn reported(value: &'static str) -> Effect<Paxos> {
     let event = Event::Chosen { value: value.into(), own: vec![] };
     Effect::Emit { event, when: When::Held }
 }
@@ -98,9 +98,9 @@ impl Fold {
 #[test]
 fn agreement() {
     let mut fold = Fold::chosen();
-    assert_eq!(fold.stepped(1, told("a")), Ok(()));
-    assert_eq!(fold.stepped(2, told("a")), Ok(()));
-    assert_eq!(fold.stepped(3, told("b")), Err("Agreement"));
+    assert_eq!(fold.stepped(1, reported("a")), Ok(()));
+    assert_eq!(fold.stepped(2, reported("a")), Ok(()));
+    assert_eq!(fold.stepped(3, reported("b")), Err("Agreement"));
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn validity() {
     for node in [1, 2] {
         assert_eq!(fold.performed(node, &sent(accepted("a", 1, 1))), Ok(()));
     }
-    assert_eq!(fold.stepped(1, told("a")), Err("Validity"));
+    assert_eq!(fold.stepped(1, reported("a")), Err("Validity"));
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn only_what_is_chosen_is_learned() {
     fold.performed(1, &sent(accepted("a", 1, 1))).unwrap();
     fold.performed(1, &sent(accepted("a", 1, 1))).unwrap();
     fold.performed(2, &sent(accepted("a", 2, 2))).unwrap();
-    assert_eq!(fold.stepped(1, told("a")), Err("Only what is chosen is learned"));
+    assert_eq!(fold.stepped(1, reported("a")), Err("Only what is chosen is learned"));
 }
 
 #[test]
@@ -200,11 +200,11 @@ fn acceptance_does_not_fall() {
 fn the_outcome_is_stable() {
     const FORGOTTEN: Judged = Err("The outcome is stable");
     let chosen = Message::Chosen { value: Value::from("a") };
-    for telling in [told("a"), sent(chosen)] {
+    for effect in [reported("a"), sent(chosen)] {
         let mut fold = Fold::chosen();
         let accepted = Record::Accept(proposal("a", 1, 1));
         assert_eq!(fold.recovered(1, std::slice::from_ref(&accepted)), Ok(()), "told nobody");
-        assert_eq!(fold.performed(1, &telling), Ok(()));
+        assert_eq!(fold.performed(1, &effect), Ok(()));
         let knowing = |record| [accepted.clone(), record];
         assert_eq!(fold.recovered(1, std::slice::from_ref(&accepted)), FORGOTTEN);
         assert_eq!(fold.recovered(1, &knowing(Record::Commit("b".into()))), FORGOTTEN);

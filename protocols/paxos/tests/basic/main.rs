@@ -2,7 +2,7 @@
 //! simulator with every fault.
 
 mod duel;
-mod hand;
+mod harness;
 mod invariants;
 mod learning;
 mod net;

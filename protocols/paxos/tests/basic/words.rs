@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use synod_engine::{Engine as _, Message as _, NodeId, Token};
 use synod_paxos::basic::{Event, Message, Paxos, Record, Refusal};
 
-use crate::hand::{accept, accepted, ballot, prepare, promise, proposal};
+use crate::harness::{accept, accepted, ballot, prepare, promise, proposal};
 use crate::paper::{node, three};
 
 #[test]
@@ -51,27 +51,27 @@ fn a_node_reads_as_what_it_knows_and_does() {
     let mut node = node(1);
     assert_eq!(node.view().to_string(), "open");
     node.asked(1, "v");
-    node.hears(1, Message::Request { value: "v".into() });
-    node.hears(1, prepare(1, 1));
+    node.receive(1, Message::Request { value: "v".into() });
+    node.receive(1, prepare(1, 1));
     let words = "open, preparing 1.n1, promised 1.n1, 1 waiting";
     assert_eq!(node.view().to_string(), words);
     for from in [1, 2] {
-        node.hears(from, promise(1, 1, None));
+        node.receive(from, promise(1, 1, None));
     }
-    node.hears(1, accept("v", 1, 1));
+    node.receive(1, accept("v", 1, 1));
     let words = "open, proposing \"v\" in 1.n1, promised 1.n1, accepted \"v\" in 1.n1, 1 waiting";
     assert_eq!(node.view().to_string(), words);
     for from in [2, 3] {
         let promised = ballot(2, 2);
-        node.hears(from, Message::Refused { ballot: ballot(1, 1), promised });
+        node.receive(from, Message::Refused { ballot: ballot(1, 1), promised });
     }
     let words = "open, giving way, promised 1.n1, accepted \"v\" in 1.n1, 1 waiting";
     assert_eq!(node.view().to_string(), words);
-    node.hears(2, Message::Chosen { value: "w".into() });
+    node.receive(2, Message::Chosen { value: "w".into() });
     let words = "chosen \"w\", promised 1.n1, accepted \"v\" in 1.n1";
     assert_eq!(node.view().to_string(), words);
-    let stranger = Paxos::new(synod_paxos::basic::Config { node: NodeId(9), ..three(1) });
-    assert_eq!(stranger.view().to_string(), "open");
+    let non_member = Paxos::new(synod_paxos::basic::Config { node: NodeId(9), ..three(1) });
+    assert_eq!(non_member.view().to_string(), "open");
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn whatever_decides_what_a_node_does_next_is_in_its_fingerprint() {
             accepted("v", 1, 1),
             Message::Chosen { value: "v".into() },
         ] {
-            node.hears(2, message);
+            node.receive(2, message);
             prints.push(node.fingerprint());
         }
         prints

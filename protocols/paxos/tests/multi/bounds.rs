@@ -9,7 +9,7 @@ use synod_paxos::multi::{Config, Message, Timer};
 
 use crate::cluster::{Cluster, Envelope, Founded as _, PaxosCluster as _};
 use crate::driver::{Node, ballot, heartbeat, values};
-use crate::phases::told;
+use crate::phases::delivered;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -51,9 +51,9 @@ fn no_message_carries_more_values_than_it_may_by_much() {
         node.input(Input::Flush);
     });
     let mut heaviest = 0;
-    let mut weigh = |it: &Envelope| {
-        heaviest = heaviest.max(weight(&it.message));
-        matches!(it.message, Message::Accepted { .. })
+    let mut weigh = |envelope: &Envelope| {
+        heaviest = heaviest.max(weight(&envelope.message));
+        matches!(envelope.message, Message::Accepted { .. })
     };
     cluster.settle_but(&mut weigh);
     cluster.heal();
@@ -67,8 +67,8 @@ fn no_message_carries_more_values_than_it_may_by_much() {
     cluster.isolate(&[2]);
     for _ in 0..20 {
         cluster.at(3, |node| node.fire(Timer::Heartbeat));
-        cluster.settle_but(|it| {
-            heaviest = heaviest.max(weight(&it.message));
+        cluster.settle_but(|envelope| {
+            heaviest = heaviest.max(weight(&envelope.message));
             false
         });
     }
@@ -81,7 +81,7 @@ fn no_message_carries_more_values_than_it_may_by_much() {
 fn what_fits_into_one_promise_comes_in_one() {
     let mut node = follower(|_| {});
     for index in 1..=10 {
-        node.hear(1, accept(index, &["x"], 0));
+        node.receive(1, accept(index, &["x"], 0));
     }
     node.wait(SECOND);
     let asked = Message::Prepare { ballot: ballot(2, 3), from: Index(1), handover: None };
@@ -96,24 +96,24 @@ fn what_fits_into_one_promise_comes_in_one() {
 fn what_lies_behind_a_gap_is_taken_within_bounds() {
     let mut node = follower(|config| config.bounds.max_in_flight_bytes = 10);
     for index in [3, 5, 7, 9] {
-        node.hear(1, accept(index, &["x"], 0));
+        node.receive(1, accept(index, &["x"], 0));
     }
     assert_eq!(node.engine.slots().last(), Index(5), "9 bytes leave room, 18 do not");
-    node.hear(1, accept(1, &["x", "x"], 0));
+    node.receive(1, accept(1, &["x", "x"], 0));
     assert_eq!(node.engine.slots().epoch_at(Index(2)), Some(ballot(1, 1).epoch()));
 }
 
 #[test]
 fn a_follower_takes_no_more_while_its_state_machine_is_too_far_behind() {
     let mut node = follower(|config| config.bounds.max_unapplied_entries = 3);
-    node.hear(1, accept(1, &["x"; 3], 3));
-    node.hear(1, accept(4, &["x"], 3));
+    node.receive(1, accept(1, &["x"; 3], 3));
+    node.receive(1, accept(4, &["x"], 3));
     assert_eq!(node.engine.slots().last(), Index(4), "three behind is no more than it may be");
-    node.hear(1, accept(5, &["x"], 4));
-    node.hear(1, accept(6, &["x"], 4));
+    node.receive(1, accept(5, &["x"], 4));
+    node.receive(1, accept(6, &["x"], 4));
     assert_eq!(node.engine.slots().last(), Index(5));
     node.input(Input::Applied(4));
-    node.hear(1, accept(6, &["x"], 4));
+    node.receive(1, accept(6, &["x"], 4));
     assert_eq!(node.engine.slots().last(), Index(6));
 }
 
@@ -125,10 +125,10 @@ fn a_gap_that_is_filled_before_the_flush_is_not_spoken_of() {
         node.input(Input::Message { from: NodeId(1), message });
     }
     node.input(Input::Flush);
-    let said = node.said_to(1);
+    let sent = node.sent_to(1);
     assert!(
-        matches!(said[..], [Message::Accepted { prefix: Index(2), beyond: None, .. }]),
-        "{said:?}"
+        matches!(sent[..], [Message::Accepted { prefix: Index(2), beyond: None, .. }]),
+        "{sent:?}"
     );
 }
 
@@ -146,13 +146,13 @@ fn who_has_everything_is_not_heard_of_beyond_the_answers_to_heartbeats() {
     cluster.beat(1);
     assert_eq!(cluster.commits(), [3, 3, 3]);
     cluster.at(1, |node| node.fire(Timer::Heartbeat));
-    let mut said = Vec::new();
-    cluster.settle_but(|it| {
-        said.extend((it.to == 1).then(|| it.message.clone()));
+    let mut sent = Vec::new();
+    cluster.settle_but(|envelope| {
+        sent.extend((envelope.to == 1).then(|| envelope.message.clone()));
         false
     });
-    assert_eq!(said.len(), 2, "{said:?}");
-    assert!(said.iter().all(|it| matches!(it, Message::HeartbeatReply { .. })));
+    assert_eq!(sent.len(), 2, "{sent:?}");
+    assert!(sent.iter().all(|message| matches!(message, Message::HeartbeatReply { .. })));
 }
 
 /// A follower that lacks 2 and has 3 after the gap must not take over. It needs exactly the
@@ -160,13 +160,13 @@ fn who_has_everything_is_not_heard_of_beyond_the_answers_to_heartbeats() {
 #[test]
 fn a_call_to_take_over_is_for_one_that_has_exactly_what_the_leader_has() {
     let mut node = follower(|_| {});
-    node.hear(1, accept(1, &["x"], 0));
+    node.receive(1, accept(1, &["x"], 0));
     let call = Message::TakeOver { ballot: ballot(1, 1), last: Index(1) };
     let mut exact = node.clone();
-    exact.hear(1, call.clone());
+    exact.receive(1, call.clone());
     assert_eq!(exact.view().role, Role::Candidate);
-    node.hear(1, accept(3, &["z"], 0));
-    node.hear(1, call);
+    node.receive(1, accept(3, &["z"], 0));
+    node.receive(1, call);
     assert_eq!(node.view().role, Role::Follower);
 }
 
@@ -198,7 +198,7 @@ fn a_candidate_learns_nothing_before_it_promised_its_own_ballot() {
     cluster.isolate(&[1]);
     cluster.nodes.values_mut().for_each(|node| node.wait(SECOND));
     cluster.at(5, |node| node.fire(Timer::Election));
-    cluster.settle_but(|it| it.from == 3 || it.from == 4);
+    cluster.settle_but(|envelope| envelope.from == 3 || envelope.from == 4);
     assert_eq!(cluster.node(5).view().role, Role::Candidate);
     assert_eq!(cluster.node(5).view().ballot, ballot(1, 1));
     assert_eq!(cluster.commits()[4], 0, "2 told that it knows more, and is not asked yet");
@@ -223,8 +223,8 @@ fn who_may_not_lead_asks_around_as_long_as_it_has_a_part_in_it() {
         for _ in 0..2 {
             cluster.node(3).fire(Timer::Election);
         }
-        let said = core::mem::take(&mut cluster.node(3).sent);
-        said.iter().any(|(_, it)| matches!(it, Message::Learn { .. }))
+        let sent = core::mem::take(&mut cluster.node(3).sent);
+        sent.iter().any(|(_, envelope)| matches!(envelope, Message::Learn { .. }))
     };
     let changed = |change: Change| {
         let mut cluster = Cluster::start(3);
@@ -248,9 +248,9 @@ fn who_asks_around_promises_as_much_as_who_refuses_it_and_nothing_twice() {
     let node = cluster.node(4);
     let before = node.records.len();
     let refused = |promised| Message::Refused { ballot: Ballot::LOWEST, promised };
-    node.hear(1, refused(Ballot::LOWEST));
+    node.receive(1, refused(Ballot::LOWEST));
     assert_eq!(node.records.len(), before);
-    node.hear(1, refused(ballot(3, 1)));
+    node.receive(1, refused(ballot(3, 1)));
     assert_eq!((node.records.len(), node.view().ballot), (before + 1, ballot(3, 1)));
 }
 
@@ -259,7 +259,7 @@ fn who_asks_around_promises_as_much_as_who_refuses_it_and_nothing_twice() {
 fn what_nobody_can_have_said_changes_nothing() {
     let far = Ballot { round: 1 << 60, proposer: NodeId(3) };
     let beat = |ballot| heartbeat(ballot, 0);
-    let stories = [
+    let scenarios = [
         (3, beat(ballot(9, 1)), "a ballot of another proposer"),
         (3, beat(far), "a ballot that no proposer came by"),
         (3, Message::Refused { ballot: ballot(1, 3), promised: far }, "the same"),
@@ -267,21 +267,21 @@ fn what_nobody_can_have_said_changes_nothing() {
         (2, beat(ballot(9, 2)), "itself, which speaks to itself of its records only"),
         (3, Message::Learn { ballot: ballot(1, 1), from: Index(0) }, "no such instance"),
     ];
-    for (from, message, what) in stories {
+    for (from, message, what) in scenarios {
         let mut node = follower(|_| {});
         let (view, records) = (node.view(), node.records.len());
         assert_eq!(node.answer(from, message), [], "{what}");
         assert_eq!((node.view(), node.records.len()), (view, records), "{what}");
         node.wait(SECOND);
         node.fire(Timer::Election);
-        let asked = node.said_to(1);
+        let asked = node.sent_to(1);
         assert!(
             matches!(&asked[..], [Message::Prepare { ballot, .. }] if ballot.round < 9),
             "{what}"
         );
     }
     let mut node = follower(|_| {});
-    node.hear(3, beat(ballot(9, 3)));
+    node.receive(3, beat(ballot(9, 3)));
     assert_eq!(node.view().leader, Some(NodeId(3)), "this may be");
 }
 
@@ -306,8 +306,8 @@ fn a_snapshot_is_sent_once_and_again_only_after_many_questions() {
     let mut cluster = with_snapshot();
     let asks = |node: &mut Node| {
         let asked = Message::Learn { ballot: ballot(1, 1), from: Index(1) };
-        let said = node.answer(3, asked);
-        said.iter().filter(|it| matches!(it, Message::Install { .. })).count()
+        let sent = node.answer(3, asked);
+        sent.iter().filter(|message| matches!(message, Message::Install { .. })).count()
     };
     let node = cluster.node(1);
     assert_eq!(asks(node), 1);
@@ -325,12 +325,12 @@ fn while_a_follower_that_is_heard_installs_a_snapshot_the_next_one_waits() {
     let mut waits = with_snapshot();
     for _ in 0..2 {
         waits.at(1, |node| node.fire(Timer::Heartbeat));
-        waits.settle_but(|it| matches!(it.message, Message::Install { .. }));
+        waits.settle_but(|envelope| matches!(envelope.message, Message::Install { .. }));
     }
     for (cluster, is_due) in [(&mut cluster, true), (&mut waits, false)] {
         for token in 100..110 {
             cluster.at(1, |node| node.propose(token, "x"));
-            cluster.settle_but(|it| it.to == 3);
+            cluster.settle_but(|envelope| envelope.to == 3);
         }
         let node = cluster.node(1);
         node.applied(30);
@@ -356,7 +356,7 @@ fn what_was_replaced_on_disk_is_not_told() {
         node.input(Input::Flush);
     });
     cluster.settle_but(
-        |it| matches!(&it.message, Message::Accept { batch, .. } if batch.last() == Index(3)),
+        |envelope| matches!(&envelope.message, Message::Accept { batch, .. } if batch.last() == Index(3)),
     );
     assert_eq!(cluster.commits()[0], 2);
     cluster.isolate(&[1]);
@@ -367,7 +367,7 @@ fn what_was_replaced_on_disk_is_not_told() {
     cluster.isolate(&[5]);
     cluster.beat(2);
     cluster.beat(2);
-    assert_eq!(told(&cluster, 1), ["a", "b", "z"]);
+    assert_eq!(delivered(&cluster, 1), ["a", "b", "z"]);
     cluster.elect(1);
     cluster.node(1).applied(3);
     assert_eq!(cluster.node(1).engine.slots().size_bytes(), 0);
@@ -375,6 +375,6 @@ fn what_was_replaced_on_disk_is_not_told() {
     for _ in 0..4 {
         cluster.beat(1);
     }
-    assert_eq!(told(&cluster, 5), ["a", "b", "z"]);
+    assert_eq!(delivered(&cluster, 5), ["a", "b", "z"]);
     cluster.assert_sound();
 }

@@ -18,8 +18,8 @@ fn with_one_behind(tune: impl Fn(&mut Config)) -> Cluster {
     cluster
 }
 
-fn said(cluster: &Cluster, wanted: impl Fn(&Message) -> bool) -> bool {
-    cluster.network.iter().any(|it| wanted(&it.message))
+fn is_in_flight(cluster: &Cluster, wanted: impl Fn(&Message) -> bool) -> bool {
+    cluster.network.iter().any(|envelope| wanted(&envelope.message))
 }
 
 #[test]
@@ -62,8 +62,9 @@ fn values_that_were_given_up_come_as_a_snapshot_and_the_rest_behind_it() {
         cluster.beat(1);
     }
     assert_eq!(cluster.commits(), [20, 20, 20]);
-    let installed = |event: &Event| matches!(event, Event::Install(it) if it.index == Index(15));
-    assert_eq!(cluster.node(3).events.iter().filter(|it| installed(it)).count(), 1);
+    let installed =
+        |event: &Event| matches!(event, Event::Install(envelope) if envelope.index == Index(15));
+    assert_eq!(cluster.node(3).events.iter().filter(|envelope| installed(envelope)).count(), 1);
     cluster.reboot(3);
     assert!(cluster.node(3).view().commit >= Index(15));
     cluster.assert_sound();
@@ -102,13 +103,15 @@ fn a_candidate_asks_for_every_piece_until_it_has_it() {
     for token in 0..10 {
         cluster.at(1, |node| node.propose(token, "x"));
     }
-    cluster.settle_but(|it| it.to == 3 || matches!(it.message, Message::Accepted { .. }));
+    cluster.settle_but(|envelope| {
+        envelope.to == 3 || matches!(envelope.message, Message::Accepted { .. })
+    });
     assert_eq!(cluster.commits(), [0, 0, 0]);
     cluster.isolate(&[1]);
     let mut count = 0;
-    let mut every_third_lost = |it: &crate::cluster::Envelope| {
-        count += u32::from(matches!(it.message, Message::Promise { .. }));
-        matches!(it.message, Message::Promise { .. }) && count % 3 == 2
+    let mut every_third_lost = |envelope: &crate::cluster::Envelope| {
+        count += u32::from(matches!(envelope.message, Message::Promise { .. }));
+        matches!(envelope.message, Message::Promise { .. }) && count % 3 == 2
     };
     cluster.at(3, |node| node.fire(Timer::Election));
     for _ in 0..20 {
@@ -138,7 +141,10 @@ fn what_was_lost_with_a_link_is_sent_again_together_with_what_is_new() {
         cluster.input(1, Input::Link { peer: NodeId(2), state });
     }
     cluster.at(1, |node| node.propose(9, "y"));
-    assert!(!said(&cluster, |it| matches!(it, Message::Accept { .. })), "nobody is heard yet");
+    assert!(
+        !is_in_flight(&cluster, |message| matches!(message, Message::Accept { .. })),
+        "nobody is heard yet"
+    );
     cluster.beat(1);
     assert_eq!(cluster.commits(), [6, 6, 6]);
     cluster.assert_sound();

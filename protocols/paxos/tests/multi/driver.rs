@@ -21,7 +21,7 @@ pub(crate) fn ballot(round: u64, proposer: u64) -> Ballot {
 /// Values from instance `first` on, accepted in this ballot.
 pub(crate) fn values(first: u64, ballot: Ballot, values: &[&'static str]) -> Batch {
     let payloads: Vec<_> =
-        values.iter().map(|it| Payload::Command(Bytes::from_static(it.as_bytes()))).collect();
+        values.iter().map(|value| Payload::Command(Bytes::from_static(value.as_bytes()))).collect();
     Batch::new(Index(first), ballot.epoch(), payloads)
 }
 

@@ -30,7 +30,7 @@ fn questions<R: Rules>(node: &mut Node<R>) -> Vec<ReadId> {
         Message::ReadIndex { id, .. } => Some(id),
         _ => None,
     };
-    node.said_to(1).into_iter().filter_map(id).collect()
+    node.sent_to(1).into_iter().filter_map(id).collect()
 }
 
 /// The id of the only read-index request sent to node 1.
@@ -41,10 +41,10 @@ fn question<R: Rules>(node: &mut Node<R>) -> ReadId {
 }
 
 fn answer(id: ReadId, index: u64) -> Message {
-    said(id, ReadResult::Index(Index(index)))
+    reply(id, ReadResult::Index(Index(index)))
 }
 
-fn said(id: ReadId, result: ReadResult) -> Message {
+fn reply(id: ReadId, result: ReadResult) -> Message {
     Message::ReadIndexReply { ballot: ballot(1, 1), id, result }
 }
 
@@ -66,7 +66,7 @@ fn a_follower_asks_once_per_flush_for_any_number_of_reads() {
     node.input(Input::Flush);
     let due = node.timers[&Timer::Read];
     let id = question(&mut node);
-    node.hear(1, answer(id, 1));
+    node.receive(1, answer(id, 1));
     assert_eq!(ready(&mut node), [(1, (0..100).collect())]);
     node.wait(Duration::from_millis(10));
     node.read(100);
@@ -78,14 +78,16 @@ fn a_read_is_ready_once_the_follower_told_everything_up_to_its_index() {
     let mut node = follower(Sound);
     node.read(7);
     let id = question(&mut node);
-    node.hear(1, answer(id, 3));
+    node.receive(1, answer(id, 3));
     assert_eq!(ready(&mut node), []);
-    node.hear(1, accept(2, &["y", "z"], 2));
+    node.receive(1, accept(2, &["y", "z"], 2));
     assert_eq!(ready(&mut node), []);
-    node.hear(1, accept(4, &["u"], 4));
-    let place = |wanted: fn(&Event) -> bool| node.events.iter().rposition(wanted).unwrap();
-    let told = place(|event| matches!(event, Event::Committed { .. }));
-    assert!(told < place(|event| matches!(event, Event::ReadReady { index: Index(3), .. })));
+    node.receive(1, accept(4, &["u"], 4));
+    let position = |wanted: fn(&Event) -> bool| node.events.iter().rposition(wanted).unwrap();
+    let delivered = position(|event| matches!(event, Event::Committed { .. }));
+    assert!(
+        delivered < position(|event| matches!(event, Event::ReadReady { index: Index(3), .. }))
+    );
 }
 
 #[test]
@@ -93,10 +95,10 @@ fn a_read_is_ready_once_a_snapshot_reached_its_index() {
     let mut node = follower(Sound);
     node.read(7);
     let id = question(&mut node);
-    node.hear(1, answer(id, 9));
+    node.receive(1, answer(id, 9));
     let ballot = ballot(1, 1);
     let (snapshot, members) = (snapshot(9, ballot.epoch().0), founders(1..=3));
-    node.hear(1, Message::Install { ballot, snapshot, members });
+    node.receive(1, Message::Install { ballot, snapshot, members });
     assert!(matches!(node.events[..], [Event::Members(_), Event::Install(_), _]));
     assert_eq!(ready(&mut node), [(9, vec![7])]);
 }
@@ -124,18 +126,18 @@ fn an_answer_counts_for_its_question_and_earlier_ones_only() {
     let first = question(&mut node);
     node.read(8);
     let second = question(&mut node);
-    node.hear(1, answer(first, 1));
+    node.receive(1, answer(first, 1));
     assert_eq!(ready(&mut node), [(1, vec![7])]);
     node.read(9);
-    node.hear(1, answer(second, 1));
-    node.hear(1, answer(second, 1));
+    node.receive(1, answer(second, 1));
+    node.receive(1, answer(second, 1));
     assert_eq!(ready(&mut node), [(1, vec![8])], "and a doubled answer for none");
     let third = question(&mut node);
     node.read(10);
     let fourth = question(&mut node);
-    node.hear(1, answer(fourth, 1));
+    node.receive(1, answer(fourth, 1));
     assert_eq!(ready(&mut node), [(1, vec![9, 10])]);
-    node.hear(1, answer(third, 0));
+    node.receive(1, answer(third, 0));
     assert_eq!(ready(&mut node), []);
 }
 
@@ -146,7 +148,7 @@ fn is_stale<R: Rules>(rules: R) -> bool {
     node.read(7);
     let first = question(&mut node);
     node.read(8);
-    node.hear(1, answer(first, 1));
+    node.receive(1, answer(first, 1));
     ready(&mut node).iter().any(|(_, tokens)| tokens.contains(&8))
 }
 
@@ -168,10 +170,10 @@ fn a_question_that_is_asked_again_is_for_no_read_that_came_since() {
     node.read(8);
     let second = question(&mut node);
     assert!(first.number < second.number);
-    node.hear(1, answer(first, 1));
-    node.hear(1, answer(first, 1));
+    node.receive(1, answer(first, 1));
+    node.receive(1, answer(first, 1));
     assert_eq!(ready(&mut node), [(1, vec![7])]);
-    node.hear(1, answer(second, 1));
+    node.receive(1, answer(second, 1));
     assert_eq!(ready(&mut node), [(1, vec![8])]);
     node.fire(Timer::Read);
     assert!(!node.timers.contains_key(&Timer::Read), "nothing waits");
@@ -184,13 +186,13 @@ fn an_answer_to_an_earlier_life_is_not_taken() {
     let id = question(&mut node);
     node.reboot();
     node.reseed(99);
-    node.hear(1, heartbeat(ballot(1, 1), 1));
+    node.receive(1, heartbeat(ballot(1, 1), 1));
     node.read(8);
     let after = question(&mut node);
     assert_eq!(after.number, id.number, "only the life tells them apart");
-    node.hear(1, answer(id, 0));
+    node.receive(1, answer(id, 0));
     assert_eq!(ready(&mut node), []);
-    node.hear(1, answer(after, 0));
+    node.receive(1, answer(after, 0));
     assert_eq!(ready(&mut node), [(0, vec![8])]);
 }
 
@@ -199,11 +201,11 @@ fn only_the_leader_of_the_ballot_answers() {
     let mut node = follower(Sound);
     node.read(7);
     let id = question(&mut node);
-    node.hear(3, answer(id, 1));
+    node.receive(3, answer(id, 1));
     let result = ReadResult::Index(Index(1));
-    node.hear(1, Message::ReadIndexReply { ballot: ballot(0, 1), id, result });
+    node.receive(1, Message::ReadIndexReply { ballot: ballot(0, 1), id, result });
     assert_eq!(ready(&mut node), []);
-    node.hear(1, answer(id, 1));
+    node.receive(1, answer(id, 1));
     assert_eq!(ready(&mut node), [(1, vec![7])]);
 }
 
@@ -213,14 +215,14 @@ fn reads_end_when_the_leader_or_the_ballot_changes_or_the_link_closes() {
         let mut node = follower(Sound);
         node.read(7);
         let id = question(&mut node);
-        node.hear(1, answer(id, 9));
+        node.receive(1, answer(id, 9));
         node.read(8);
         node.input(Input::Request { token: Token(9), request: Request::Read });
         node
     };
     let all = |leader| [7, 8, 9].map(|token| (Token(token), not_leader(leader)));
     let mut node = asking();
-    node.hear(3, heartbeat(ballot(2, 3), 0));
+    node.receive(3, heartbeat(ballot(2, 3), 0));
     assert_eq!(refused(&mut node), all(None), "a higher ballot");
     let mut node = asking();
     node.input(Input::Link { peer: NodeId(1), state: LinkState::Closed });
@@ -246,10 +248,10 @@ fn reads_end_when_the_leader_says_that_it_is_none_or_busy() {
         let first = question(&mut node);
         node.read(8);
         let second = question(&mut node);
-        node.hear(1, said(first, result));
-        node.hear(1, said(first, result));
+        node.receive(1, reply(first, result));
+        node.receive(1, reply(first, result));
         assert_eq!(refused(&mut node), [(Token(7), refusal)]);
-        node.hear(1, answer(second, 1));
+        node.receive(1, answer(second, 1));
         assert_eq!(ready(&mut node), [(1, vec![8])]);
     }
 }
@@ -280,7 +282,7 @@ fn a_cancelled_read_is_refused_once_and_never_ready() {
     }
     assert_eq!(refused(&mut node), [(Token(7), Refusal::Cancelled)]);
     let id = *questions(&mut node).last().unwrap();
-    node.hear(1, answer(id, 1));
+    node.receive(1, answer(id, 1));
     assert_eq!(ready(&mut node), [(1, vec![8])]);
 }
 
@@ -308,20 +310,20 @@ fn reads_of_followers_are_fresh_under_any_order_of_messages() {
                 if cluster.network.is_empty() {
                     break;
                 }
-                let place = random.below(cluster.network.len() as u64) as usize;
+                let position = random.below(cluster.network.len() as u64) as usize;
                 if random.chance(200_000) {
-                    let again = cluster.network[place].clone();
+                    let again = cluster.network[position].clone();
                     cluster.network.push(again);
                 }
-                cluster.deliver(place);
+                cluster.deliver(position);
             }
         }
         cluster.run(Duration::from_secs(2));
         for id in 1..=3 {
             for (index, tokens) in ready(cluster.node(id)) {
                 for token in tokens {
-                    let place = floor.iter().position(|(asked, _)| *asked == token);
-                    let (_, at_least) = floor.swap_remove(place.expect("it ends once"));
+                    let position = floor.iter().position(|(asked, _)| *asked == token);
+                    let (_, at_least) = floor.swap_remove(position.expect("it ends once"));
                     assert!(index >= at_least, "seed {seed}: {token} at {index} of {at_least}");
                     answered += 1;
                 }

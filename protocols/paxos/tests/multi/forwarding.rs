@@ -45,7 +45,8 @@ fn endings<R: Rules>(node: &Node<R>, token: u64) -> Vec<String> {
 
 /// The number of times that a node reported this command as chosen.
 fn effects<R: Rules>(node: &Node<R>, command: &str) -> usize {
-    let is_it = |payload: &&Payload| matches!(payload, Payload::Command(it) if it == command);
+    let is_it =
+        |payload: &&Payload| matches!(payload, Payload::Command(envelope) if envelope == command);
     let of = |event: &Event| match event {
         Event::Committed { batch, .. } => batch.payloads().iter().filter(is_it).count(),
         _ => 0,
@@ -120,12 +121,12 @@ fn a_leader_that_is_busy_says_so_of_each() {
 fn who_does_not_lead_refuses_and_is_not_believed() {
     let mut cluster = group(Sound, |_| {});
     cluster.at(2, |node| node.propose(2, "x"));
-    let said = cluster.network.pop().expect("it is forwarded").message;
-    let answer = cluster.node(3).answer(2, said);
+    let sent = cluster.network.pop().expect("it is forwarded").message;
+    let answer = cluster.node(3).answer(2, sent);
     let refusal = Refusal::NotLeader { leader: Some(NodeId(1)) };
     let Message::Forwarded { answers, .. } = &answer[0] else { panic!("{answer:?}") };
     assert_eq!(answers[..], [Err(refusal)]);
-    cluster.at(2, |node| node.hear(3, answer[0].clone()));
+    cluster.at(2, |node| node.receive(3, answer[0].clone()));
     assert_eq!(endings(&cluster.nodes[&2], 2), [""; 0], "3 does not lead");
 }
 
@@ -182,7 +183,7 @@ fn when_leader_link_or_answer_are_lost_the_fate_is_unknown_and_what_was_not_sent
         |cluster| cluster.input(2, Input::Link { peer: NodeId(1), state: LinkState::Closed });
     assert_eq!(lost(link_closed), ["unknown"]);
     let another_leads: fn(&mut Cluster) =
-        |cluster| cluster.at(2, |node| node.hear(3, heartbeat(ballot(2, 3), 0)));
+        |cluster| cluster.at(2, |node| node.receive(3, heartbeat(ballot(2, 3), 0)));
     assert_eq!(lost(another_leads), ["unknown"]);
     assert_eq!(lost(|cluster| cluster.campaign(2)), ["unknown"]);
 
@@ -191,20 +192,20 @@ fn when_leader_link_or_answer_are_lost_the_fate_is_unknown_and_what_was_not_sent
     node.input(Input::Request { token: Token(1), request: request.clone() });
     node.input(Input::Request { token: Token(2), request });
     node.input(Input::Cancel(Token(1)));
-    node.hear(3, heartbeat(ballot(2, 3), 0));
+    node.receive(3, heartbeat(ballot(2, 3), 0));
     assert_eq!(endings(&node, 1), ["cancelled"]);
     assert_eq!(endings(&node, 2), ["no leader is known"]);
-    assert!(node.said_to(1).iter().all(|it| !matches!(it, Message::Forward { .. })));
+    assert!(node.sent_to(1).iter().all(|message| !matches!(message, Message::Forward { .. })));
 }
 
 /// Node 2, which forwarded a proposal with token 7 to its leader 1, in this lane.
 fn forwarder() -> (Node, u64) {
     let mut node = alone(2);
     let batch = values(1, ballot(1, 1), &["y"; 30]);
-    node.hear(1, Message::Accept { batch, chosen: Index(0) });
-    node.said_to(1);
+    node.receive(1, Message::Accept { batch, chosen: Index(0) });
+    node.sent_to(1);
     node.propose(7, "x");
-    let Some(Message::Forward { lane, .. }) = node.said_to(1).pop() else {
+    let Some(Message::Forward { lane, .. }) = node.sent_to(1).pop() else {
         panic!("it is forwarded")
     };
     (node, lane)
@@ -220,44 +221,44 @@ fn forwarded(lane: u64, index: u64) -> Message {
 #[test]
 fn an_answer_is_taken_to_be_lost_after_a_time_and_not_after_so_many_messages() {
     let (mut node, lane) = forwarder();
-    (1..=30).for_each(|chosen| node.hear(1, heartbeat(ballot(1, 1), chosen)));
+    (1..=30).for_each(|chosen| node.receive(1, heartbeat(ballot(1, 1), chosen)));
     let mut waits = node.clone();
-    node.hear(1, forwarded(lane, 31));
+    node.receive(1, forwarded(lane, 31));
     let batch = values(31, ballot(1, 1), &["x"]);
-    node.hear(1, Message::Accept { batch, chosen: Index(31) });
+    node.receive(1, Message::Accept { batch, chosen: Index(31) });
     assert_eq!(endings(&node, 7), ["chosen at 31"]);
     node.fire(Timer::Forward);
     assert!(!node.timers.contains_key(&Timer::Forward), "nothing waits");
     let times = (1..=100).find(|_| {
-        waits.hear(1, heartbeat(ballot(1, 1), 30));
+        waits.receive(1, heartbeat(ballot(1, 1), 30));
         waits.fire(Timer::Forward);
         !endings(&waits, 7).is_empty()
     });
     assert_eq!((times, endings(&waits, 7)), (Some(21), vec!["unknown".into()]));
     assert!(!waits.timers.contains_key(&Timer::Forward));
     let (mut deposed, _) = forwarder();
-    deposed.hear(3, heartbeat(ballot(2, 3), 0));
+    deposed.receive(3, heartbeat(ballot(2, 3), 0));
     assert!(!deposed.timers.contains_key(&Timer::Forward), "its proposals have ended");
 }
 
 #[test]
 fn an_answer_that_comes_after_its_value_was_told_leaves_the_proposal_unknown() {
     let (mut node, lane) = forwarder();
-    node.hear(1, heartbeat(ballot(1, 1), 30));
-    node.hear(1, forwarded(lane, 30));
+    node.receive(1, heartbeat(ballot(1, 1), 30));
+    node.receive(1, forwarded(lane, 30));
     assert_eq!(endings(&node, 7), ["unknown"]);
-    node.hear(1, forwarded(lane, 31));
+    node.receive(1, forwarded(lane, 31));
     assert_eq!(endings(&node, 7), ["unknown"], "once");
 }
 
 #[test]
 fn a_value_that_a_snapshot_covers_leaves_its_proposal_unknown() {
     let (mut node, lane) = forwarder();
-    node.hear(1, forwarded(lane, 31));
+    node.receive(1, forwarded(lane, 31));
     assert_eq!(endings(&node, 7), [""; 0]);
     let ballot = ballot(1, 1);
     let (snapshot, members) = (snapshot(31, ballot.epoch().0), founders(1..=3));
-    node.hear(1, Message::Install { ballot, snapshot, members });
+    node.receive(1, Message::Install { ballot, snapshot, members });
     assert_eq!(endings(&node, 7), ["unknown"]);
 }
 
@@ -311,16 +312,16 @@ fn what_is_forwarded_together_is_answered_together() {
         }
         node.input(Input::Flush);
     });
-    let mut said = Vec::new();
+    let mut sent = Vec::new();
     cluster.settle_but(|envelope: &Envelope| {
         match &envelope.message {
-            Message::Forward { first, commands, .. } => said.push((*first, commands.len())),
-            Message::Forwarded { first, answers, .. } => said.push((*first, answers.len())),
+            Message::Forward { first, commands, .. } => sent.push((*first, commands.len())),
+            Message::Forwarded { first, answers, .. } => sent.push((*first, answers.len())),
             _ => {}
         }
         false
     });
-    assert_eq!(said, [(0, 3), (0, 3)]);
+    assert_eq!(sent, [(0, 3), (0, 3)]);
     let ended = [1, 2, 3].map(|token| endings(&cluster.nodes[&2], token).concat());
     assert_eq!(ended, ["chosen at 1", "chosen at 2", "chosen at 3"]);
 }

@@ -17,7 +17,7 @@ fn one_of_each() -> Vec<Node> {
         cluster.at(1, |node| node.propose(token, "x"));
     }
     cluster.settle_but(
-        |it| matches!(&it.message, Message::Accept { batch, .. } if batch.first() == Index(3)),
+        |envelope| matches!(&envelope.message, Message::Accept { batch, .. } if batch.first() == Index(3)),
     );
     let mut candidate = cluster.nodes[&3].clone();
     candidate.fire(Timer::Election);
@@ -90,7 +90,7 @@ fn nonsense_harms_nobody() {
             let from = random.between(1, 5);
             for _ in 0..3 {
                 let message = nonsense(&mut random, from);
-                after.hear(from, message);
+                after.receive(from, message);
             }
             let (before, after) = (node.view().commit, after.view());
             assert!((before..=after.last).contains(&after.commit));

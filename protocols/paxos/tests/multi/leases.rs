@@ -102,9 +102,9 @@ fn a_lease_counts_from_when_it_was_asked_for() {
         cluster.nodes.values_mut().for_each(|node| node.wait(Duration::from_secs(1)));
         cluster.at(1, |node| node.fire(Timer::Heartbeat));
         let since = cluster.node(1).now;
-        let is_beat = |it: &Envelope| matches!(it.message, Message::Heartbeat { .. });
-        while let Some(place) = cluster.network.iter().position(is_beat) {
-            cluster.deliver(place);
+        let is_beat = |envelope: &Envelope| matches!(envelope.message, Message::Heartbeat { .. });
+        while let Some(position) = cluster.network.iter().position(is_beat) {
+            cluster.deliver(position);
         }
         cluster.nodes.values_mut().for_each(|node| node.wait(200 * MS));
         cluster.settle();
@@ -128,7 +128,7 @@ fn who_was_overtaken_releases_nobody_from_a_promise_to_another() {
     cluster.beat(2);
     cluster.network.clear();
     cluster.at(1, |node| node.transfer(5, 5));
-    cluster.settle_but(|it| it.to == 1);
+    cluster.settle_but(|envelope| envelope.to == 1);
     cluster.heal();
     cluster.isolate(&[2]);
     cluster.input(5, Input::Timer(Timer::Heartbeat));
@@ -147,7 +147,7 @@ fn a_leader_that_wishes_for_a_successor_holds_no_lease() {
     for (sound, rules) in [(true, Without::default()), (false, without("handover_ends_lease"))] {
         let (mut cluster, since) = leased(rules);
         cluster.at(1, |node| node.transfer(5, 2));
-        cluster.settle_but(|it| it.to == 1);
+        cluster.settle_but(|envelope| envelope.to == 1);
         assert_eq!(cluster.node(2).view().role, Role::Leader);
         cluster.isolate(&[1]);
         assert_eq!(answers_at(&mut cluster, since, 50 * MS), !sound);

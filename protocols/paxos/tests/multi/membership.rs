@@ -77,7 +77,9 @@ fn a_learner_that_lacks_much_is_not_promoted_and_nonsense_is_refused() {
 #[test]
 fn the_window_is_closed_behind_a_change_and_opens_again() {
     let mut cluster = with_learner(Sound);
-    let knows = |it: &Envelope| matches!(it.message, Message::Accepted { chosen: Index(2), .. });
+    let knows = |envelope: &Envelope| {
+        matches!(envelope.message, Message::Accepted { chosen: Index(2), .. })
+    };
     cluster.at(1, |node| node.change(101, [Change::Promote(NodeId(4))]));
     cluster.at(1, |node| node.propose(7, "behind"));
     cluster.at(1, |node| node.change(102, [Change::Remove(NodeId(2))]));
@@ -106,14 +108,15 @@ fn a_value_chosen_behind_a_change_by_who_knew_of_it_is_not_lost() {
         cluster.isolate(&[3]);
         let change = Change::Prioritise { node: NodeId(2), priority: 2 };
         cluster.at(1, |node| node.change(1, [change]));
-        let knows =
-            |it: &Envelope| matches!(it.message, Message::Accepted { chosen: Index(1), .. });
+        let knows = |envelope: &Envelope| {
+            matches!(envelope.message, Message::Accepted { chosen: Index(1), .. })
+        };
         cluster.settle_but(knows);
         assert_eq!(cluster.commits(), [0, 1, 0]);
         cluster.heal();
         cluster.isolate(&[1]);
-        let is_change = |it: &Envelope| {
-            matches!(&it.message, Message::Learned { .. } | Message::Install { .. })
+        let is_change = |envelope: &Envelope| {
+            matches!(&envelope.message, Message::Learned { .. } | Message::Install { .. })
         };
         cluster.elect_but(2, is_change);
         cluster.at(2, |node| node.propose(2, "behind"));
@@ -180,8 +183,10 @@ fn a_change_is_finished_by_a_leader_that_began_it_in_an_earlier_reign() {
     cluster.elect(1);
     cluster.isolate(&[3]);
     cluster.at(1, |node| node.change(2, [Change::Remove(NodeId(3))]));
-    let tells = |it: &Envelope| matches!(it.message, Message::Heartbeat { chosen: Index(1), .. });
-    cluster.settle_but(tells);
+    let announces = |envelope: &Envelope| {
+        matches!(envelope.message, Message::Heartbeat { chosen: Index(1), .. })
+    };
+    cluster.settle_but(announces);
     assert_eq!(cluster.commits(), [0, 0, 0], "chosen, and nobody else knows");
     cluster.isolate(&[1]);
     for _ in 0..3 {
@@ -227,17 +232,18 @@ fn members_are_settled_for_every_later_leader_though_nothing_happens() {
 #[test]
 fn the_one_who_may_lead_finds_out_from_those_who_may_not() {
     let mut cluster = with_learner(Sound);
-    let wishes = [1, 2, 3].map(|id| Change::Remove(NodeId(id)));
-    let wishes = [vec![Change::Promote(NodeId(4))], wishes.to_vec()].concat();
-    cluster.at(1, |node| node.change(101, wishes));
-    let tells_4 = |it: &Envelope| {
-        let tells = matches!(it.message, Message::Heartbeat { .. } | Message::Learned { .. });
-        it.to == 4 && tells
+    let changes = [1, 2, 3].map(|id| Change::Remove(NodeId(id)));
+    let changes = [vec![Change::Promote(NodeId(4))], changes.to_vec()].concat();
+    cluster.at(1, |node| node.change(101, changes));
+    let announces_to_4 = |envelope: &Envelope| {
+        let announces =
+            matches!(envelope.message, Message::Heartbeat { .. } | Message::Learned { .. });
+        envelope.to == 4 && announces
     };
-    cluster.settle_but(tells_4);
+    cluster.settle_but(announces_to_4);
     assert_eq!(cluster.commits(), [1, 2, 2, 1]);
     cluster.isolate(&[1]);
-    cluster.elect_but(2, tells_4);
+    cluster.elect_but(2, announces_to_4);
     assert_eq!(cluster.commits(), [1, 2, 3, 1]);
     cluster.reboot(2);
     for _ in 0..3 {
@@ -285,13 +291,13 @@ fn several_voters_change_by_way_of_a_joint_membership_that_is_left_by_itself() {
     cluster.settle();
     cluster.beat(1);
     cluster.beat(1);
-    let wishes = [
+    let changes = [
         Change::Promote(NodeId(4)),
         Change::Promote(NodeId(5)),
         Change::Remove(NodeId(1)),
         Change::Remove(NodeId(2)),
     ];
-    cluster.at(1, |node| node.change(102, wishes));
+    cluster.at(1, |node| node.change(102, changes));
     cluster.settle();
     cluster.beat(1);
     assert!(committed(&cluster, 1, 102));

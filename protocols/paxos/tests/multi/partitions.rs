@@ -11,7 +11,9 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Only the links between these pairs work.
 fn only(pairs: &'static [(u64, u64)]) -> impl Fn(&Envelope) -> bool {
-    move |it| !pairs.iter().any(|(a, b)| [(*a, *b), (*b, *a)].contains(&(it.from, it.to)))
+    move |envelope| {
+        !pairs.iter().any(|(a, b)| [(*a, *b), (*b, *a)].contains(&(envelope.from, envelope.to)))
+    }
 }
 
 /// A cluster of `nodes` nodes whose timeouts are drawn from `seed`.

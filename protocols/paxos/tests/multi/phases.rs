@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, Founded as _};
 use crate::driver::{Disk, Node, ballot, values};
 
 /// The values that a node reported as chosen, as text. A no-op is a dash.
-pub(crate) fn told(cluster: &Cluster, id: u64) -> Vec<String> {
+pub(crate) fn delivered(cluster: &Cluster, id: u64) -> Vec<String> {
     let events = cluster.nodes[&id].events.iter();
     let batches = events.filter_map(|event| match event {
         Event::Committed { batch, .. } => Some(batch),
@@ -32,11 +32,16 @@ fn a_leader_asks_once_and_then_proposes_instance_after_instance() {
     cluster.elect(1);
     for (token, word) in [(1, "a"), (2, "b"), (3, "c")] {
         cluster.at(1, |node| node.propose(token, word));
-        assert!(cluster.network.iter().all(|it| !matches!(it.message, Message::Prepare { .. })));
+        assert!(
+            cluster
+                .network
+                .iter()
+                .all(|envelope| !matches!(envelope.message, Message::Prepare { .. }))
+        );
         cluster.settle();
     }
     assert_eq!(cluster.commits(), [3, 3, 3]);
-    assert_eq!(told(&cluster, 3), ["a", "b", "c"]);
+    assert_eq!(delivered(&cluster, 3), ["a", "b", "c"]);
     assert_eq!(cluster.node(1).view().ballot, ballot(1, 1));
     cluster.assert_sound();
 }
@@ -48,18 +53,19 @@ fn values_are_accepted_in_whatever_order_and_told_in_order() {
     cluster.isolate(&[3]);
     cluster.at(1, |node| node.propose(1, "a"));
     cluster.at(1, |node| node.propose(2, "b"));
-    let place = cluster.network.iter().rposition(|it| is_accept(&it.message)).unwrap();
-    cluster.deliver(place);
-    let accepted = |it: &crate::cluster::Envelope| {
+    let position =
+        cluster.network.iter().rposition(|envelope| is_accept(&envelope.message)).unwrap();
+    cluster.deliver(position);
+    let accepted = |envelope: &crate::cluster::Envelope| {
         matches!(
-            it.message,
+            envelope.message,
             Message::Accepted { prefix: Index(0), beyond: Some((Index(2), Index(2))), .. }
         )
     };
     assert!(cluster.network.iter().any(accepted), "the second before the first");
     assert_eq!(cluster.commits(), [0, 0, 0]);
     cluster.settle();
-    assert_eq!(told(&cluster, 1), ["a", "b"]);
+    assert_eq!(delivered(&cluster, 1), ["a", "b"]);
     cluster.assert_sound();
 }
 
@@ -71,8 +77,8 @@ fn what_is_chosen_needs_no_follower_that_has_it_all() {
     cluster.elect(1);
     cluster.at(1, |node| node.propose(1, "a"));
     cluster.at(1, |node| node.propose(2, "b"));
-    cluster.settle_but(|it| match &it.message {
-        Message::Accept { batch, .. } => (it.to == 2) == (batch.first() == Index(2)),
+    cluster.settle_but(|envelope| match &envelope.message {
+        Message::Accept { batch, .. } => (envelope.to == 2) == (batch.first() == Index(2)),
         _ => false,
     });
     assert_eq!(cluster.node(1).view().commit, Index(2));
@@ -90,9 +96,9 @@ fn a_new_leader_proposes_again_what_may_be_chosen_and_fills_gaps_with_no_ops() {
         cluster.at(1, |node| node.propose(token, word));
     }
     // 2 and 3 lack the second value, and only 3 receives the third.
-    cluster.settle_but(|it| match &it.message {
+    cluster.settle_but(|envelope| match &envelope.message {
         Message::Accept { batch, .. } => {
-            batch.first() == Index(2) || batch.first() == Index(3) && it.to == 2
+            batch.first() == Index(2) || batch.first() == Index(3) && envelope.to == 2
         }
         _ => false,
     });
@@ -100,10 +106,10 @@ fn a_new_leader_proposes_again_what_may_be_chosen_and_fills_gaps_with_no_ops() {
     cluster.isolate(&[1]);
     cluster.elect(2);
     cluster.settle();
-    assert_eq!(told(&cluster, 2), ["a", "-", "c"]);
+    assert_eq!(delivered(&cluster, 2), ["a", "-", "c"]);
     cluster.heal();
     cluster.beat(2);
-    assert_eq!(told(&cluster, 1), ["a", "-", "c"]);
+    assert_eq!(delivered(&cluster, 1), ["a", "-", "c"]);
     assert!(cluster.node(1).events.contains(&Event::Unknown { token: Token(2) }));
     assert_eq!(cluster.sometimes.count("gap filled with no-ops"), 1);
     cluster.assert_sound();
@@ -128,7 +134,10 @@ fn of_two_values_the_one_of_the_higher_ballot_is_adopted() {
     cluster.network.clear();
     cluster.elect(3);
     cluster.settle();
-    assert_eq!((told(&cluster, 1), told(&cluster, 3)), (vec!["y".into()], vec!["y".into()]));
+    assert_eq!(
+        (delivered(&cluster, 1), delivered(&cluster, 3)),
+        (vec!["y".into()], vec!["y".into()])
+    );
     cluster.assert_sound();
 }
 
@@ -149,11 +158,11 @@ fn a_follower_does_not_take_its_own_value_for_the_chosen_one() {
     assert_eq!(cluster.commits(), [0, 1, 1]);
     cluster.heal();
     cluster.at(2, |node| node.fire(Timer::Heartbeat));
-    let place = cluster.network.iter().position(|it| it.to == 1).unwrap();
-    cluster.deliver(place);
+    let position = cluster.network.iter().position(|envelope| envelope.to == 1).unwrap();
+    cluster.deliver(position);
     assert_eq!(cluster.node(1).view().commit, Index(0));
     cluster.settle();
-    assert_eq!(told(&cluster, 1), ["chosen"]);
+    assert_eq!(delivered(&cluster, 1), ["chosen"]);
     cluster.assert_sound();
 }
 
@@ -217,7 +226,7 @@ fn who_hears_a_leader_promises_nobody_else() {
     cluster.settle();
     assert_eq!((cluster.leader(), cluster.node(3).view().ballot), (Some(1), ballot(1, 1)));
     cluster.beat(1);
-    assert_eq!(cluster.node(3).view().leader.map(|it| it.0), Some(1), "no harm was done");
+    assert_eq!(cluster.node(3).view().leader.map(|leader| leader.0), Some(1), "no harm was done");
 }
 
 /// 3 reaches only 2, which has lost its leader and promises 3 a ballot with which it cannot win.
@@ -233,7 +242,10 @@ fn a_leader_that_a_member_refuses_takes_a_higher_ballot_at_once() {
     cluster.at(1, |node| node.fire(Timer::Heartbeat));
     cluster.settle();
     let ballots: Vec<_> = cluster.nodes.values().map(|node| node.view().ballot).collect();
-    assert!(ballots.iter().all(|it| *it == ballots[0] && it.proposer.0 == 1), "{ballots:?}");
+    assert!(
+        ballots.iter().all(|ballot| *ballot == ballots[0] && ballot.proposer.0 == 1),
+        "{ballots:?}"
+    );
     assert_eq!(cluster.leader(), Some(1));
     assert_eq!(cluster.sometimes.count("leader takes a higher ballot"), 1);
     cluster.assert_sound();
@@ -261,7 +273,7 @@ fn a_bounded_leader_refuses_what_is_too_much_and_ends_every_proposal() {
     for token in [1, 2] {
         assert!(cluster.nodes[&1].events.contains(&Event::Unknown { token: Token(token) }));
     }
-    assert_eq!(told(&cluster, 1), [""; 0], "nobody else heard of it");
+    assert_eq!(delivered(&cluster, 1), [""; 0], "nobody else heard of it");
 }
 
 /// An acceptor with corrupt state reports a value far beyond any open instance. The gap is not
@@ -272,7 +284,7 @@ fn a_gap_that_no_leader_can_have_left_is_not_filled() {
     let nonsense =
         Message::Accept { batch: values(1 << 60, ballot(1, 3), &["x"]), chosen: Index(0) };
     let node = cluster.node(2);
-    node.hear(3, nonsense);
+    node.receive(3, nonsense);
     node.sent.clear();
     node.happened.clear();
     cluster.isolate(&[3]);

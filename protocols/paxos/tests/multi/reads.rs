@@ -60,7 +60,7 @@ fn answers<R: Rules>(node: &mut Node<R>, peer: u64) -> Vec<(u64, ReadResult)> {
         Message::ReadIndexReply { id, result, .. } => Some((id.number, result)),
         _ => None,
     };
-    node.said_to(peer).into_iter().filter_map(answer).collect()
+    node.sent_to(peer).into_iter().filter_map(answer).collect()
 }
 
 fn at(index: u64) -> ReadResult {
@@ -71,9 +71,11 @@ fn at(index: u64) -> ReadResult {
 fn answers_unconfirmed<R: Rules>(rules: R) -> bool {
     let mut node = leader(rules, 10);
     node.read(7);
-    let asked = node.said_to(2);
-    assert!(asked.iter().any(|it| matches!(it, Message::Heartbeat { round: Some(1), .. })));
-    node.hear(2, confirmed(0));
+    let asked = node.sent_to(2);
+    assert!(
+        asked.iter().any(|message| matches!(message, Message::Heartbeat { round: Some(1), .. }))
+    );
+    node.receive(2, confirmed(0));
     !ready(&mut node).is_empty()
 }
 
@@ -83,7 +85,7 @@ fn read_is_confirmed_without_it_a_leader_that_was_overtaken_answers() {
     assert!(answers_unconfirmed(Without::named(RULES, &["read_is_confirmed"]).expect("a rule")));
     let mut node = leader(Sound, 10);
     node.read(7);
-    node.hear(2, confirmed(1));
+    node.receive(2, confirmed(1));
     assert_eq!(ready(&mut node), [(1, vec![7])]);
 }
 
@@ -91,12 +93,12 @@ fn read_is_confirmed_without_it_a_leader_that_was_overtaken_answers() {
 fn a_question_joins_the_leaders_next_round() {
     let mut node = leader(Sound, 10);
     node.read(7);
-    node.hear(3, ask(1, 1));
-    node.hear(2, confirmed(1));
+    node.receive(3, ask(1, 1));
+    node.receive(2, confirmed(1));
     assert_eq!((ready(&mut node), answers(&mut node, 3)), (vec![(1, vec![7])], vec![]));
     node.input(synod_engine::Input::Message { from: NodeId(3), message: ask(1, 2) });
     node.read(8);
-    node.hear(2, confirmed(3));
+    node.receive(2, confirmed(3));
     assert_eq!(ready(&mut node), [(1, vec![8])]);
     assert_eq!(answers(&mut node, 3), [(1, at(1)), (2, at(1))]);
 }
@@ -106,12 +108,12 @@ fn answers_before_what_was_adopted_is_chosen<R: Rules>(rules: R) -> bool {
     let mut cluster = Cluster::keeping(rules, 3, |_| {});
     cluster.elect(1);
     cluster.at(1, |node| node.propose(1, "x"));
-    cluster.settle_but(|it| it.to == 1);
+    cluster.settle_but(|envelope| envelope.to == 1);
     cluster.isolate(&[1]);
-    cluster.elect_but(3, |it| matches!(it.message, Message::Accept { .. }));
+    cluster.elect_but(3, |envelope| matches!(envelope.message, Message::Accept { .. }));
     assert_eq!(cluster.node(3).view().commit, Index(0));
     cluster.at(3, |node| node.read(7));
-    cluster.settle_but(|it| matches!(it.message, Message::Accept { .. }));
+    cluster.settle_but(|envelope| matches!(envelope.message, Message::Accept { .. }));
     let is_stale = !ready(cluster.node(3)).is_empty();
     for _ in 0..3 {
         cluster.beat(3);
@@ -131,11 +133,11 @@ fn read_after_adopted_is_chosen_without_it_a_new_leader_misses_what_was_acknowle
 #[test]
 fn no_more_reads_wait_than_the_bound_allows_here_and_at_the_leader() {
     let mut node = leader(Sound, 2);
-    (1..=3).for_each(|number| node.hear(2 + number % 2, ask(1, number)));
+    (1..=3).for_each(|number| node.receive(2 + number % 2, ask(1, number)));
     node.read(7);
     assert_eq!(answers(&mut node, 3), [(3, ReadResult::Busy)]);
     assert_eq!(refused(&mut node), [(Token(7), Refusal::Busy)], "questions of others count");
-    node.hear(2, confirmed(2));
+    node.receive(2, confirmed(2));
     assert_eq!(answers(&mut node, 3), [(1, at(1))]);
     assert_eq!(answers(&mut node, 2), [(2, at(1))]);
 
@@ -148,15 +150,15 @@ fn no_more_reads_wait_than_the_bound_allows_here_and_at_the_leader() {
 #[test]
 fn questions_die_with_the_leadership_and_strangers_ask_in_vain() {
     let mut node = leader(Sound, 10);
-    node.hear(9, ask(1, 1));
-    node.hear(3, ask(1, 1));
+    node.receive(9, ask(1, 1));
+    node.receive(3, ask(1, 1));
     node.read(7);
     node.sent.clear();
-    node.hear(2, heartbeat(ballot(2, 2), 0));
-    node.hear(2, confirmed(2));
+    node.receive(2, heartbeat(ballot(2, 2), 0));
+    node.receive(2, confirmed(2));
     assert_eq!(answers(&mut node, 3), []);
     assert_eq!(refused(&mut node), [(Token(7), Refusal::NotLeader { leader: None })]);
-    node.hear(3, ask(1, 3));
+    node.receive(3, ask(1, 3));
     assert_eq!(answers(&mut node, 3), [(3, ReadResult::NotLeader)]);
     assert_eq!(answers(&mut node, 9), []);
 }
@@ -178,7 +180,7 @@ fn a_question_under_way_while_the_leader_changes_yields_no_old_index() {
     cluster.at(2, |node| node.propose(1, "new"));
     cluster.settle();
     cluster.at(3, |node| node.read(8));
-    cluster.at(3, |node| node.hear(1, late.pop().expect("an answer of the first leader")));
+    cluster.at(3, |node| node.receive(1, late.pop().expect("an answer of the first leader")));
     assert_eq!(ready(cluster.node(3)), []);
     cluster.settle();
     assert_eq!(ready(cluster.node(3)), [(1, vec![8])]);

@@ -15,7 +15,7 @@ fn an_acceptor_comes_back_with_its_promise_and_all_that_it_accepted_gaps_include
         cluster.at(1, |node| node.propose(token, word));
     }
     cluster.settle_but(
-        |it| matches!(&it.message, Message::Accept { batch, .. } if batch.first() == Index(2)),
+        |envelope| matches!(&envelope.message, Message::Accept { batch, .. } if batch.first() == Index(2)),
     );
     let before = cluster.node(3).engine.slots().to_string();
     cluster.reboot(3);
@@ -100,7 +100,7 @@ fn records_that_contradict_each_other_stop_the_node() {
     let blob = Blob { id: 1, size_bytes: 1, checksum: 0 };
     let snapshot = Some(Snapshot { index: Index(9), epoch: ballot(1, 1).epoch(), blob });
     let first = checkpoint(None, 0, 0);
-    let stories = [
+    let scenarios = [
         (
             "a promise is taken back",
             vec![Record::Promise(ballot(3, 1)), Record::Promise(ballot(2, 1))],
@@ -114,10 +114,10 @@ fn records_that_contradict_each_other_stop_the_node() {
         ),
         ("values before a snapshot are missing", vec![accept(7, 2, 0), checkpoint(snapshot, 6, 1)]),
     ];
-    for (story, records) in stories {
+    for (scenario, records) in scenarios {
         let mut engine = MultiPaxos::new(Config::new(NodeId(1), [1, 2, 3].map(NodeId)));
         let mut records = core::iter::once(first.clone()).chain(records);
-        assert!(records.any(|record| engine.replay(record).is_err()), "{story}");
+        assert!(records.any(|record| engine.replay(record).is_err()), "{scenario}");
     }
     let mut engine = MultiPaxos::new(Config::new(NodeId(1), [1, 2, 3].map(NodeId)));
     assert!(engine.replay(checkpoint(snapshot, 8, 2)).is_err(), "without what it keeps");

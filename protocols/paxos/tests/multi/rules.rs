@@ -11,23 +11,23 @@ use crate::cluster::{Cluster, Envelope, PaxosCluster as _};
 use crate::driver::{Disk, ballot};
 
 /// Runs a scenario with all rules, and without `rule`. Returns the invariant that breaks.
-fn without(rule: &str, story: impl Fn(&mut Cluster<Without>)) -> Option<&'static str> {
+fn without(rule: &str, scenario: impl Fn(&mut Cluster<Without>)) -> Option<&'static str> {
     let broken = |missing: &[&str]| {
         let rules = Without::named(RULES, missing).expect("a rule");
         let mut cluster = Cluster::keeping(rules, 3, |_| {});
-        story(&mut cluster);
+        scenario(&mut cluster);
         cluster.violation.map(|violation| violation.invariant)
     };
     assert_eq!(broken(&[]), None, "with the rule all is well");
     broken(&[rule])
 }
 
-fn is_accept(it: &Envelope) -> bool {
-    matches!(it.message, Message::Accept { .. })
+fn is_accept(envelope: &Envelope) -> bool {
+    matches!(envelope.message, Message::Accept { .. })
 }
 
-fn is_prepare(it: &Envelope) -> bool {
-    matches!(it.message, Message::Prepare { .. })
+fn is_prepare(envelope: &Envelope) -> bool {
+    matches!(envelope.message, Message::Prepare { .. })
 }
 
 /// Only this node is cut off from here on.
@@ -41,7 +41,7 @@ fn chosen_without_3(cluster: &mut Cluster<Without>) {
     cluster.elect(1);
     cluster.isolate(&[3]);
     cluster.at(1, |node| node.propose(1, "x"));
-    cluster.settle_but(|it| matches!(it.message, Message::Heartbeat { .. }));
+    cluster.settle_but(|envelope| matches!(envelope.message, Message::Heartbeat { .. }));
     isolate_only(cluster, 1);
 }
 
@@ -62,7 +62,9 @@ fn majority_promises_without_it_a_leader_has_not_heard_of_what_is_chosen() {
 fn own_ballot_only_without_it_a_late_promise_makes_a_majority_that_never_was() {
     let broken = without("own_ballot_only", |cluster| {
         cluster.at(3, |node| node.fire(Timer::Election));
-        cluster.settle_but(|it| it.to == 1 || matches!(it.message, Message::Promise { .. }));
+        cluster.settle_but(|envelope| {
+            envelope.to == 1 || matches!(envelope.message, Message::Promise { .. })
+        });
         let (from, chosen) = (Index(1), Index(0));
         let (accepted, next) = (Vec::new(), None);
         let promise = Message::Promise { ballot: ballot(1, 3), from, accepted, next, chosen };
@@ -74,7 +76,7 @@ fn own_ballot_only_without_it_a_late_promise_makes_a_majority_that_never_was() {
         isolate_only(cluster, 1);
         cluster.at(3, |node| node.fire(Timer::Election));
         cluster.settle_but(is_prepare);
-        cluster.at(3, |node| node.hear(2, promise));
+        cluster.at(3, |node| node.receive(2, promise));
         cluster.at(3, |node| node.propose(1, "y"));
         cluster.settle();
     });
@@ -91,7 +93,7 @@ fn highest_accepted_is_adopted_without_it_a_value_that_lost_is_proposed_again() 
         cluster.at(1, |node| node.propose(1, "x"));
         cluster.elect(2);
         cluster.at(2, |node| node.propose(1, "y"));
-        cluster.settle_but(|it| matches!(it.message, Message::Accepted { .. }));
+        cluster.settle_but(|envelope| matches!(envelope.message, Message::Accepted { .. }));
         for _ in 0..2 {
             cluster.at(1, |node| node.fire(Timer::Election));
         }
@@ -110,9 +112,9 @@ fn gaps_are_noops_without_it_values_move_down_into_the_gap() {
             cluster.at(1, |node| node.propose(token, word));
         }
         let mut accepts = 0;
-        cluster.settle_but(|it| {
-            accepts += u32::from(is_accept(it) && it.to == 3);
-            is_accept(it) && (it.to == 2 || accepts == 2)
+        cluster.settle_but(|envelope| {
+            accepts += u32::from(is_accept(envelope) && envelope.to == 3);
+            is_accept(envelope) && (envelope.to == 2 || accepts == 2)
         });
         cluster.isolate(&[1]);
         cluster.elect(2);

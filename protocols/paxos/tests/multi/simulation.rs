@@ -65,7 +65,9 @@ fn missing<R: Rules>(sim: &Cluster<R>) -> Option<String> {
     }
     let late = leader.members.iter().map(|member| member.node).find(|node| {
         let status = sim.engine(*node).map(ReplicatedLog::status);
-        status.is_none_or(|it| it.epoch != leader.epoch || it.commit.0 + 100 < leader.commit.0)
+        status.is_none_or(|status| {
+            status.epoch != leader.epoch || status.commit.0 + 100 < leader.commit.0
+        })
     });
     late.map(|node| format!("{node} does not follow {}", leader.node))
 }

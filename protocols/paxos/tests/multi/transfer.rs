@@ -49,12 +49,12 @@ fn a_late_call_to_one_that_was_sent_more_since_is_void() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.at(1, |node| node.transfer(1, 2));
-    let place = cluster
+    let position = cluster
         .network
         .iter()
-        .position(|it| matches!(it.message, Message::TakeOver { .. }))
+        .position(|envelope| matches!(envelope.message, Message::TakeOver { .. }))
         .unwrap();
-    let late = cluster.network.remove(place);
+    let late = cluster.network.remove(position);
     cluster.at(1, |node| node.fire(Timer::Transfer));
     cluster.at(1, |node| node.propose(2, "x"));
     cluster.settle();

@@ -12,7 +12,7 @@ use crate::{EntryId, Message, Rules, Timer};
 /// The replies that a candidate has received.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Candidate {
-    pub(crate) asks: Asks,
+    pub(crate) phase: Phase,
     /// The last entry and the id of the best voter that refused a pre-vote because its log is more
     /// up to date.
     pub(crate) better: Option<(EntryId, NodeId)>,
@@ -21,7 +21,7 @@ pub(crate) struct Candidate {
 
 /// The phase of a campaign.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum Asks {
+pub(crate) enum Phase {
     /// Pre-votes for the next term. No term or vote changes.
     PreVotes,
     /// Votes in a new term.
@@ -32,12 +32,12 @@ pub(crate) enum Asks {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Campaign {
     /// The leader is silent: ask for pre-votes first.
-    Cautious,
+    PreVote,
     /// The pre-vote was won: ask for votes.
-    Promising,
+    Election,
     /// A leadership transfer: ask for votes at once, even from nodes with a live leader (thesis
     /// §3.10).
-    Wished,
+    Transfer,
 }
 
 impl Candidate {
@@ -50,9 +50,9 @@ impl Candidate {
         let timeout = state.election_timeout(context.random());
         context.set_timer(Timer::Election, timeout);
         match campaign {
-            Campaign::Cautious => Self::ask_for_pre_votes(state, context),
-            Campaign::Promising => Self::ask_for_votes(state, context, false),
-            Campaign::Wished => Self::ask_for_votes(state, context, true),
+            Campaign::PreVote => Self::ask_for_pre_votes(state, context),
+            Campaign::Election => Self::ask_for_votes(state, context, false),
+            Campaign::Transfer => Self::ask_for_votes(state, context, true),
         }
     }
 
@@ -63,7 +63,7 @@ impl Candidate {
         }
         let mut tally = Tally::default();
         tally.record(state.me(), true);
-        Self { asks: Asks::PreVotes, better: None, tally }
+        Self { phase: Phase::PreVotes, better: None, tally }
     }
 
     fn ask_for_votes<R: Rules>(
@@ -82,7 +82,7 @@ impl Candidate {
         for peer in state.other_voters() {
             context.send(peer, Message::Vote { term, last, transfer });
         }
-        Self { asks: Asks::Votes, better: None, tally: Tally::default() }
+        Self { phase: Phase::Votes, better: None, tally: Tally::default() }
     }
 
     /// The nodes that granted the request, including `last`.
@@ -101,9 +101,9 @@ impl Candidate {
         if let Some((node, granted)) = answer {
             self.tally.record(node, granted);
         }
-        match (state.quorum().outcome(&self.tally), self.asks) {
-            (Outcome::Won, Asks::PreVotes) => Becomes::Candidate(Campaign::Promising),
-            (Outcome::Won, Asks::Votes) => Becomes::Leader,
+        match (state.quorum().outcome(&self.tally), self.phase) {
+            (Outcome::Won, Phase::PreVotes) => Becomes::Candidate(Campaign::Election),
+            (Outcome::Won, Phase::Votes) => Becomes::Leader,
             (Outcome::Lost, _) => Becomes::Follower { leader: None },
             (Outcome::Open, _) => Becomes::Same,
         }

@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use synod_consensus::{Batch, Event, Index, Membership, Refusal, Snapshot};
 use synod_engine::{Instant, NodeId, Token};
-use synod_log::{Forwards, Questions, Transfer};
+use synod_log::{FollowerReads, Forwards, Transfer};
 
 use crate::state::{Context, State};
 use crate::{AppendResult, EntryId, Message, Rules, Timer};
@@ -19,7 +19,7 @@ use crate::{AppendResult, EntryId, Message, Rules, Timer};
 pub(crate) struct Follower {
     pub(crate) leader: Option<NodeId>,
     /// Time of the last message from the leader.
-    heard: Option<Instant>,
+    last_contact: Option<Instant>,
     /// Whether this node hibernates with its leader. No election timer runs then.
     pub(crate) asleep: bool,
     /// The last index at which the log is known to match the leader's.
@@ -29,7 +29,7 @@ pub(crate) struct Follower {
     /// A transfer that this node started as leader, pending until the next leader is known (thesis
     /// §3.10).
     pub(crate) transfer: Option<Transfer>,
-    questions: Questions,
+    reads: FollowerReads,
     forwards: Forwards,
 }
 
@@ -38,12 +38,12 @@ impl Follower {
     pub(crate) fn idle() -> Self {
         Self {
             leader: None,
-            heard: None,
+            last_contact: None,
             asleep: false,
             shared: Index::ZERO,
             acknowledge: None,
             transfer: None,
-            questions: Questions::default(),
+            reads: FollowerReads::default(),
             forwards: Forwards::default(),
         }
     }
@@ -61,15 +61,20 @@ impl Follower {
 
     /// Whether a message from the leader arrived within the shortest election timeout (thesis
     /// §9.6).
-    pub(crate) fn hears_leader<R: Rules>(&self, state: &State<R>, now: Instant) -> bool {
-        self.content_for(state, now).is_some_and(|left| !left.is_zero())
+    pub(crate) fn has_live_leader<R: Rules>(&self, state: &State<R>, now: Instant) -> bool {
+        self.contact_valid_for(state, now).is_some_and(|left| !left.is_zero())
     }
 
     /// The remaining time for which the leader counts as live. `None` if no message from it arrived
     /// since it became leader, or since its link broke.
-    pub(crate) fn content_for<R: Rules>(&self, state: &State<R>, now: Instant) -> Option<Duration> {
-        let (heard, patience) = (self.heard?, state.config.timing.election_timeout_min());
-        Some(if self.asleep { patience } else { patience.saturating_sub(now.since(heard)) })
+    pub(crate) fn contact_valid_for<R: Rules>(
+        &self,
+        state: &State<R>,
+        now: Instant,
+    ) -> Option<Duration> {
+        let (last_contact, timeout) =
+            (self.last_contact?, state.config.timing.election_timeout_min());
+        Some(if self.asleep { timeout } else { timeout.saturating_sub(now.since(last_contact)) })
     }
 
     /// Resets the election timer. On expiry, a node that may not lead only forgets its leader.
@@ -81,8 +86,12 @@ impl Follower {
     }
 
     /// Records a message from the leader and resets the election timer.
-    pub(crate) fn hear<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
-        (self.heard, self.asleep) = (Some(context.now()), false);
+    pub(crate) fn record_contact<R: Rules>(
+        &mut self,
+        state: &State<R>,
+        context: &mut Context<'_, R>,
+    ) {
+        (self.last_contact, self.asleep) = (Some(context.now()), false);
         self.wait(state, context);
     }
 
@@ -103,7 +112,7 @@ impl Follower {
     /// Ends hibernation and restarts the election timer.
     pub(crate) fn wake<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
         if self.asleep {
-            self.hear(state, context);
+            self.record_contact(state, context);
         }
     }
 
@@ -116,10 +125,10 @@ impl Follower {
         peer: NodeId,
     ) {
         if self.leader == Some(peer) {
-            context.emit_all_now(self.questions.refuse(None));
+            context.emit_all_now(self.reads.refuse(None));
             context.emit_all_now(self.forwards.lose());
         }
-        if self.leader == Some(peer) && self.heard.take().is_some() && state.may_lead() {
+        if self.leader == Some(peer) && self.last_contact.take().is_some() && state.may_lead() {
             self.asleep = false;
             let soon = state.config.timing.election_timeout_min() / 2;
             let timeout = context.random().duration(soon / 8, soon);
@@ -131,7 +140,7 @@ impl Follower {
     pub(crate) fn cancel<R: Rules>(&mut self, context: &mut Context<'_, R>, token: Token) {
         if let Some(transfer) = self.transfer.take_if(|transfer| transfer.is_for(token)) {
             context.emit_all_now(transfer.cancel());
-        } else if self.questions.cancel(token) || self.forwards.cancel(token) {
+        } else if self.reads.cancel(token) || self.forwards.cancel(token) {
             context.emit_now(Event::Refused { token, refusal: Refusal::Cancelled });
         }
     }
@@ -155,22 +164,23 @@ impl Follower {
         let is_compacted = previous.index < base.index;
         let disagrees = !state.log.holds(previous) && state.rules().consistency_check();
         if previous.index > last.index || disagrees && !is_compacted {
-            let place = previous.index.min(last.index);
-            let hint = state.log.first_of_epoch_at(place).expect("a place between base and last");
+            let hint_index = previous.index.min(last.index);
+            let hint =
+                state.log.first_of_epoch_at(hint_index).expect("a place between base and last");
             let result =
                 AppendResult::Conflict { previous: previous.index, last: last.index, hint };
             context.send(leader, Message::AppendReply { term: state.term(), result });
             return;
         }
         let end = entries.as_ref().map_or(previous.index, Batch::last);
-        if let Some(news) = entries.and_then(|entries| news(state, &entries)) {
-            let before = news.first().previous().and_then(|index| state.log.epoch_at(index));
-            let fits = news.first() > state.commit && before <= Some(news.epoch());
+        if let Some(new_entries) = entries.and_then(|entries| new_entries(state, &entries)) {
+            let before = new_entries.first().previous().and_then(|index| state.log.epoch_at(index));
+            let fits = new_entries.first() > state.commit && before <= Some(new_entries.epoch());
             if !fits {
                 return;
             }
-            let has_members = news.members().is_some();
-            state.store(context, news);
+            let has_members = new_entries.members().is_some();
+            state.store(context, new_entries);
             if has_members {
                 self.wait(state, context);
             }
@@ -221,7 +231,7 @@ impl Follower {
             }
             state.install(context, snapshot, members);
             context.emit_all_now(self.forwards.passed(state.commit));
-            context.emit_all_now(self.questions.ready(state.commit));
+            context.emit_all_now(self.reads.ready(state.commit));
             self.wait(state, context);
         }
         self.shares(snapshot.index);
@@ -259,7 +269,7 @@ impl Follower {
         let forwards = &mut self.forwards;
         let to = commit.min(self.shared).min(last);
         state.commit_to(context, to, |last| forwards.committed(last));
-        context.emit_all_now(self.questions.ready(state.commit));
+        context.emit_all_now(self.reads.ready(state.commit));
     }
 
     /// Leaves the follower role and ends all pending requests. A pending transfer is returned
@@ -269,10 +279,10 @@ impl Follower {
         context: &mut Context<'_, R>,
         leader: Option<NodeId>,
     ) -> Option<Transfer> {
-        if self.questions.is_timed() {
+        if self.reads.is_timed() {
             context.cancel_timer(Timer::Read);
         }
-        context.emit_all_now(self.questions.refuse(leader));
+        context.emit_all_now(self.reads.refuse(leader));
         if self.forwards.is_timed() {
             context.cancel_timer(Timer::Forward);
         }
@@ -284,15 +294,23 @@ impl Follower {
 /// Omits the time of the leader's last message: the node's fingerprint hashes its age instead.
 impl Hash for Follower {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        let Self { leader, heard: _, asleep, shared, acknowledge, transfer, questions, forwards } =
-            self;
-        (leader, asleep, shared, acknowledge, transfer, questions, forwards).hash(hasher);
+        let Self {
+            leader,
+            last_contact: _,
+            asleep,
+            shared,
+            acknowledge,
+            transfer,
+            reads,
+            forwards,
+        } = self;
+        (leader, asleep, shared, acknowledge, transfer, reads, forwards).hash(hasher);
     }
 }
 
 /// The part of `entries` that the log lacks, from the first difference on (figure 2: "if an existing
 /// entry conflicts with a new one, delete it and all that follow it").
-pub(crate) fn news<R: Rules>(state: &State<R>, entries: &Batch) -> Option<Batch> {
+pub(crate) fn new_entries<R: Rules>(state: &State<R>, entries: &Batch) -> Option<Batch> {
     let mut first = entries.first().max(state.log.base().index.next());
     while first <= entries.last() && state.log.epoch_at(first) == Some(entries.epoch()) {
         first = first.next();

@@ -128,17 +128,20 @@ impl Leader {
         }
         let becomes = self.settle_members(state, context);
         self.read_by_lease(state, context);
-        let asks = self.open_round(state, context);
+        let read_round = self.open_round(state, context);
         for (peer, progress) in &mut self.followers {
             send_entries(state, context, *peer, progress);
-            if asks.is_some() || progress.waits_for(state.commit) {
+            if read_round.is_some() || progress.waits_for(state.commit) {
                 let (term, commit, matched) = (state.term(), state.commit, progress.matched);
-                context.send_now(*peer, Message::Heartbeat { term, commit, matched, round: asks });
-                progress.told_commit = commit;
+                context.send_now(
+                    *peer,
+                    Message::Heartbeat { term, commit, matched, round: read_round },
+                );
+                progress.sent_commit = commit;
             }
         }
         self.call_successor(state, context);
-        if asks.is_some() {
+        if read_round.is_some() {
             self.answer_reads(state, context);
         }
         becomes

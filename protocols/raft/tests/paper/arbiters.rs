@@ -50,14 +50,17 @@ fn campaign(cluster: &mut Cluster, id: u64) {
 fn an_arbiter_is_heard_and_gets_no_entry() {
     let mut cluster = group(2, Sound);
     cluster.at(1, |node| node.propose(7, "x"));
-    let mut told = Vec::new();
+    let mut received = Vec::new();
     cluster.run_but(Duration::from_secs(2), |envelope| {
-        told.extend((envelope.to == 3).then(|| envelope.message.clone()));
+        received.extend((envelope.to == 3).then(|| envelope.message.clone()));
         false
     });
     assert_eq!((cluster.lasts(), cluster.commits()), (vec![3, 3, 0], vec![3, 3, 0]));
-    assert!(told.len() > 10, "the group does not rest");
-    assert!(told.iter().all(|message| matches!(message, Message::Heartbeat { .. })), "{told:?}");
+    assert!(received.len() > 10, "the group does not rest");
+    assert!(
+        received.iter().all(|message| matches!(message, Message::Heartbeat { .. })),
+        "{received:?}"
+    );
     let [Record::HardState(_)] = cluster.nodes[&3].records[..] else { panic!("only its term") };
     cluster.assert_sound();
 }
@@ -185,12 +188,12 @@ fn an_arbiter_neither_campaigns_nor_is_handed_the_lead() {
     cluster.at(1, |node| node.transfer(7, Some(3)));
     assert_eq!(refusal(&cluster.nodes[&1], 7), Some(Refusal::NoSuccessor));
     cluster.isolate(&[3]);
-    let mut said = 0;
+    let mut sent = 0;
     cluster.run_but(Duration::from_secs(10), |envelope| {
-        said += u32::from(envelope.from == 3);
+        sent += u32::from(envelope.from == 3);
         false
     });
-    assert_eq!((said, role(&cluster, 3)), (0, Role::Follower));
+    assert_eq!((sent, role(&cluster, 3)), (0, Role::Follower));
 }
 
 #[test]
@@ -199,12 +202,12 @@ fn an_arbiter_that_is_removed_is_asked_nothing_more() {
     cluster.at(1, |node| node.change(7, [remove(3)]));
     cluster.run(Duration::from_secs(5));
     assert!(is_committed(&cluster.nodes[&1], 7));
-    let mut told = 0;
+    let mut received = 0;
     cluster.run_but(Duration::from_secs(1), |envelope| {
-        told += u32::from(envelope.to == 3);
+        received += u32::from(envelope.to == 3);
         false
     });
-    assert_eq!(told, 0);
+    assert_eq!(received, 0);
     cluster.at(1, |node| node.change(8, [add(3)]));
     cluster.settle();
     assert_eq!(cluster.lasts()[2], cluster.lasts()[0], "as a learner it gets the log");

@@ -112,7 +112,7 @@ fn nothing_is_pulled_where_there_is_a_leader() {
     }
     let piece = pulled(1, entry(2, 1), batches(3, &[1]), entry(3, 1));
     let before = cluster.nodes[&2].view();
-    cluster.node(2).hear(3, piece);
+    cluster.node(2).receive(3, piece);
     assert_eq!(cluster.nodes[&2].view(), before);
     cluster.node(2).wait(Duration::from_secs(1));
     let answer = cluster.node(2).answer(3, ask(1));
@@ -139,11 +139,11 @@ fn a_piece_counts_only_for_a_log_that_is_behind() {
         pulled(3, first, batches(2, &[3, 3]), entry(2, 3)),
     ];
     for message in useless {
-        node.hear(2, message.clone());
+        node.receive(2, message.clone());
         assert_eq!((node.view(), &node.sent[..]), (before.clone(), &[][..]), "{message}");
     }
     node.disk = Disk::Manual;
-    node.hear(2, pulled(3, entry(2, 1), batches(3, &[2, 3, 3]), entry(5, 3)));
+    node.receive(2, pulled(3, entry(2, 1), batches(3, &[2, 3, 3]), entry(5, 3)));
     assert_eq!(node.terms(), [1, 1, 2, 3, 3]);
     let is_pre_vote = |(_, message): &(NodeId, Message)| matches!(message, Message::PreVote { .. });
     assert!(node.sent.iter().all(is_pre_vote), "{:?}", node.sent);
@@ -157,10 +157,10 @@ fn a_piece_counts_only_for_a_log_that_is_behind() {
 #[test]
 fn a_piece_that_contradicts_what_is_committed_is_ignored() {
     let mut node = crate::driver::Node::with_log(1, 3, 3, &[1, 1]);
-    node.hear(2, append(3, entry(2, 1), &[3], 3));
+    node.receive(2, append(3, entry(2, 1), &[3], 3));
     assert_eq!(node.view().commit.0, 3);
     node.fire(Timer::Election);
-    node.hear(3, pulled(3, entry(2, 1), batches(3, &[2, 3]), entry(4, 3)));
+    node.receive(3, pulled(3, entry(2, 1), batches(3, &[2, 3]), entry(4, 3)));
     assert_eq!(node.terms(), [1, 1, 3]);
 }
 
@@ -169,17 +169,17 @@ fn a_piece_that_contradicts_what_is_committed_is_ignored() {
 fn a_pull_ends_when_a_leader_is_heard() {
     let mut node = crate::driver::Node::with_log(1, 3, 3, &[1]);
     node.fire(Timer::Election);
-    node.hear(2, heartbeat(3, 0));
-    node.hear(3, pulled(3, entry(1, 1), batches(2, &[2]), entry(2, 2)));
+    node.receive(2, heartbeat(3, 0));
+    node.receive(3, pulled(3, entry(1, 1), batches(2, &[2]), entry(2, 2)));
     assert_eq!(node.terms(), [1]);
-    node.hear(2, append(3, entry(1, 1), &[3], 0));
+    node.receive(2, append(3, entry(1, 1), &[3], 0));
     assert_eq!(node.terms(), [1, 3]);
 }
 
 fn group_where_2_never_leads() -> Cluster<Sound> {
     let mut cluster = group(3, 0, Sound);
-    let wish = Change::Prioritise { node: NodeId(2), priority: 0 };
-    cluster.at(1, |node| node.change(20, [wish]));
+    let change = Change::Prioritise { node: NodeId(2), priority: 0 };
+    cluster.at(1, |node| node.change(20, [change]));
     cluster.settle();
     cluster
 }
@@ -253,7 +253,7 @@ pub(crate) fn a_piece_comes_late(rules: Without) -> Option<String> {
     cluster.isolate(&[1]);
     cluster.at(3, |node| {
         node.fire(Timer::Election);
-        node.hear(2, piece);
+        node.receive(2, piece);
     });
     let violation = cluster.violation.as_ref()?;
     Some(format!("{}: {}", violation.invariant, violation.detail))

@@ -100,15 +100,15 @@ impl<R: Rules> Chaos<R> {
         if self.cluster.network.is_empty() {
             return;
         }
-        let place = self.random.below(self.cluster.network.len() as u64) as usize;
+        let position = self.random.below(self.cluster.network.len() as u64) as usize;
         let is_full = self.cluster.network.len() > 60;
         match self.random.below(100) {
-            0..5 => drop(self.cluster.network.remove(place)),
+            0..5 => drop(self.cluster.network.remove(position)),
             5..10 if !is_full => {
-                let again = self.cluster.network[place].clone();
+                let again = self.cluster.network[position].clone();
                 self.cluster.network.push(again);
             }
-            _ => self.cluster.deliver(place),
+            _ => self.cluster.deliver(position),
         }
         if is_full {
             self.cluster.network.swap_remove(0);
@@ -166,8 +166,8 @@ impl<R: Rules> Chaos<R> {
     }
 
     fn cancel(&mut self) {
-        let place = self.random.below(self.waiting.len().max(1) as u64) as usize;
-        if let Some((id, token)) = self.waiting.keys().nth(place).copied() {
+        let position = self.random.below(self.waiting.len().max(1) as u64) as usize;
+        if let Some((id, token)) = self.waiting.keys().nth(position).copied() {
             self.cluster.input(id, Input::Cancel(token));
         }
     }
@@ -193,12 +193,12 @@ impl<R: Rules> Chaos<R> {
         let ids: Vec<u64> = self.cluster.nodes.keys().copied().collect();
         for id in ids {
             for event in core::mem::take(&mut self.cluster.node(id).events) {
-                self.told(id, event);
+                self.handle_event(id, event);
             }
         }
     }
 
-    fn told(&mut self, id: u64, event: Event) {
+    fn handle_event(&mut self, id: u64, event: Event) {
         match event {
             Event::Committed { batch, own } => {
                 for (index, payload) in batch.iter() {

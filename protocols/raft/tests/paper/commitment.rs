@@ -25,15 +25,15 @@ fn leader(voters: u64) -> Node {
 #[test]
 fn an_entry_is_committed_once_a_majority_stores_it() {
     let mut node = leader(5);
-    node.hear(2, matches(2, 3));
+    node.receive(2, matches(2, 3));
     assert_eq!(node.committed(), [0; 0], "two of five");
-    node.hear(2, matches(2, 3));
+    node.receive(2, matches(2, 3));
     assert_eq!(node.committed(), [0; 0], "the same one again");
-    node.hear(3, matches(1, 3));
+    node.receive(3, matches(1, 3));
     assert_eq!(node.committed(), [0; 0], "an answer of an earlier term");
-    node.hear(3, matches(2, 2));
+    node.receive(3, matches(2, 2));
     assert_eq!(node.committed(), [0; 0], "only what came before it");
-    node.hear(4, matches(2, 3));
+    node.receive(4, matches(2, 3));
     assert_eq!(node.committed(), [1, 2, 3]);
 }
 
@@ -43,7 +43,7 @@ fn an_entry_is_committed_once_a_majority_stores_it() {
 fn an_own_entry_commits_all_before_it_in_one_go() {
     let mut node = leader(3);
     node.propose(1, "x");
-    node.hear(3, matches(2, 4));
+    node.receive(3, matches(2, 4));
     assert_eq!(node.committed(), [1, 2, 3, 4]);
 }
 
@@ -82,7 +82,7 @@ fn figure_8_d_it_may_still_be_overwritten() {
     let mut cluster = figure_8_c();
     cluster.heal();
     cluster.isolate(&[1]);
-    cluster.at(5, |node| node.hear(4, vote_reply(4, false)));
+    cluster.at(5, |node| node.receive(4, vote_reply(4, false)));
     cluster.elect(5);
     cluster.run(MOMENT);
     let logs: Vec<_> = cluster.nodes.values().skip(1).map(Node::terms).collect();
@@ -99,7 +99,7 @@ fn figure_8_e_an_own_entry_on_a_majority_commits_it_for_good() {
     assert_eq!(cluster.commits(), [3, 3, 3, 3, 0]);
     cluster.heal();
     cluster.isolate(&[1]);
-    cluster.at(5, |node| node.hear(4, vote_reply(4, false)));
+    cluster.at(5, |node| node.receive(4, vote_reply(4, false)));
     cluster.nodes.values_mut().for_each(|node| node.wait(Duration::from_secs(1)));
     cluster.at(5, |node| node.fire(Timer::Election));
     cluster.settle_but(|envelope| matches!(envelope.message, Message::Pull { .. }));
@@ -118,24 +118,24 @@ fn is_append_of(message: &Message, term: u64) -> bool {
 #[test]
 fn a_leader_commits_by_its_followers_alone_while_its_own_disk_stalls() {
     let mut node = leader(3);
-    node.hear(2, matches(2, 3));
+    node.receive(2, matches(2, 3));
     node.disk = Disk::Manual;
     node.committed();
     node.propose(1, "x");
-    node.hear(2, matches(2, 4));
+    node.receive(2, matches(2, 4));
     assert_eq!(node.committed(), [0; 0], "it counts itself only once its own disk has it");
-    node.hear(3, matches(2, 4));
+    node.receive(3, matches(2, 4));
     assert_eq!(node.committed(), [4]);
 }
 
 #[test]
 fn a_leader_counts_itself_as_soon_as_its_own_disk_has_it() {
     let mut node = leader(3);
-    node.hear(2, matches(2, 3));
+    node.receive(2, matches(2, 3));
     node.disk = Disk::Manual;
     node.committed();
     node.propose(1, "x");
-    node.hear(2, matches(2, 4));
+    node.receive(2, matches(2, 4));
     node.sync();
     assert_eq!(node.committed(), [4]);
 }
@@ -144,11 +144,11 @@ fn a_leader_counts_itself_as_soon_as_its_own_disk_has_it() {
 #[test]
 fn entries_leave_before_they_are_durable() {
     let mut node = leader(3);
-    node.hear(2, matches(2, 3));
+    node.receive(2, matches(2, 3));
     node.disk = Disk::Manual;
     node.sent.clear();
     node.propose(1, "x");
-    assert!(is_append_of(&node.said_to(2)[0], 2));
+    assert!(is_append_of(&node.sent_to(2)[0], 2));
 }
 
 #[test]
@@ -168,13 +168,13 @@ fn a_cluster_of_one_commits_when_its_disk_has_it_and_not_before() {
 fn followers_learn_at_once_what_was_committed() {
     let mut node = leader(3);
     node.sent.clear();
-    node.hear(2, matches(2, 3));
+    node.receive(2, matches(2, 3));
     for peer in [2, 3] {
-        let told = node.said_to(peer).into_iter().find_map(|message| match message {
+        let sent = node.sent_to(peer).into_iter().find_map(|message| match message {
             Message::Heartbeat { commit, .. } | Message::Append { commit, .. } => Some(commit),
             _ => None,
         });
-        assert_eq!(told, Some(Index(3)), "n{peer}");
+        assert_eq!(sent, Some(Index(3)), "n{peer}");
     }
 }
 
@@ -191,7 +191,7 @@ fn a_command_is_committed_under_the_token_of_who_proposed_it_and_nobody_elses() 
     let mut node = leader(3);
     node.propose(7, "x");
     node.propose(8, "y");
-    node.hear(2, matches(2, 5));
+    node.receive(2, matches(2, 5));
     let own = node.events.iter().filter_map(|event| match event {
         Event::Committed { own, .. } => Some(own.clone()),
         _ => None,
@@ -199,7 +199,7 @@ fn a_command_is_committed_under_the_token_of_who_proposed_it_and_nobody_elses() 
     let own: Vec<_> = own.flatten().collect();
     assert_eq!(own, [(Index(4), Token(7)), (Index(5), Token(8))]);
     let mut follower = Node::founder(2, 3);
-    follower.hear(1, append(2, entry(0, 0), &[2], 1));
+    follower.receive(1, append(2, entry(0, 0), &[2], 1));
     assert!(follower.events.iter().all(|event| match event {
         Event::Committed { own, batch } => own.is_empty() && *batch == batches(1, &[2])[0],
         _ => true,

@@ -24,9 +24,9 @@ fn a_vote_is_told_once_it_is_durable_and_asking_again_does_not_hasten_it() {
         assert_eq!(node.answer(2, vote(3, entry(2, 2))), []);
     }
     node.sync_one();
-    assert_eq!(node.said_to(2), [], "the term is durable, the vote is not");
+    assert_eq!(node.sent_to(2), [], "the term is durable, the vote is not");
     node.sync_one();
-    assert_eq!(node.said_to(2), vec![vote_reply(3, true); 3]);
+    assert_eq!(node.sent_to(2), vec![vote_reply(3, true); 3]);
 }
 
 #[test]
@@ -34,19 +34,19 @@ fn a_candidate_shows_itself_once_its_term_is_durable() {
     let mut node = with_a_stalled_disk();
     node.fire(Timer::Election);
     node.sent.clear();
-    node.hear(2, pre_vote_reply(3, true));
+    node.receive(2, pre_vote_reply(3, true));
     assert_eq!(node.sent, []);
     node.sync();
-    assert_eq!(node.said_to(3), [vote(3, entry(2, 2))]);
+    assert_eq!(node.sent_to(3), [vote(3, entry(2, 2))]);
 }
 
 /// A pre-vote promises nothing, so it waits for no disk.
 #[test]
 fn pre_votes_are_asked_for_and_given_while_the_disk_stalls() {
     let mut node = with_a_stalled_disk();
-    node.hear(2, append(2, entry(2, 2), &[2], 0));
+    node.receive(2, append(2, entry(2, 2), &[2], 0));
     node.fire(Timer::Election);
-    assert_eq!(node.said_to(3), [pre_vote(3, entry(3, 2))]);
+    assert_eq!(node.sent_to(3), [pre_vote(3, entry(3, 2))]);
     assert_eq!(node.answer(3, pre_vote(3, entry(3, 2))), [pre_vote_reply(3, true)]);
 }
 
@@ -55,8 +55,8 @@ fn pre_votes_are_asked_for_and_given_while_the_disk_stalls() {
 fn a_candidate_does_not_count_its_own_vote_early() {
     let mut node = with_a_stalled_disk();
     node.fire(Timer::Election);
-    node.hear(2, pre_vote_reply(3, true));
-    node.hear(2, vote_reply(3, true));
+    node.receive(2, pre_vote_reply(3, true));
+    node.receive(2, vote_reply(3, true));
     assert_eq!(node.view().role, Role::Candidate);
     node.sync();
     assert_eq!(node.view().role, Role::Leader);
@@ -70,13 +70,13 @@ fn entries_are_acknowledged_once_they_are_durable_and_a_doubled_append_does_not_
     }
     assert_eq!(node.answer(2, append(2, entry(3, 2), &[], 3)), [], "nor does a question");
     node.sync();
-    assert_eq!(node.said_to(2), vec![matches(2, 3); 4]);
+    assert_eq!(node.sent_to(2), vec![matches(2, 3); 4]);
 }
 
 #[test]
 fn a_refusal_that_names_a_new_term_waits_for_the_disk_too() {
     let mut node = with_a_stalled_disk();
-    node.hear(2, vote(7, entry(0, 0)));
+    node.receive(2, vote(7, entry(0, 0)));
     assert_eq!(node.answer(3, vote(3, entry(9, 3))), []);
     assert_eq!(node.answer(3, pre_vote(7, entry(9, 3))), []);
     assert_eq!(node.answer(3, append(3, entry(2, 2), &[3], 0)), []);
@@ -177,18 +177,18 @@ fn one_input(node: &mut Node, random: &mut Random) {
     let term = view.term.0 + u64::from(random.chance(50_000));
     let last = entry(view.last.index.0, view.last.epoch.0);
     match random.below(12) {
-        0 => node.hear(from, vote(term, last)),
-        1 => node.hear(from, pre_vote(term + 1, last)),
-        2 if has_asked_for_votes(node) => node.hear(from, vote_reply(term, true)),
+        0 => node.receive(from, vote(term, last)),
+        1 => node.receive(from, pre_vote(term + 1, last)),
+        2 if has_asked_for_votes(node) => node.receive(from, vote_reply(term, true)),
         2 => {}
-        3 => node.hear(from, pre_vote_reply(view.term.0 + 1, true)),
+        3 => node.receive(from, pre_vote_reply(view.term.0 + 1, true)),
         4 | 5 => {
             let leader = 2 + term % 2;
             let new = vec![term; random.below(3) as usize];
-            node.hear(leader, append(term, last, &new, random.below(9)));
+            node.receive(leader, append(term, last, &new, random.below(9)));
         }
-        6 => node.hear(2 + term % 2, heartbeat(term, random.below(9))),
-        7 => node.hear(from, matches(term, random.below(9))),
+        6 => node.receive(2 + term % 2, heartbeat(term, random.below(9))),
+        7 => node.receive(from, matches(term, random.below(9))),
         8 => node.input(Input::Timer(Timer::Election)),
         9 => node.fire(Timer::Heartbeat),
         10 => node.propose(random.bits(), "x"),
@@ -209,24 +209,27 @@ fn has_asked_for_votes(node: &Node) -> bool {
 fn a_leader_whose_disk_stalls_still_sends_and_stays_in_office() {
     let mut node = Node::founder(1, 3);
     node.win(&[2, 3]);
-    node.hear(2, matches(1, 1));
-    node.hear(3, matches(1, 1));
+    node.receive(2, matches(1, 1));
+    node.receive(3, matches(1, 1));
     node.disk = Disk::Manual;
     node.events.clear();
     for index in 2..100 {
         node.sent.clear();
         node.propose(index, "x");
-        assert!(matches!(node.said_to(2)[..], [Message::Append { .. }]));
+        assert!(matches!(node.sent_to(2)[..], [Message::Append { .. }]));
         node.fire(Timer::Heartbeat);
-        assert!(matches!(node.said_to(3).last(), Some(Message::Heartbeat { .. })));
-        node.hear(2, matches(1, index));
+        assert!(matches!(node.sent_to(3).last(), Some(Message::Heartbeat { .. })));
+        node.receive(2, matches(1, index));
         node.sent.clear();
-        node.hear(3, matches(1, index));
-        let told = node.said_to(2);
-        assert!(matches!(told[..], [Message::Heartbeat { commit, .. }] if commit.0 == index));
+        node.receive(3, matches(1, index));
+        let sent = node.sent_to(2);
+        assert!(matches!(sent[..], [Message::Heartbeat { commit, .. }] if commit.0 == index));
         node.read(1000 + index);
-        assert!(matches!(node.said_to(2)[..], [Message::Heartbeat { round: Some(_), .. }]));
-        node.hear(2, Message::HeartbeatReply { term: Epoch(1), round: index - 1, promise_ms: 0 });
+        assert!(matches!(node.sent_to(2)[..], [Message::Heartbeat { round: Some(_), .. }]));
+        node.receive(
+            2,
+            Message::HeartbeatReply { term: Epoch(1), round: index - 1, promise_ms: 0 },
+        );
         assert!(matches!(node.events.last(), Some(Event::ReadReady { .. })));
         node.input(Input::Timer(Timer::Election));
     }
@@ -237,7 +240,7 @@ fn a_leader_whose_disk_stalls_still_sends_and_stays_in_office() {
 #[test]
 fn a_follower_whose_disk_stalls_still_confirms_its_leader() {
     let mut node = with_a_stalled_disk();
-    node.hear(2, append(2, entry(2, 2), &[2], 3));
+    node.receive(2, append(2, entry(2, 2), &[2], 3));
     let answer = node.answer(2, heartbeat(2, 3));
     assert_eq!(answer, [Message::HeartbeatReply { term: Epoch(2), round: 0, promise_ms: 0 }]);
     assert_eq!(node.view().commit, Index(3), "and learns what a majority has without it");
@@ -260,16 +263,16 @@ fn leadership_is_announced_once_when_it_changes() {
     assert_eq!(announced(&mut node), [(Role::Follower, None, 0)]);
     node.fire(Timer::Election);
     node.disk = Disk::Manual;
-    node.hear(2, pre_vote_reply(1, true));
+    node.receive(2, pre_vote_reply(1, true));
     assert_eq!(announced(&mut node), [(Role::Candidate, None, 0)], "the new term is not durable");
     node.sync();
     assert_eq!(announced(&mut node), [(Role::Candidate, None, 1)]);
-    node.hear(2, vote_reply(1, true));
-    node.hear(2, matches(1, 1));
+    node.receive(2, vote_reply(1, true));
+    node.receive(2, matches(1, 1));
     node.sync();
     assert_eq!(announced(&mut node), [(Role::Leader, Some(1), 1)]);
-    node.hear(3, heartbeat(2, 0));
-    node.hear(3, heartbeat(2, 0));
+    node.receive(3, heartbeat(2, 0));
+    node.receive(3, heartbeat(2, 0));
     node.sync();
     assert_eq!(announced(&mut node), [(Role::Follower, Some(3), 2)]);
 }

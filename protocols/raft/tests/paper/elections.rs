@@ -27,7 +27,7 @@ fn follower() -> Node {
 fn candidate() -> Node {
     let mut node = follower();
     node.fire(Timer::Election);
-    node.hear(2, pre_vote_reply(3, true));
+    node.receive(2, pre_vote_reply(3, true));
     assert_eq!((node.view().role, node.view().term), (Role::Candidate, Epoch(3)));
     node
 }
@@ -61,7 +61,7 @@ fn a_higher_term_makes_anyone_a_follower_in_that_term() {
             pre_vote_reply(15, false),
         ];
         for (message, term) in messages.into_iter().zip(9..) {
-            node.hear(2, message);
+            node.receive(2, message);
             assert_eq!((node.view().role, node.view().term), (Role::Follower, Epoch(term)));
         }
         assert_eq!(node.view().vote, None, "no vote is carried into another term");
@@ -150,7 +150,7 @@ fn only_the_current_leader_and_a_granted_vote_restart_the_election_timeout() {
         let mut node = follower();
         let due = node.timers[&Timer::Election];
         node.wait(BEFORE_ANY_TIMEOUT);
-        node.hear(2, message.clone());
+        node.receive(2, message.clone());
         assert_eq!(node.timers[&Timer::Election] != due, expected, "{message}");
     }
 }
@@ -161,7 +161,7 @@ fn election_timeouts_are_spread_over_their_interval() {
     let mut node = follower();
     let timeouts: BTreeSet<_> = (0..100)
         .map(|_| {
-            node.hear(2, heartbeat(2, 0));
+            node.receive(2, heartbeat(2, 0));
             node.timers[&Timer::Election].since(node.now)
         })
         .collect();
@@ -190,7 +190,7 @@ fn an_election_begins_with_a_new_term_a_vote_for_oneself_and_a_request_to_all() 
     let mut node = follower();
     node.fire(Timer::Election);
     node.sent.clear();
-    node.hear(2, pre_vote_reply(3, true));
+    node.receive(2, pre_vote_reply(3, true));
     assert_eq!((node.view().term, node.view().vote), (Epoch(3), Some(NodeId(1))));
     assert!(node.timers[&Timer::Election] > node.now);
     let request = vote(3, entry(2, 2));
@@ -202,16 +202,16 @@ fn an_election_begins_with_a_new_term_a_vote_for_oneself_and_a_request_to_all() 
 fn votes_of_a_majority_make_a_leader_and_no_fewer() {
     let mut node = Node::with_log(1, 5, 0, &[]);
     node.fire(Timer::Election);
-    node.hear(2, pre_vote_reply(1, true));
-    node.hear(3, pre_vote_reply(1, true));
-    node.hear(2, vote_reply(1, true));
-    node.hear(2, vote_reply(1, true));
+    node.receive(2, pre_vote_reply(1, true));
+    node.receive(3, pre_vote_reply(1, true));
+    node.receive(2, vote_reply(1, true));
+    node.receive(2, vote_reply(1, true));
     assert_eq!(node.view().role, Role::Candidate, "two of five, one of them twice");
-    node.hear(3, vote_reply(0, true));
+    node.receive(3, vote_reply(0, true));
     assert_eq!(node.view().role, Role::Candidate, "a vote of an earlier term");
-    node.hear(4, vote_reply(1, false));
+    node.receive(4, vote_reply(1, false));
     assert_eq!(node.view().role, Role::Candidate, "a refusal");
-    node.hear(5, vote_reply(1, true));
+    node.receive(5, vote_reply(1, true));
     assert_eq!(node.view().role, Role::Leader);
 }
 
@@ -229,10 +229,10 @@ fn a_cluster_of_one_leads_itself_at_once() {
 fn a_candidate_yields_to_a_leader_of_its_term_and_to_none_of_an_earlier_one() {
     for message in [append(3, entry(2, 2), &[3], 0), heartbeat(3, 0)] {
         let mut node = candidate();
-        node.hear(2, append(2, entry(2, 2), &[], 0));
-        node.hear(2, heartbeat(2, 0));
+        node.receive(2, append(2, entry(2, 2), &[], 0));
+        node.receive(2, heartbeat(2, 0));
         assert_eq!(node.view().role, Role::Candidate);
-        node.hear(2, message);
+        node.receive(2, message);
         assert_eq!((node.view().role, node.view().leader), (Role::Follower, Some(NodeId(2))));
         assert_eq!(node.view().vote, Some(NodeId(1)), "its vote in this term is given");
     }
@@ -264,7 +264,7 @@ fn a_split_vote_ends_in_another_election() {
 fn a_leader_is_heard_at_once_and_then_regularly() {
     let mut node = candidate();
     node.sent.clear();
-    node.hear(2, vote_reply(3, true));
+    node.receive(2, vote_reply(3, true));
     let to: BTreeSet<_> = node.sent.iter().map(|(to, _)| to.0).collect();
     assert_eq!(to, BTreeSet::from([2, 3]));
     for _ in 0..3 {
@@ -272,8 +272,8 @@ fn a_leader_is_heard_at_once_and_then_regularly() {
         let due = node.timers[&Timer::Heartbeat].since(node.now);
         assert!(due <= Duration::from_millis(50));
         node.fire(Timer::Heartbeat);
-        assert!(matches!(node.said_to(2)[0], Message::Heartbeat { term: Epoch(3), .. }));
-        assert!(matches!(node.said_to(3)[0], Message::Heartbeat { term: Epoch(3), .. }));
+        assert!(matches!(node.sent_to(2)[0], Message::Heartbeat { term: Epoch(3), .. }));
+        assert!(matches!(node.sent_to(3)[0], Message::Heartbeat { term: Epoch(3), .. }));
     }
 }
 
@@ -283,7 +283,7 @@ fn a_leader_is_heard_at_once_and_then_regularly() {
 fn a_leader_that_hears_no_majority_for_an_election_timeout_steps_down() {
     let mut node = leader();
     for _ in 0..3 {
-        node.hear(2, Message::HeartbeatReply { term: Epoch(3), round: 0, promise_ms: 0 });
+        node.receive(2, Message::HeartbeatReply { term: Epoch(3), round: 0, promise_ms: 0 });
         node.fire(Timer::Election);
         assert_eq!(node.view().role, Role::Leader, "two of three are a majority");
     }
@@ -299,8 +299,8 @@ fn a_leader_that_hears_no_majority_for_an_election_timeout_steps_down() {
 fn one_follower_of_four_does_not_keep_a_leader_in_office() {
     let mut node = Node::founder(1, 5);
     node.win(&[2, 3]);
-    node.hear(2, matches(1, 1));
-    node.hear(2, Message::HeartbeatReply { term: Epoch(1), round: 0, promise_ms: 0 });
+    node.receive(2, matches(1, 1));
+    node.receive(2, Message::HeartbeatReply { term: Epoch(1), round: 0, promise_ms: 0 });
     node.fire(Timer::Election);
     assert_eq!(node.view().role, Role::Follower);
 }
@@ -314,13 +314,13 @@ fn no_term_begins_before_a_majority_would_vote() {
     node.fire(Timer::Election);
     let request = pre_vote(3, entry(2, 2));
     assert_eq!(node.sent, [2, 3, 4, 5].map(|peer| (NodeId(peer), request.clone())));
-    node.hear(2, pre_vote_reply(3, true));
-    node.hear(2, pre_vote_reply(3, true));
-    node.hear(3, pre_vote_reply(2, false));
-    node.hear(4, pre_vote_reply(4, true));
+    node.receive(2, pre_vote_reply(3, true));
+    node.receive(2, pre_vote_reply(3, true));
+    node.receive(3, pre_vote_reply(2, false));
+    node.receive(4, pre_vote_reply(4, true));
     assert_eq!((node.view().term, node.view().vote), (Epoch(2), None));
     assert_eq!(node.records.len(), records, "a pre-vote leaves no trace");
-    node.hear(5, pre_vote_reply(3, true));
+    node.receive(5, pre_vote_reply(3, true));
     assert_eq!((node.view().term, node.view().vote), (Epoch(3), Some(NodeId(1))));
 }
 
@@ -338,7 +338,7 @@ fn an_uncontested_election_takes_two_messages_for_each_other_node_and_pre_vote_a
 fn a_pre_vote_changes_nothing_at_the_one_who_is_asked() {
     for mut node in [follower(), candidate(), leader()] {
         let before = (node.view(), node.records.clone(), node.timers.clone());
-        node.hear(2, pre_vote(7, entry(9, 6)));
+        node.receive(2, pre_vote(7, entry(9, 6)));
         assert_eq!((node.view(), node.records, node.timers), before);
     }
 }
@@ -349,7 +349,7 @@ fn a_pre_vote_changes_nothing_at_the_one_who_is_asked() {
 fn who_hears_a_leader_and_who_leads_would_not_vote() {
     let mut node = follower();
     let would_vote = |node: &mut Node| node.answer(3, pre_vote(3, entry(2, 2)));
-    node.hear(2, heartbeat(2, 0));
+    node.receive(2, heartbeat(2, 0));
     assert_eq!(would_vote(&mut node), [pre_vote_reply(2, false)]);
     node.wait(BEFORE_ANY_TIMEOUT);
     assert_eq!(would_vote(&mut node), [pre_vote_reply(2, false)]);
@@ -371,9 +371,9 @@ fn a_pre_vote_for_no_later_term_is_refused_with_the_own_term() {
 fn a_late_pre_vote_reply_starts_no_second_election() {
     for mut node in [candidate(), leader()] {
         let before = node.view();
-        node.hear(3, pre_vote_reply(3, true));
-        node.hear(3, pre_vote_reply(4, true));
-        node.hear(2, pre_vote_reply(4, true));
+        node.receive(3, pre_vote_reply(3, true));
+        node.receive(3, pre_vote_reply(4, true));
+        node.receive(2, pre_vote_reply(4, true));
         assert_eq!(node.view(), before);
     }
 }
@@ -383,25 +383,29 @@ fn a_late_pre_vote_reply_starts_no_second_election() {
 /// hearing itself.
 #[test]
 fn a_vote_that_no_leader_wished_for_changes_nothing_where_one_is_heard() {
-    let mut hears = follower();
-    hears.hear(2, heartbeat(2, 0));
-    for mut node in [hears.clone(), leader()] {
+    let mut with_leader = follower();
+    with_leader.receive(2, heartbeat(2, 0));
+    for mut node in [with_leader.clone(), leader()] {
         let before = (node.view(), node.records.clone(), node.timers.clone());
         assert_eq!(node.answer(3, vote(9, entry(9, 8))), []);
         assert_eq!((node.view(), node.records.clone(), node.timers.clone()), before);
         assert_eq!(node.answer(3, wished_vote(9, entry(9, 8))), [vote_reply(9, true)]);
     }
-    hears.wait(BEFORE_ANY_TIMEOUT);
-    assert_eq!(hears.answer(3, vote(9, entry(9, 8))), [], "until the shortest timeout is over");
-    hears.wait(Duration::from_millis(1));
-    assert_eq!(hears.answer(3, vote(9, entry(9, 8))), [vote_reply(9, true)]);
+    with_leader.wait(BEFORE_ANY_TIMEOUT);
+    assert_eq!(
+        with_leader.answer(3, vote(9, entry(9, 8))),
+        [],
+        "until the shortest timeout is over"
+    );
+    with_leader.wait(Duration::from_millis(1));
+    assert_eq!(with_leader.answer(3, vote(9, entry(9, 8))), [vote_reply(9, true)]);
 }
 
 /// Thesis §4.2.3 covers requests of a later term. In its own term a node votes as usual.
 #[test]
 fn a_sticky_node_still_votes_in_its_own_term() {
     let mut node = follower();
-    node.hear(2, heartbeat(2, 0));
+    node.receive(2, heartbeat(2, 0));
     assert_eq!(node.answer(3, vote(2, entry(2, 2))), [vote_reply(2, true)]);
 }
 
@@ -412,7 +416,7 @@ fn a_candidate_that_nobody_listens_to_gets_back_in_by_its_answers() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.beat(1);
-    cluster.at(3, |node| node.hear(2, vote_reply(7, false)));
+    cluster.at(3, |node| node.receive(2, vote_reply(7, false)));
     cluster.beat(1);
     assert_eq!(cluster.nodes[&1].view().role, Role::Follower);
     cluster.run(Duration::from_secs(2));
@@ -445,7 +449,7 @@ fn a_node_that_was_cut_off_disturbs_nobody_when_it_comes_back() {
 fn a_node_that_is_ahead_in_terms_is_not_left_out_for_ever() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
-    cluster.at(3, |node| node.hear(2, vote_reply(7, false)));
+    cluster.at(3, |node| node.receive(2, vote_reply(7, false)));
     cluster.run(Duration::from_secs(5));
     let terms: Vec<_> = cluster.nodes.values().map(|node| node.view().term).collect();
     assert!(terms[0] >= Epoch(7) && terms.iter().all(|term| *term == terms[0]), "{terms:?}");
@@ -458,7 +462,7 @@ fn a_node_that_is_ahead_in_terms_is_not_left_out_for_ever() {
 #[test]
 fn a_broken_link_to_the_leader_shortens_the_wait_and_nothing_else() {
     let mut node = follower();
-    node.hear(2, heartbeat(2, 0));
+    node.receive(2, heartbeat(2, 0));
     let closed = |peer| Input::Link { peer: NodeId(peer), state: LinkState::Closed };
     let due = node.timers[&Timer::Election];
     node.input(closed(3));

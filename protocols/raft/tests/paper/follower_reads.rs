@@ -18,7 +18,7 @@ use crate::paper::reads::{confirmed, leader, ready, refused};
 /// Node 1 of three follows node 2, whose term is 2, and knows of one committed entry.
 fn follower() -> Node {
     let mut node = Node::with_log(1, 3, 2, &[1]);
-    node.hear(2, append(2, entry(1, 1), &[], 1));
+    node.receive(2, append(2, entry(1, 1), &[], 1));
     assert_eq!(node.view().leader, Some(NodeId(2)));
     node.sent.clear();
     node.events.clear();
@@ -31,7 +31,7 @@ fn questions(node: &mut Node, peer: u64) -> Vec<ReadId> {
         Message::ReadIndex { id, .. } => Some(id),
         _ => None,
     };
-    node.said_to(peer).into_iter().filter_map(id).collect()
+    node.sent_to(peer).into_iter().filter_map(id).collect()
 }
 
 /// The id of the only read-index request sent to node 2.
@@ -59,7 +59,7 @@ fn answers(node: &mut Node, peer: u64) -> Vec<(u64, ReadResult)> {
         Message::ReadIndexReply { id, result, .. } => Some((id.number, result)),
         _ => None,
     };
-    node.said_to(peer).into_iter().filter_map(answer).collect()
+    node.sent_to(peer).into_iter().filter_map(answer).collect()
 }
 
 fn not_leader(leader: Option<u64>) -> Refusal {
@@ -77,7 +77,7 @@ fn a_follower_asks_once_per_flush_for_any_number_of_reads() {
     node.input(Input::Flush);
     let due = node.timers[&Timer::Read];
     let id = question(&mut node);
-    node.hear(2, answer(id, at(1)));
+    node.receive(2, answer(id, at(1)));
     assert_eq!(ready(&mut node), [(1, (0..100).collect())]);
     node.wait(Duration::from_millis(10));
     node.read(100);
@@ -90,12 +90,12 @@ fn a_follower_asks_once_per_flush_for_any_number_of_reads() {
 fn a_question_joins_the_leaders_next_round() {
     let mut node = leader(3);
     node.read(7);
-    node.hear(3, ask(1, 1));
-    node.hear(2, confirmed(1));
+    node.receive(3, ask(1, 1));
+    node.receive(2, confirmed(1));
     assert_eq!((ready(&mut node), answers(&mut node, 3)), (vec![(1, vec![7])], vec![]));
     node.input(Input::Message { from: NodeId(3), message: ask(1, 2) });
     node.read(8);
-    node.hear(2, confirmed(3));
+    node.receive(2, confirmed(3));
     assert_eq!(ready(&mut node), [(1, vec![8])]);
     assert_eq!(answers(&mut node, 3), [(1, at(1)), (2, at(1))]);
 }
@@ -104,11 +104,11 @@ fn a_question_joins_the_leaders_next_round() {
 fn a_new_leader_answers_no_question_before_it_committed_an_entry_of_its_term() {
     let mut node = Node::with_log(1, 3, 1, &[1, 1]);
     node.win(&[2]);
-    node.hear(3, ask(2, 1));
-    node.hear(2, Message::HeartbeatReply { term: Epoch(2), round: 0, promise_ms: 0 });
+    node.receive(3, ask(2, 1));
+    node.receive(2, Message::HeartbeatReply { term: Epoch(2), round: 0, promise_ms: 0 });
     assert_eq!(answers(&mut node, 3), []);
-    node.hear(2, matches(2, 3));
-    node.hear(2, Message::HeartbeatReply { term: Epoch(2), round: 1, promise_ms: 0 });
+    node.receive(2, matches(2, 3));
+    node.receive(2, Message::HeartbeatReply { term: Epoch(2), round: 1, promise_ms: 0 });
     assert_eq!(answers(&mut node, 3), [(1, at(3))]);
 }
 
@@ -119,14 +119,16 @@ fn a_read_is_ready_once_the_follower_told_everything_up_to_its_index() {
     let mut node = follower();
     node.read(7);
     let id = question(&mut node);
-    node.hear(2, answer(id, at(3)));
+    node.receive(2, answer(id, at(3)));
     assert_eq!(ready(&mut node), []);
-    node.hear(2, append(2, entry(1, 1), &[2, 2], 2));
+    node.receive(2, append(2, entry(1, 1), &[2, 2], 2));
     assert_eq!(ready(&mut node), []);
-    node.hear(2, append(2, entry(3, 2), &[2], 4));
-    let place = |wanted: fn(&Event) -> bool| node.events.iter().position(wanted).unwrap();
-    let committed = place(|event| matches!(event, Event::Committed { .. }));
-    assert!(committed < place(|event| matches!(event, Event::ReadReady { index: Index(3), .. })));
+    node.receive(2, append(2, entry(3, 2), &[2], 4));
+    let position = |wanted: fn(&Event) -> bool| node.events.iter().position(wanted).unwrap();
+    let committed = position(|event| matches!(event, Event::Committed { .. }));
+    assert!(
+        committed < position(|event| matches!(event, Event::ReadReady { index: Index(3), .. }))
+    );
 }
 
 #[test]
@@ -134,10 +136,10 @@ fn a_read_is_ready_once_a_snapshot_reached_its_index() {
     let mut node = follower();
     node.read(7);
     let id = question(&mut node);
-    node.hear(2, answer(id, at(9)));
+    node.receive(2, answer(id, at(9)));
     let members = crate::driver::founders(1..=3);
     let snapshot = crate::driver::snapshot(9, 2);
-    node.hear(2, Message::Install { term: Epoch(2), snapshot, members });
+    node.receive(2, Message::Install { term: Epoch(2), snapshot, members });
     assert!(matches!(node.events[..], [Event::Members(_), Event::Install(_), _]));
     assert_eq!(ready(&mut node), [(9, vec![7])]);
 }
@@ -171,10 +173,10 @@ fn raft_397_a_question_that_is_asked_again_is_for_no_read_that_came_since() {
     node.read(8);
     let second = question(&mut node);
     assert!(first.number < second.number);
-    node.hear(2, answer(first, at(1)));
-    node.hear(2, answer(first, at(1)));
+    node.receive(2, answer(first, at(1)));
+    node.receive(2, answer(first, at(1)));
     assert_eq!(ready(&mut node), [(1, vec![7])]);
-    node.hear(2, answer(second, at(1)));
+    node.receive(2, answer(second, at(1)));
     assert_eq!(ready(&mut node), [(1, vec![8])]);
     node.fire(Timer::Read);
     assert!(!node.timers.contains_key(&Timer::Read), "nothing waits");
@@ -187,18 +189,18 @@ fn an_answer_counts_for_its_question_and_earlier_ones_only() {
     let first = question(&mut node);
     node.read(8);
     let second = question(&mut node);
-    node.hear(2, answer(first, at(1)));
+    node.receive(2, answer(first, at(1)));
     assert_eq!(ready(&mut node), [(1, vec![7])]);
     node.read(9);
-    node.hear(2, answer(second, at(1)));
-    node.hear(2, answer(second, at(1)));
+    node.receive(2, answer(second, at(1)));
+    node.receive(2, answer(second, at(1)));
     assert_eq!(ready(&mut node), [(1, vec![8])], "and a doubled answer for none");
     let third = question(&mut node);
     node.read(10);
     let fourth = question(&mut node);
-    node.hear(2, answer(fourth, at(1)));
+    node.receive(2, answer(fourth, at(1)));
     assert_eq!(ready(&mut node), [(1, vec![9, 10])]);
-    node.hear(2, answer(third, at(0)));
+    node.receive(2, answer(third, at(0)));
     assert_eq!(ready(&mut node), []);
 }
 
@@ -208,13 +210,13 @@ fn an_answer_to_an_earlier_life_is_not_taken() {
     node.read(7);
     let id = question(&mut node);
     node.reboot();
-    node.hear(2, heartbeat(2, 0));
+    node.receive(2, heartbeat(2, 0));
     node.read(8);
     let after = question(&mut node);
     assert_eq!(after.number, id.number, "only the life tells them apart");
-    node.hear(2, answer(id, at(0)));
+    node.receive(2, answer(id, at(0)));
     assert_eq!(ready(&mut node), []);
-    node.hear(2, answer(after, at(0)));
+    node.receive(2, answer(after, at(0)));
     assert_eq!(ready(&mut node), [(0, vec![8])]);
 }
 
@@ -223,8 +225,8 @@ fn only_the_leader_of_the_term_answers() {
     let mut node = follower();
     node.read(7);
     let id = question(&mut node);
-    node.hear(3, answer(id, at(1)));
-    node.hear(2, Message::ReadIndexReply { term: Epoch(1), id, result: at(1) });
+    node.receive(3, answer(id, at(1)));
+    node.receive(2, Message::ReadIndexReply { term: Epoch(1), id, result: at(1) });
     assert_eq!(ready(&mut node), []);
 }
 
@@ -234,14 +236,14 @@ fn reads_end_when_the_leader_or_the_term_changes_or_the_link_closes() {
         let mut node = follower();
         node.read(7);
         let id = question(&mut node);
-        node.hear(2, answer(id, at(9)));
+        node.receive(2, answer(id, at(9)));
         node.read(8);
         node.input(Input::Request { token: Token(9), request: synod_consensus::Request::Read });
         node
     };
     let all = |leader| [7, 8, 9].map(|token| (Token(token), not_leader(leader)));
     let mut node = asking();
-    node.hear(3, vote_reply(3, false));
+    node.receive(3, vote_reply(3, false));
     assert_eq!(refused(&mut node), all(None), "a later term");
     let mut node = asking();
     node.input(Input::Link { peer: NodeId(2), state: LinkState::Closed });
@@ -267,10 +269,10 @@ fn reads_end_when_the_leader_says_that_it_is_none_or_busy() {
         let first = question(&mut node);
         node.read(8);
         let second = question(&mut node);
-        node.hear(2, answer(first, result));
-        node.hear(2, answer(first, result));
+        node.receive(2, answer(first, result));
+        node.receive(2, answer(first, result));
         assert_eq!(refused(&mut node), [(Token(7), refusal)]);
-        node.hear(2, answer(second, at(1)));
+        node.receive(2, answer(second, at(1)));
         assert_eq!(ready(&mut node), [(1, vec![8])]);
     }
 }
@@ -301,7 +303,7 @@ fn a_cancelled_read_is_refused_once_and_never_ready() {
     }
     assert_eq!(refused(&mut node), [(Token(7), Refusal::Cancelled)]);
     let id = *questions(&mut node, 2).last().unwrap();
-    node.hear(2, answer(id, at(1)));
+    node.receive(2, answer(id, at(1)));
     assert_eq!(ready(&mut node), [(1, vec![8])]);
 }
 
@@ -310,18 +312,18 @@ fn no_more_reads_wait_than_the_bound_allows_here_and_at_the_leader() {
     let mut config = config(1, 3);
     config.bounds.max_pending_reads = 2;
     let mut node = Node::recover(config.clone(), []);
-    node.hear(2, append(2, entry(0, 0), &[], 0));
+    node.receive(2, append(2, entry(0, 0), &[], 0));
     (0..3).for_each(|token| node.read(token));
     assert_eq!(refused(&mut node), [(Token(2), Refusal::Busy)]);
     let mut node = Node::recover(config, []);
     node.win(&[2]);
     node.sent.clear();
-    (1..=3).for_each(|number| node.hear(2 + number % 2, ask(1, number)));
+    (1..=3).for_each(|number| node.receive(2 + number % 2, ask(1, number)));
     node.read(7);
     assert_eq!(answers(&mut node, 3), [(3, ReadResult::Busy)]);
     assert_eq!(refused(&mut node), [(Token(7), Refusal::Busy)], "questions of others count");
-    node.hear(2, matches(1, 1));
-    node.hear(2, confirmed(1));
+    node.receive(2, matches(1, 1));
+    node.receive(2, confirmed(1));
     assert_eq!(answers(&mut node, 3), [(1, at(1))]);
     assert_eq!(answers(&mut node, 2), [(2, at(1))]);
 }
@@ -329,14 +331,14 @@ fn no_more_reads_wait_than_the_bound_allows_here_and_at_the_leader() {
 #[test]
 fn questions_die_with_the_leadership_and_strangers_ask_in_vain() {
     let mut node = leader(3);
-    node.hear(9, ask(1, 1));
-    node.hear(3, ask(1, 1));
+    node.receive(9, ask(1, 1));
+    node.receive(3, ask(1, 1));
     node.sent.clear();
-    node.hear(2, vote_reply(2, false));
-    node.hear(2, confirmed(1));
+    node.receive(2, vote_reply(2, false));
+    node.receive(2, confirmed(1));
     assert_eq!(answers(&mut node, 3), []);
-    node.hear(3, ask(2, 2));
-    node.hear(3, ask(1, 3));
+    node.receive(3, ask(2, 2));
+    node.receive(3, ask(1, 3));
     assert_eq!(answers(&mut node, 3), [(2, ReadResult::NotLeader), (3, ReadResult::NotLeader)]);
     assert_eq!(answers(&mut node, 9), []);
 }
@@ -359,7 +361,7 @@ fn etcd_21375_a_question_under_way_while_the_leader_changes_yields_no_old_index(
     cluster.at(2, |node| node.propose(1, "new"));
     cluster.settle();
     cluster.at(3, |node| node.read(8));
-    cluster.at(3, |node| node.hear(1, late.pop().expect("an answer of the first leader")));
+    cluster.at(3, |node| node.receive(1, late.pop().expect("an answer of the first leader")));
     assert_eq!(ready(&mut cluster.node(3).clone()), []);
     cluster.settle();
     assert_eq!(ready(&mut cluster.node(3).clone()), [(3, vec![8])]);
@@ -374,8 +376,8 @@ fn etcd_20418_a_question_asked_before_a_pause_yields_no_old_index_after_it() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.at(3, |node| node.read(7));
-    let place = cluster.network.iter().position(|envelope| envelope.to == 1).unwrap();
-    let asked = cluster.network.remove(place).message;
+    let position = cluster.network.iter().position(|envelope| envelope.to == 1).unwrap();
+    let asked = cluster.network.remove(position).message;
     cluster.settle();
     let mut asleep = cluster.nodes[&1].clone();
     cluster.isolate(&[1]);
@@ -386,11 +388,11 @@ fn etcd_20418_a_question_asked_before_a_pause_yields_no_old_index_after_it() {
     cluster.at(3, |node| node.read(8));
     asleep.now = cluster.nodes[&3].now;
     asleep.sent.clear();
-    asleep.hear(3, asked);
+    asleep.receive(3, asked);
     assert_eq!(answers(&mut asleep, 3), [], "it asks a majority first");
     cluster.node(3).events.clear();
     for (to, message) in asleep.sent.clone() {
-        cluster.at(to.0, |node| node.hear(1, message));
+        cluster.at(to.0, |node| node.receive(1, message));
     }
     cluster.heal();
     cluster.settle();
@@ -424,20 +426,20 @@ fn reads_of_followers_are_fresh_under_any_order_of_messages() {
                 if cluster.network.is_empty() {
                     break;
                 }
-                let place = random.below(cluster.network.len() as u64) as usize;
+                let position = random.below(cluster.network.len() as u64) as usize;
                 if random.chance(200_000) {
-                    let again = cluster.network[place].clone();
+                    let again = cluster.network[position].clone();
                     cluster.network.push(again);
                 }
-                cluster.deliver(place);
+                cluster.deliver(position);
             }
         }
         cluster.run(Duration::from_secs(2));
         for id in 1..=3 {
             for (index, tokens) in ready(cluster.node(id)) {
                 for token in tokens {
-                    let place = floor.iter().position(|(asked, _)| *asked == token);
-                    let (_, at_least) = floor.swap_remove(place.expect("it ends once"));
+                    let position = floor.iter().position(|(asked, _)| *asked == token);
+                    let (_, at_least) = floor.swap_remove(position.expect("it ends once"));
                     assert!(index >= at_least, "seed {seed}: {token} at {index} of {at_least}");
                     answered += 1;
                 }

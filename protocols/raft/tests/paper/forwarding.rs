@@ -40,9 +40,10 @@ fn endings<R: Rules>(node: &Node<R>, token: u64) -> Vec<String> {
 
 /// The number of times that a node reported this command as committed.
 fn effects<R: Rules>(node: &Node<R>, command: &str) -> usize {
-    let is_it = |payload: &&Payload| matches!(payload, Payload::Command(it) if it == command);
+    let is_wanted =
+        |payload: &&Payload| matches!(payload, Payload::Command(bytes) if bytes == command);
     let of = |event: &Event| match event {
-        Event::Committed { batch, .. } => batch.payloads().iter().filter(is_it).count(),
+        Event::Committed { batch, .. } => batch.payloads().iter().filter(is_wanted).count(),
         _ => 0,
     };
     node.events.iter().map(of).sum()
@@ -63,7 +64,7 @@ fn what_a_follower_proposes_is_appended_by_its_leader_and_ends_committed_here() 
 #[test]
 fn nothing_is_forwarded_unless_that_is_wanted_and_a_leader_is_known() {
     let mut node = Node::founder(2, 3);
-    node.hear(1, heartbeat(1, 0));
+    node.receive(1, heartbeat(1, 0));
     node.propose(1, "x");
     assert_eq!(endings(&node, 1), ["not the leader; n1 is"]);
     let mut forwards = config(2, 3);
@@ -87,13 +88,13 @@ fn what_a_leader_refuses_is_refused_here() {
     follower.propose(3, long[1..].to_string());
     assert_eq!(endings(&follower, 3), [""; 0], "the longest there may be");
     cluster.at(2, |node| node.propose(2, "x"));
-    let place = cluster
+    let position = cluster
         .network
         .iter()
         .position(|envelope| matches!(envelope.message, Message::Forward { .. }));
-    let forward = cluster.network.remove(place.expect("it is forwarded"));
+    let forward = cluster.network.remove(position.expect("it is forwarded"));
     cluster.heal();
-    cluster.at(3, |node| node.hear(2, forward.message));
+    cluster.at(3, |node| node.receive(2, forward.message));
     cluster.settle();
     assert_eq!(endings(&cluster.nodes[&2], 2), [""; 0], "who does not lead is not believed");
 }
@@ -149,7 +150,7 @@ fn when_leader_link_or_answer_are_lost_the_fate_is_unknown_and_what_was_not_sent
     let link: fn(&mut Cluster) =
         |cluster| cluster.input(2, Input::Link { peer: NodeId(1), state: LinkState::Closed });
     assert_eq!(lost(link), ["unknown"]);
-    assert_eq!(lost(|cluster| cluster.at(2, |node| node.hear(3, heartbeat(2, 0)))), ["unknown"]);
+    assert_eq!(lost(|cluster| cluster.at(2, |node| node.receive(3, heartbeat(2, 0)))), ["unknown"]);
     assert_eq!(lost(|cluster| cluster.campaign(2)), ["unknown"]);
     let mut cluster = group(synod_engine::Sound);
     let request = synod_consensus::Request::Propose("x".into());
@@ -157,7 +158,7 @@ fn when_leader_link_or_answer_are_lost_the_fate_is_unknown_and_what_was_not_sent
         node.input(Input::Request { token: Token(1), request: request.clone() });
         node.input(Input::Request { token: Token(2), request });
         node.input(Input::Cancel(Token(1)));
-        node.hear(3, heartbeat(2, 0));
+        node.receive(3, heartbeat(2, 0));
     });
     assert_eq!(endings(&cluster.nodes[&2], 1), ["cancelled"]);
     assert_eq!(endings(&cluster.nodes[&2], 2).len(), 1, "{peer} leads no more");
@@ -170,9 +171,9 @@ fn forwarder() -> (Node, u64) {
     let mut config = config(2, 3);
     config.forward_proposals = true;
     let mut node = Node::recover(config, []);
-    node.hear(1, append(1, entry(0, 0), &[1; 30], 0));
+    node.receive(1, append(1, entry(0, 0), &[1; 30], 0));
     node.propose(7, "x");
-    let Some(Message::Forward { lane, .. }) = node.said_to(1).pop() else {
+    let Some(Message::Forward { lane, .. }) = node.sent_to(1).pop() else {
         panic!("it is forwarded")
     };
     (node, lane)
@@ -183,23 +184,23 @@ fn forwarder() -> (Node, u64) {
 #[test]
 fn an_answer_is_taken_to_be_lost_after_a_time_and_not_after_so_many_messages() {
     let (mut node, lane) = forwarder();
-    (1..=30).for_each(|commit| node.hear(1, heartbeat(1, commit)));
+    (1..=30).for_each(|commit| node.receive(1, heartbeat(1, commit)));
     let mut waits = node.clone();
     let (term, answers) = (Epoch(1), vec![Ok(Index(31))]);
-    node.hear(1, Message::Forwarded { term, lane, first: 0, answers });
-    node.hear(1, append(1, entry(30, 1), &[1], 31));
+    node.receive(1, Message::Forwarded { term, lane, first: 0, answers });
+    node.receive(1, append(1, entry(30, 1), &[1], 31));
     assert_eq!(endings(&node, 7), ["committed at 31"]);
     node.fire(Timer::Forward);
     assert!(!node.timers.contains_key(&Timer::Forward), "nothing waits");
     let times = (1..=100).find(|_| {
-        waits.hear(1, heartbeat(1, 30));
+        waits.receive(1, heartbeat(1, 30));
         waits.fire(Timer::Forward);
         !endings(&waits, 7).is_empty()
     });
     assert_eq!((times, endings(&waits, 7)), (Some(21), vec!["unknown".into()]));
     assert!(!waits.timers.contains_key(&Timer::Forward));
     let (mut deposed, _) = forwarder();
-    deposed.hear(3, heartbeat(2, 0));
+    deposed.receive(3, heartbeat(2, 0));
     assert!(!deposed.timers.contains_key(&Timer::Forward), "its proposals have ended");
 }
 
@@ -243,7 +244,7 @@ fn a_follower_that_took_many_lanes_in_a_term_still_forwards() {
         };
         assert!(answer.iter().any(is_taken), "lane {lane}");
         let last = node.view().last.index.0;
-        node.hear(2, matches(1, last));
+        node.receive(2, matches(1, last));
     }
 }
 
@@ -252,16 +253,16 @@ fn an_entry_that_a_snapshot_covers_leaves_its_proposal_unknown() {
     let mut config = config(2, 3);
     config.forward_proposals = true;
     let mut node = Node::recover(config, []);
-    node.hear(1, append(1, entry(0, 0), &[1], 1));
+    node.receive(1, append(1, entry(0, 0), &[1], 1));
     node.propose(7, "x");
-    let Some(Message::Forward { lane, first, .. }) = node.said_to(1).pop() else {
+    let Some(Message::Forward { lane, first, .. }) = node.sent_to(1).pop() else {
         panic!("it is forwarded")
     };
     let term = Epoch(1);
-    node.hear(1, Message::Forwarded { term, lane, first, answers: vec![Ok(Index(2))] });
+    node.receive(1, Message::Forwarded { term, lane, first, answers: vec![Ok(Index(2))] });
     assert_eq!(endings(&node, 7), [""; 0]);
     let (snapshot, members) = (snapshot(5, 1), founders(1..=3));
-    node.hear(1, Message::Install { term, snapshot, members });
+    node.receive(1, Message::Install { term, snapshot, members });
     assert_eq!(endings(&node, 7), ["unknown"]);
 }
 
@@ -276,16 +277,16 @@ fn what_is_forwarded_together_is_answered_together() {
         }
         node.input(Input::Flush);
     });
-    let mut said = Vec::new();
+    let mut sent = Vec::new();
     cluster.settle_but(|envelope| {
         match &envelope.message {
-            Message::Forward { first, commands, .. } => said.push((*first, commands.len())),
-            Message::Forwarded { first, answers, .. } => said.push((*first, answers.len())),
+            Message::Forward { first, commands, .. } => sent.push((*first, commands.len())),
+            Message::Forwarded { first, answers, .. } => sent.push((*first, answers.len())),
             _ => {}
         }
         false
     });
-    assert_eq!(said, [(0, 3), (0, 3)]);
+    assert_eq!(sent, [(0, 3), (0, 3)]);
     let ended = [1, 2, 3].map(|token| endings(&cluster.nodes[&2], token));
     assert_eq!(ended, [["committed at 2"], ["committed at 3"], ["committed at 4"]]);
 }
@@ -295,7 +296,7 @@ fn what_waits_to_be_forwarded_is_bounded() {
     let mut config = config(2, 3);
     (config.forward_proposals, config.bounds.max_forwarded_bytes) = (true, 144);
     let mut node = Node::recover(config, []);
-    node.hear(1, heartbeat(1, 0));
+    node.receive(1, heartbeat(1, 0));
     (1..=4).for_each(|token| node.propose(token, "12345678"));
     let is_busy = |token| endings(&node, token) == [Refusal::Busy.to_string()];
     assert_eq!([1, 2, 3, 4].map(is_busy), [false, false, false, true], "two fill it, 72 each");

@@ -54,12 +54,12 @@ fn is_committed(cluster: &Cluster, token: u64) -> bool {
 #[test]
 fn an_idle_group_says_nothing_and_its_leader_stays() {
     let mut cluster = asleep();
-    let mut said = 0;
+    let mut sent = 0;
     cluster.run_but(HOUR, |_| {
-        said += 1;
+        sent += 1;
         false
     });
-    assert_eq!(said, 0);
+    assert_eq!(sent, 0);
     assert_eq!(cluster.leader(), Some(1));
     assert_eq!(cluster.nodes[&3].view().leader, Some(NodeId(1)));
 }
@@ -208,12 +208,12 @@ fn a_follower_rests_only_with_all_there_is() {
     let mut cluster = sleepy();
     let call = |index, term| Message::Rest { term: Epoch(1), last: entry(index, term) };
     for wrong in [call(0, 0), call(2, 1)] {
-        cluster.at(2, |node| node.hear(1, wrong));
+        cluster.at(2, |node| node.receive(1, wrong));
         assert!(cluster.nodes[&2].timers.contains_key(&Timer::Election));
     }
-    cluster.at(2, |node| node.hear(1, call(1, 1)));
+    cluster.at(2, |node| node.receive(1, call(1, 1)));
     assert!(!cluster.nodes[&2].timers.contains_key(&Timer::Election));
-    cluster.at(2, |node| node.hear(1, crate::driver::heartbeat(1, 1)));
+    cluster.at(2, |node| node.receive(1, crate::driver::heartbeat(1, 1)));
     assert!(cluster.nodes[&2].timers.contains_key(&Timer::Election), "a heartbeat wakes it");
 }
 
@@ -224,14 +224,14 @@ fn a_follower_whose_user_waits_for_its_leader_does_not_rest() {
     let mut config = config(2, 3);
     (config.forward_proposals, config.hibernate_after_heartbeats) = (true, Some(10));
     let mut node = Node::recover(config, []);
-    node.hear(1, append(1, entry(0, 0), &[1], 1));
+    node.receive(1, append(1, entry(0, 0), &[1], 1));
     node.propose(7, "x");
     let rest = Message::Rest { term: Epoch(1), last: entry(1, 1) };
-    node.hear(1, rest.clone());
+    node.receive(1, rest.clone());
     assert!(node.timers.contains_key(&Timer::Election));
     node.input(Input::Link { peer: NodeId(1), state: LinkState::Closed });
     assert!(node.events.contains(&Event::Unknown { token: Token(7) }));
-    node.hear(1, rest);
+    node.receive(1, rest);
     assert!(!node.timers.contains_key(&Timer::Election));
 }
 
@@ -242,10 +242,10 @@ fn a_follower_that_rests_and_hears_of_a_later_term_waits_for_a_leader() {
     let mut config = config(3, 3);
     config.hibernate_after_heartbeats = Some(10);
     let mut node = Node::recover(config, []);
-    node.hear(1, append(1, entry(0, 0), &[1], 1));
-    node.hear(1, Message::Rest { term: Epoch(1), last: entry(1, 1) });
+    node.receive(1, append(1, entry(0, 0), &[1], 1));
+    node.receive(1, Message::Rest { term: Epoch(1), last: entry(1, 1) });
     assert!(node.timers.is_empty());
-    node.hear(2, Message::PreVoteReply { term: Epoch(2), granted: false, better: None });
+    node.receive(2, Message::PreVoteReply { term: Epoch(2), granted: false, better: None });
     assert_eq!(node.view().term, Epoch(2));
     assert!(node.timers.contains_key(&Timer::Election));
 }
@@ -262,11 +262,11 @@ fn a_leader_with_a_proposal_at_hand_does_not_rest() {
         leader.input(Input::Timer(Timer::Heartbeat));
         assert!(leader.timers.contains_key(&Timer::Heartbeat));
         leader.input(Input::Cancel(Token(7)));
-        [2, 3].into_iter().for_each(|peer| leader.hear(peer, matches(1, 1)));
+        [2, 3].into_iter().for_each(|peer| leader.receive(peer, matches(1, 1)));
     }
     for _ in 0..20 {
         leader.input(Input::Timer(Timer::Heartbeat));
-        [2, 3].into_iter().for_each(|peer| leader.hear(peer, matches(1, 1)));
+        [2, 3].into_iter().for_each(|peer| leader.receive(peer, matches(1, 1)));
     }
     assert!(!leader.timers.contains_key(&Timer::Heartbeat));
 }

@@ -17,7 +17,7 @@ const END: u64 = u64::MAX;
 /// as a follower of node 2, a candidate, and a leader.
 fn one_of_each() -> [Node; 3] {
     let mut follower = Node::with_log(1, 3, 5, &[1, 1, 3, 5]);
-    follower.hear(2, append(5, entry(4, 5), &[], 2));
+    follower.receive(2, append(5, entry(4, 5), &[], 2));
     let mut candidate = Node::with_log(1, 3, 5, &[1, 1, 3, 5]);
     candidate.fire(Timer::Election);
     let mut leader = Node::with_log(1, 3, 4, &[1, 1, 3]);
@@ -39,7 +39,7 @@ fn conflict(term: u64, previous: u64, last: u64, hint: (u64, u64)) -> Message {
 fn assert_ignored(message: &Message, from: u64) {
     for node in one_of_each() {
         let mut after = node.clone();
-        after.hear(from, message.clone());
+        after.receive(from, message.clone());
         assert_eq!(after.view(), node.view(), "{message} from {from}");
         assert_eq!(after.engine.log(), node.engine.log(), "{message} from {from}");
         assert_eq!(after.records, node.records, "{message} from {from}");
@@ -84,7 +84,7 @@ fn a_term_that_no_election_could_have_reached_is_ignored() {
     }
     let [mut follower, ..] = one_of_each();
     follower.wait(std::time::Duration::from_secs(1));
-    follower.hear(2, Message::Vote { term: Epoch(1 << 40), last, transfer: false });
+    follower.receive(2, Message::Vote { term: Epoch(1 << 40), last, transfer: false });
     assert_eq!(follower.view().term, Epoch(1 << 40), "a node that slept long catches up");
 }
 
@@ -95,7 +95,7 @@ fn the_last_index_there_is_counts_no_further() {
         assert_ignored(&conflict(5, previous, last, (END, END)), 2);
     }
     let mut after = leader.clone();
-    after.hear(
+    after.receive(
         2,
         Message::AppendReply { term: Epoch(5), result: AppendResult::Matches(Index(END)) },
     );
@@ -111,7 +111,7 @@ fn a_snapshot_without_voters_or_of_an_impossible_term_is_ignored() {
     assert_ignored(&install(5, snapshot(9, 6), &[1, 2, 3]), 2);
     let [follower, ..] = one_of_each();
     let mut after = follower.clone();
-    after.hear(2, install(5, snapshot(9, 0), &[1, 2, 3]));
+    after.receive(2, install(5, snapshot(9, 0), &[1, 2, 3]));
     assert_eq!(after.records, follower.records, "terms do not fall behind what is committed");
 }
 
@@ -126,8 +126,8 @@ fn the_answers_of_strangers_count_for_nothing() {
     let result = ReadResult::Index(Index(4));
     assert_ignored(&Message::ReadIndexReply { term: Epoch(5), id, result }, 4);
     let [_, mut candidate, _] = one_of_each();
-    candidate.hear(4, Message::VoteReply { term: Epoch(5), granted: true });
-    candidate.hear(5, Message::VoteReply { term: Epoch(5), granted: true });
+    candidate.receive(4, Message::VoteReply { term: Epoch(5), granted: true });
+    candidate.receive(5, Message::VoteReply { term: Epoch(5), granted: true });
     assert_eq!(candidate.view().role, Role::Candidate);
 }
 
@@ -143,10 +143,10 @@ fn what_claims_to_come_from_oneself_but_only_a_peer_says_is_ignored() {
 }
 
 /// Whether this message from node 2 has any effect on a node of any role.
-fn is_heard(message: &Message) -> bool {
+fn is_accepted(message: &Message) -> bool {
     one_of_each().into_iter().any(|mut node| {
         node.happened.clear();
-        node.hear(2, message.clone());
+        node.receive(2, message.clone());
         node.steps().any(|effects| !effects.is_empty())
     })
 }
@@ -191,8 +191,8 @@ fn what_contradicts_itself_is_not_even_heard() {
         (pulled(5, &[5], entry(5, 5)), pulled(5, &[6], entry(5, 5))),
         (pulled(5, &[5], entry(5, 5)), pulled(5, &[], entry(5, 5))),
     ] {
-        assert!(is_heard(&within), "{within}");
-        assert!(!is_heard(&beyond), "{beyond}");
+        assert!(is_accepted(&within), "{within}");
+        assert!(!is_accepted(&beyond), "{beyond}");
     }
 }
 
@@ -207,7 +207,7 @@ fn no_nonsense_breaks_a_node() {
         for _ in 0..40 {
             let message = nonsense(&mut random);
             let from = random.between(1, 4);
-            node.hear(from, message);
+            node.receive(from, message);
             if random.chance(100_000) {
                 node.fire(if random.chance(500_000) { Timer::Election } else { Timer::Heartbeat });
             }

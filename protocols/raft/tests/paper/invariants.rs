@@ -40,7 +40,7 @@ fn writes(first: u64, terms: &[u64]) -> Effect<Raft<Sound>> {
     Effect::Persist(Record::Entries(batches(first, terms).pop().expect("entries")))
 }
 
-fn tells(first: u64, terms: &[u64]) -> Effect<Raft<Sound>> {
+fn commits(first: u64, terms: &[u64]) -> Effect<Raft<Sound>> {
     let batch = batches(first, terms).pop().expect("entries");
     Effect::Emit { event: Event::Committed { batch, own: Vec::new() }, when: When::Now }
 }
@@ -58,7 +58,7 @@ fn followers() -> [Node; 3] {
 fn two_leaders_of_a_term_are_seen() {
     let [mut one, mut two, mut three] = followers();
     [&mut one, &mut two].into_iter().for_each(|node| node.win(&[3]));
-    three.hear(1, crate::driver::vote(1, crate::driver::entry(0, 0)));
+    three.receive(1, crate::driver::vote(1, crate::driver::entry(0, 0)));
     let mut watch = Watch::default();
     assert_eq!(watch.sees(&one, nothing()), None);
     assert_eq!(watch.sees(&one, nothing()), None, "it leads on");
@@ -105,7 +105,7 @@ fn a_leader_that_lacks_a_committed_entry_is_seen() {
     for (log, expected) in [(&[1, 1][..], None), (&[1], Some("Leader Completeness"))] {
         let mut watch = Watch::default();
         assert_eq!(watch.sees(&one, writes(1, &[1, 1])), None);
-        assert_eq!(watch.sees(&one, tells(1, &[1, 1])), None);
+        assert_eq!(watch.sees(&one, commits(1, &[1, 1])), None);
         let mut three = Node::with_log(3, 3, 1, log);
         assert_eq!(watch.sees(&three, writes(1, log)), None);
         three.win(&[2]);
@@ -117,16 +117,16 @@ fn a_leader_that_lacks_a_committed_entry_is_seen() {
 fn users_that_are_told_different_entries_or_miss_one_are_seen() {
     let [one, two, three] = followers();
     let mut watch = Watch::default();
-    assert_eq!(watch.sees(&one, tells(1, &[1])), Some("State Machine Safety"), "not in its log");
+    assert_eq!(watch.sees(&one, commits(1, &[1])), Some("State Machine Safety"), "not in its log");
     let mut watch = Watch::default();
     assert_eq!(watch.sees(&one, writes(1, &[1, 1])), None);
-    assert_eq!(watch.sees(&one, tells(1, &[1])), None);
-    assert_eq!(watch.sees(&one, tells(1, &[1])), Some("State Machine Safety"), "twice");
-    assert_eq!(watch.sees(&one, tells(2, &[1])), None);
+    assert_eq!(watch.sees(&one, commits(1, &[1])), None);
+    assert_eq!(watch.sees(&one, commits(1, &[1])), Some("State Machine Safety"), "twice");
+    assert_eq!(watch.sees(&one, commits(2, &[1])), None);
     assert_eq!(watch.sees(&two, writes(1, &[1, 1])), None);
-    assert_eq!(watch.sees(&two, tells(2, &[1])), Some("State Machine Safety"), "not the first");
+    assert_eq!(watch.sees(&two, commits(2, &[1])), Some("State Machine Safety"), "not the first");
     assert_eq!(watch.sees(&three, writes(1, &[2])), None);
-    assert_eq!(watch.sees(&three, tells(1, &[2])), Some("State Machine Safety"), "another");
+    assert_eq!(watch.sees(&three, commits(1, &[2])), Some("State Machine Safety"), "another");
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn a_committed_entry_that_is_lost_or_a_snapshot_of_what_is_not_committed_are_see
     let [one, two, _] = followers();
     let mut watch = Watch::default();
     assert_eq!(watch.sees(&one, writes(1, &[1, 1, 1])), None);
-    assert_eq!(watch.sees(&one, tells(1, &[1, 1])), None);
+    assert_eq!(watch.sees(&one, commits(1, &[1, 1])), None);
     assert_eq!(watch.sees(&one, writes(3, &[2])), None, "entry 3 was not committed");
     assert_eq!(watch.sees(&one, writes(2, &[2])), Some("Committed Entries Stay"));
     let checkpoint = |index| {
@@ -155,7 +155,7 @@ fn a_committed_entry_that_is_lost_or_a_snapshot_of_what_is_not_committed_are_see
 #[test]
 fn a_log_that_may_have_been_counted_keeps_what_is_committed() {
     let [one, two, mut three] = followers();
-    three.hear(1, vote_reply(3, false));
+    three.receive(1, vote_reply(3, false));
     three.win(&[1]);
     assert_eq!(three.view().term, Epoch(4));
     let mut watch = Watch::default();
@@ -163,7 +163,7 @@ fn a_log_that_may_have_been_counted_keeps_what_is_committed() {
         assert_eq!(watch.sees(node, writes(1, &[1])), None);
     }
     assert_eq!(watch.sees(&one, writes(2, &[4])), None);
-    assert_eq!(watch.sees(&three, tells(1, &[1])), None, "in term 4");
+    assert_eq!(watch.sees(&three, commits(1, &[1])), None, "in term 4");
     assert_eq!(watch.sees(&two, writes(1, &[2])), None, "it holds nothing of term 4");
     assert_eq!(watch.sees(&one, writes(1, &[2])), Some("Committed Entries Stay"));
 }

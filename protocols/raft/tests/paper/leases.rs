@@ -58,10 +58,10 @@ fn read<R: Rules>(cluster: &mut Cluster<R>) -> Vec<(u64, Vec<u64>)> {
 fn leader(promises: &[(u64, u64)]) -> Node {
     let mut node = Node::recover(trusting(1, 3, Sound), []);
     node.win(&[2]);
-    node.hear(2, crate::driver::matches(1, 1));
+    node.receive(2, crate::driver::matches(1, 1));
     node.fire(Timer::Heartbeat);
     for (peer, promise_ms) in promises {
-        node.hear(*peer, promise(1, *promise_ms));
+        node.receive(*peer, promise(1, *promise_ms));
     }
     node.sent.clear();
     node.events.clear();
@@ -75,8 +75,8 @@ fn promise(round: u64, promise_ms: u64) -> Message {
 /// Node 2 of three follows node 1 in term 1, and has just answered a heartbeat.
 fn bound() -> Node {
     let mut node = Node::recover(trusting(2, 3, Sound), []);
-    node.hear(1, append(1, entry(0, 0), &[], 0));
-    node.hear(1, heartbeat(1, 0));
+    node.receive(1, append(1, entry(0, 0), &[], 0));
+    node.receive(1, heartbeat(1, 0));
     node.sent.clear();
     node
 }
@@ -114,15 +114,15 @@ fn a_leader_that_a_majority_acknowledged_reads_without_a_round() {
 fn a_lease_lasts_an_election_timeout_less_the_drift_from_when_its_round_was_sent() {
     let mut node = leader(&[]);
     node.wait(ms(200));
-    node.hear(2, promise(1, PROMISE_MS));
+    node.receive(2, promise(1, PROMISE_MS));
     node.wait(ms(LEASE_MS - 200));
     node.read(7);
     assert_eq!(ready(&mut node), [(1, vec![7])]);
     node.wait(ms(1));
     node.read(8);
     assert_eq!(ready(&mut node), [], "a round is asked for");
-    assert!(matches!(node.said_to(2)[..], [Message::Heartbeat { round: Some(2), .. }]));
-    node.hear(2, promise(2, PROMISE_MS));
+    assert!(matches!(node.sent_to(2)[..], [Message::Heartbeat { round: Some(2), .. }]));
+    node.receive(2, promise(2, PROMISE_MS));
     assert_eq!(ready(&mut node), [(1, vec![8])]);
     node.read(9);
     assert_eq!(ready(&mut node), [(1, vec![9])], "which is a lease, too");
@@ -152,10 +152,10 @@ fn a_new_leader_reads_by_no_lease_before_it_committed_an_entry_of_its_term() {
     node.wait(ms(1000));
     node.win(&[2]);
     node.fire(Timer::Heartbeat);
-    node.hear(2, promise(1, PROMISE_MS));
+    node.receive(2, promise(1, PROMISE_MS));
     node.read(7);
     assert_eq!(ready(&mut node), []);
-    node.hear(2, crate::driver::matches(1, 1));
+    node.receive(2, crate::driver::matches(1, 1));
     assert_eq!(ready(&mut node), [(1, vec![7])]);
 }
 
@@ -167,7 +167,7 @@ fn etcd_20418_a_leader_that_was_paused_reads_by_no_old_lease() {
     node.wait(Duration::from_secs(3));
     node.input(Input::Flush);
     assert_eq!(ready(&mut node), []);
-    node.hear(2, promise(2, PROMISE_MS));
+    node.receive(2, promise(2, PROMISE_MS));
     assert_eq!(ready(&mut node), [(1, vec![7])], "by a round");
 }
 
@@ -191,7 +191,7 @@ fn a_follower_that_answered_votes_for_nobody_while_its_promise_lasts() {
     node.input(Input::Timer(Timer::Election));
     assert_eq!((node.view().role, node.sent.clone()), (Role::Follower, vec![]));
     assert!(node.timers[&Timer::Election] >= node.now + ms(1), "it tries again afterwards");
-    node.hear(3, crate::driver::vote_reply(2, false));
+    node.receive(3, crate::driver::vote_reply(2, false));
     assert!(!votes(&mut node, 3, vote(2, entry(9, 1))), "nor in a term that it comes to know");
     node.wait(ms(1));
     assert!(votes(&mut node, 3, vote(2, entry(9, 1))));
@@ -218,14 +218,14 @@ fn a_node_that_starts_again_votes_for_nobody_for_an_election_timeout() {
 #[test]
 fn where_leases_are_off_nobody_promises_and_nobody_reads_by_them() {
     let mut node = Node::founder(2, 3);
-    node.hear(1, append(1, entry(0, 0), &[], 0));
+    node.receive(1, append(1, entry(0, 0), &[], 0));
     let answer = node.answer(1, heartbeat(1, 0));
     assert_eq!(answer, [promise(0, 0)]);
     let mut node = Node::founder(1, 3);
     node.win(&[2]);
-    node.hear(2, crate::driver::matches(1, 1));
+    node.receive(2, crate::driver::matches(1, 1));
     node.read(6);
-    node.hear(2, promise(1, PROMISE_MS));
+    node.receive(2, promise(1, PROMISE_MS));
     ready(&mut node);
     node.read(7);
     assert_eq!(ready(&mut node), []);
@@ -352,7 +352,7 @@ pub(crate) fn promises_arrive_late(rules: Without) -> Option<String> {
     });
     cluster.at(1, |node| node.wait(ms(PROMISE_MS)));
     for envelope in late {
-        cluster.at(1, |node| node.hear(envelope.from, envelope.message));
+        cluster.at(1, |node| node.receive(envelope.from, envelope.message));
     }
     stale_read(&mut cluster, None)
 }

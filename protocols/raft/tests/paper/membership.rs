@@ -146,8 +146,8 @@ fn a_change_that_was_made_is_not_made_again() {
 #[test]
 fn a_joint_change_is_left_by_itself() {
     let mut cluster = group(3, 2, Sound);
-    let wishes = [promote(4), promote(5), remove(2), remove(3)];
-    cluster.at(1, |node| node.change(7, wishes));
+    let changes = [promote(4), promote(5), remove(2), remove(3)];
+    cluster.at(1, |node| node.change(7, changes));
     assert_eq!(members(&cluster, 1), "{n1,n2-,n3-,n4+,n5+}");
     cluster.settle();
     assert!(is_committed(&cluster.nodes[&1], 7));

@@ -27,7 +27,7 @@ fn forgetful(id: u64) -> Config {
 fn leader() -> Node {
     let mut node = Node::recover(forgetful(1), lived(3, 2, None, &[1, 1, 2, 2]));
     node.win(&[2]);
-    node.hear(2, matches(3, 5));
+    node.receive(2, matches(3, 5));
     node.input(Input::Applied(4));
     node.input(Input::Flush);
     node.sent.clear();
@@ -43,14 +43,14 @@ fn conflict(term: u64, previous: u64, last: u64) -> Message {
 
 /// The first and last entries of the appends to `peer`.
 fn appends_to(node: &mut Node, peer: u64) -> Vec<Option<(u64, u64)>> {
-    let said = node.said_to(peer).into_iter();
+    let sent = node.sent_to(peer).into_iter();
     let shape = |message| match message {
         Message::Append { entries, .. } => {
             Some(entries.map(|batch| (batch.first().0, batch.last().0)))
         }
         _ => None,
     };
-    said.filter_map(shape).collect()
+    sent.filter_map(shape).collect()
 }
 
 fn reads(node: &Node) -> Vec<(TaskId, Task)> {
@@ -75,7 +75,7 @@ fn elections_and_consistency_checks_need_no_entries() {
     assert_eq!(log.size_bytes(), 8, "the no-op, which is not applied");
     assert_eq!(node.terms(), [1, 1, 2, 2, 3]);
     let mut follower = Node::recover(forgetful(1), lived(3, 3, None, &[1, 1, 2, 2]));
-    follower.hear(2, append(3, entry(4, 2), &[], 4));
+    follower.receive(2, append(3, entry(4, 2), &[], 4));
     follower.input(Input::Applied(4));
     follower.input(Input::Flush);
     assert_eq!(follower.engine.log().evicted(), entry(4, 2));
@@ -92,9 +92,9 @@ fn elections_and_consistency_checks_need_no_entries() {
 #[test]
 fn a_late_follower_is_asked_without_entries_and_sent_what_was_read() {
     let mut node = leader();
-    node.hear(3, conflict(3, 4, 1));
+    node.receive(3, conflict(3, 4, 1));
     assert_eq!(appends_to(&mut node, 3), [None], "a question needs no entries");
-    node.hear(3, matches(3, 1));
+    node.receive(3, matches(3, 1));
     assert_eq!((appends_to(&mut node, 3), reads(&node).len()), (vec![], 1));
     node.fire(Timer::Heartbeat);
     node.propose(1, "x");
@@ -102,7 +102,7 @@ fn a_late_follower_is_asked_without_entries_and_sent_what_was_read() {
     read(&mut node, Node::read_log);
     let sent = appends_to(&mut node, 3);
     assert_eq!(sent, [Some((2, 2)), Some((3, 4)), Some((5, 5)), Some((6, 6))], "and from memory");
-    node.hear(3, matches(3, 6));
+    node.receive(3, matches(3, 6));
     assert_eq!(reads(&node).len(), 0);
 }
 
@@ -110,8 +110,8 @@ fn a_late_follower_is_asked_without_entries_and_sent_what_was_read() {
 #[test]
 fn only_entries_of_the_terms_that_the_log_has_are_sent() {
     let mut node = leader();
-    node.hear(3, conflict(3, 4, 1));
-    node.hear(3, matches(3, 1));
+    node.receive(3, conflict(3, 4, 1));
+    node.receive(3, matches(3, 1));
     node.sent.clear();
     let stale = [&batches(2, &[1, 1, 1])[..], &batches(3, &[2]), &batches(4, &[1])].concat();
     read(&mut node, |_, _| Output::Log(stale));
@@ -126,8 +126,8 @@ fn what_is_read_too_late_is_sent_to_nobody() {
         [(Input::Link { peer: NodeId(3), state: LinkState::Closed }, true), (deposes, false)]
     {
         let mut node = leader();
-        node.hear(3, conflict(3, 4, 1));
-        node.hear(3, matches(3, 1));
+        node.receive(3, conflict(3, 4, 1));
+        node.receive(3, matches(3, 1));
         let (id, task) = reads(&node)[0];
         let output = node.read_log(task);
         node.input(event);
@@ -146,14 +146,14 @@ fn a_window_that_is_full_takes_no_more_than_it_has_room_for() {
     config.bounds.max_in_flight_appends = 1;
     let mut node = Node::recover(config, lived(3, 2, None, &[1, 1, 2, 2]));
     node.win(&[2]);
-    node.hear(2, matches(3, 5));
+    node.receive(2, matches(3, 5));
     node.input(Input::Applied(4));
     node.input(Input::Flush);
-    node.hear(3, conflict(3, 4, 0));
-    node.hear(3, matches(3, 0));
+    node.receive(3, conflict(3, 4, 0));
+    node.receive(3, matches(3, 0));
     for (expected, acknowledged) in [((1, 2), 2), ((3, 4), 4), ((5, 5), 5)] {
         assert_eq!(appends_to(&mut node, 3).pop(), Some(Some(expected)));
-        node.hear(3, matches(3, acknowledged));
+        node.receive(3, matches(3, acknowledged));
     }
 }
 
@@ -163,8 +163,8 @@ fn a_read_begins_once_all_that_was_evicted_is_durable() {
     let mut node = leader();
     node.disk = Disk::Manual;
     node.propose(1, "x");
-    node.hear(3, conflict(3, 4, 1));
-    node.hear(3, matches(3, 1));
+    node.receive(3, conflict(3, 4, 1));
+    node.receive(3, matches(3, 1));
     assert_eq!(reads(&node).len(), 0);
     node.sync();
     assert_eq!(reads(&node).len(), 1);
@@ -176,8 +176,8 @@ fn a_leader_evicts_nothing_that_its_own_disk_lacks() {
     let mut node = leader();
     node.disk = Disk::Manual;
     (1..=5).for_each(|token| node.propose(token, "x"));
-    node.hear(2, matches(3, 10));
-    node.hear(3, matches(3, 10));
+    node.receive(2, matches(3, 10));
+    node.receive(3, matches(3, 10));
     node.input(Input::Applied(10));
     node.input(Input::Flush);
     assert_eq!((node.view().applied, node.engine.log().evicted()), (Index(10), entry(5, 3)));
@@ -192,11 +192,11 @@ fn what_the_state_machine_has_to_take_in_is_bounded_in_bytes() {
     config.bounds.max_unapplied_bytes = 40;
     let mut node = Node::recover(config, []);
     node.win(&[2]);
-    node.hear(2, matches(1, 1));
+    node.receive(2, matches(1, 1));
     let busy = |node: &mut Node, token| {
         node.propose(token, "0123456789");
         let last = node.view().last.index.0;
-        node.hear(2, matches(1, last));
+        node.receive(2, matches(1, last));
         node.events.iter().any(|event| {
             let (token, refusal) = (Token(token), Refusal::Busy);
             *event == Event::Refused { token, refusal }

@@ -14,14 +14,14 @@ fn proposals_are_refused_when_too_much_waits_for_the_leaders_disk() {
     config.bounds.max_uncommitted_bytes = 300;
     let mut node = Node::recover(config, []);
     node.win(&[2, 3]);
-    node.hear(2, matches(1, 1));
-    node.hear(3, matches(1, 1));
+    node.receive(2, matches(1, 1));
+    node.receive(3, matches(1, 1));
     node.disk = Disk::Manual;
     node.events.clear();
     for token in 0..6 {
         node.propose(token, "0123456789".repeat(10));
-        node.hear(2, matches(1, token + 2));
-        node.hear(3, matches(1, token + 2));
+        node.receive(2, matches(1, token + 2));
+        node.receive(3, matches(1, token + 2));
     }
     let refused = |node: &Node| {
         let is_busy =
@@ -46,7 +46,7 @@ fn a_leader_without_followers_takes_no_more_than_the_bound() {
         node.propose(token, vec![0; 92]);
     }
     assert_eq!(node.view().last.index, Index(4), "the no-op and three of a hundred bytes each");
-    node.hear(2, matches(1, 2));
+    node.receive(2, matches(1, 2));
     node.propose(9, vec![0; 92]);
     assert_eq!(node.view().last.index, Index(5));
     let refused = |event: &&Event| matches!(event, Event::Refused { .. });
@@ -86,14 +86,14 @@ fn a_proposal_ends_as_committed_refused_or_unknown() {
     node.propose(1, "too early");
     node.win(&[2]);
     node.propose(2, "x");
-    node.hear(2, matches(1, 2));
+    node.receive(2, matches(1, 2));
     node.propose(3, "much too long");
     node.input(Input::Request { token: Token(4), request: propose("cancelled") });
     node.input(Input::Cancel(Token(4)));
     node.propose(5, "in doubt");
     node.input(Input::Cancel(Token(5)));
     node.input(Input::Request { token: Token(6), request: propose("never sent") });
-    node.hear(3, heartbeat(2, 0));
+    node.receive(3, heartbeat(2, 0));
     node.propose(7, "too late");
     let ends: Vec<_> = (1..=7).map(|token| end(&node, token)).collect();
     let expected = ["refused", "committed", "refused", "refused", "unknown", "refused", "refused"];

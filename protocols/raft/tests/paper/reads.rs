@@ -14,7 +14,7 @@ pub(crate) fn leader(voters: u64) -> Node {
     let mut node = Node::founder(1, voters);
     let majority: Vec<u64> = (2..=voters / 2 + 1).collect();
     node.win(&majority);
-    majority.iter().for_each(|peer| node.hear(*peer, matches(1, 1)));
+    majority.iter().for_each(|peer| node.receive(*peer, matches(1, 1)));
     assert_eq!(node.view().commit, Index(1));
     node.sent.clear();
     node.events.clear();
@@ -46,7 +46,7 @@ pub(crate) fn refused<R: Rules>(node: &mut Node<R>) -> Vec<(Token, Refusal)> {
 
 /// The round requested by the heartbeats sent to `peer`.
 fn round_asked(node: &mut Node, peer: u64) -> Option<u64> {
-    node.said_to(peer).into_iter().find_map(|message| match message {
+    node.sent_to(peer).into_iter().find_map(|message| match message {
         Message::Heartbeat { round, .. } => round,
         _ => None,
     })
@@ -59,12 +59,12 @@ fn a_read_waits_for_a_majority_that_confirms_the_leader() {
     node.read(7);
     assert_eq!(ready(&mut node), []);
     assert_eq!((2..=5).map(|peer| round_asked(&mut node, peer)).max(), Some(Some(1)));
-    node.hear(2, confirmed(1));
-    node.hear(2, confirmed(1));
+    node.receive(2, confirmed(1));
+    node.receive(2, confirmed(1));
     assert_eq!(ready(&mut node), [], "two of five, one of them twice");
-    node.hear(3, confirmed(1));
+    node.receive(3, confirmed(1));
     assert_eq!(ready(&mut node), [(1, vec![7])]);
-    node.hear(4, confirmed(1));
+    node.receive(4, confirmed(1));
     assert_eq!(ready(&mut node), [], "and it is ready once");
 }
 
@@ -75,12 +75,12 @@ fn a_confirmation_of_what_was_asked_before_the_read_does_not_count() {
     node.fire(Timer::Heartbeat);
     let old = round_asked(&mut node, 2).unwrap();
     node.read(7);
-    node.hear(2, confirmed(old));
+    node.receive(2, confirmed(old));
     assert_eq!(ready(&mut node), []);
     node.read(8);
-    node.hear(2, confirmed(1));
+    node.receive(2, confirmed(1));
     assert_eq!(ready(&mut node), [(1, vec![7])], "nor that of an earlier read");
-    node.hear(2, confirmed(2));
+    node.receive(2, confirmed(2));
     assert_eq!(ready(&mut node), [(1, vec![8])]);
 }
 
@@ -89,7 +89,7 @@ fn confirmations_of_an_earlier_term_do_not_count() {
     let mut node = leader(3);
     node.read(7);
     let term = Epoch(0);
-    node.hear(2, Message::HeartbeatReply { term, round: 1, promise_ms: 0 });
+    node.receive(2, Message::HeartbeatReply { term, round: 1, promise_ms: 0 });
     assert_eq!(ready(&mut node), []);
 }
 
@@ -100,11 +100,11 @@ fn a_read_is_of_the_commit_index_when_its_round_began() {
     let mut node = leader(3);
     node.propose(1, "x");
     node.read(7);
-    node.hear(2, matches(1, 2));
-    node.hear(2, confirmed(1));
+    node.receive(2, matches(1, 2));
+    node.receive(2, confirmed(1));
     assert_eq!(ready(&mut node), [(1, vec![7])]);
     node.read(8);
-    node.hear(2, confirmed(2));
+    node.receive(2, confirmed(2));
     assert_eq!(ready(&mut node), [(2, vec![8])]);
 }
 
@@ -114,11 +114,12 @@ fn a_read_is_ready_only_after_the_entries_that_it_must_see_were_told() {
     node.propose(1, "x");
     node.input(Input::Message { from: NodeId(2), message: matches(1, 2) });
     node.read(7);
-    node.hear(2, confirmed(1));
-    let place = |wanted: fn(&Event) -> bool| node.events.iter().position(wanted).unwrap();
-    let committed = place(|event| matches!(event, Event::Committed { .. }));
+    node.receive(2, confirmed(1));
+    let position = |wanted: fn(&Event) -> bool| node.events.iter().position(wanted).unwrap();
+    let committed = position(|event| matches!(event, Event::Committed { .. }));
     assert!(
-        committed < place(|event| matches!(event, Event::ReadReady { index, .. } if index.0 == 2))
+        committed
+            < position(|event| matches!(event, Event::ReadReady { index, .. } if index.0 == 2))
     );
 }
 
@@ -131,12 +132,12 @@ fn a_new_leader_serves_no_read_before_it_committed_an_entry_of_its_term() {
     node.sent.clear();
     node.read(7);
     assert!(round_asked(&mut node, 2).is_none_or(|round| round == 0), "no round is opened");
-    node.hear(2, Message::HeartbeatReply { term: Epoch(2), round: 0, promise_ms: 0 });
-    node.hear(2, Message::HeartbeatReply { term: Epoch(2), round: 1, promise_ms: 0 });
+    node.receive(2, Message::HeartbeatReply { term: Epoch(2), round: 0, promise_ms: 0 });
+    node.receive(2, Message::HeartbeatReply { term: Epoch(2), round: 1, promise_ms: 0 });
     assert_eq!(ready(&mut node), []);
-    node.hear(2, matches(2, 3));
+    node.receive(2, matches(2, 3));
     assert_eq!(round_asked(&mut node, 2), Some(1));
-    node.hear(2, Message::HeartbeatReply { term: Epoch(2), round: 1, promise_ms: 0 });
+    node.receive(2, Message::HeartbeatReply { term: Epoch(2), round: 1, promise_ms: 0 });
     assert_eq!(ready(&mut node), [(3, vec![7])]);
 }
 
@@ -150,8 +151,8 @@ fn one_round_serves_all_reads_that_wait() {
         node.input(Input::Request { token: Token(token), request });
     }
     node.input(Input::Flush);
-    assert_eq!(node.said_to(2).len(), 1);
-    node.hear(2, confirmed(1));
+    assert_eq!(node.sent_to(2).len(), 1);
+    node.receive(2, confirmed(1));
     assert_eq!(ready(&mut node), [(1, (0..100).collect())]);
 }
 
@@ -162,7 +163,7 @@ fn a_lost_round_is_asked_again_with_the_next_heartbeat() {
     node.sent.clear();
     node.fire(Timer::Heartbeat);
     assert_eq!(round_asked(&mut node, 2), Some(1));
-    node.hear(2, confirmed(1));
+    node.receive(2, confirmed(1));
     assert_eq!(ready(&mut node), [(1, vec![7])]);
 }
 
@@ -171,14 +172,14 @@ fn a_later_confirmation_answers_all_earlier_rounds() {
     let mut node = leader(3);
     node.read(7);
     node.read(8);
-    node.hear(2, confirmed(2));
+    node.receive(2, confirmed(2));
     assert_eq!(ready(&mut node), [(1, vec![7]), (1, vec![8])]);
 }
 
 #[test]
 fn a_confirmation_of_a_round_that_was_never_opened_counts_for_no_later_one() {
     let mut node = leader(3);
-    node.hear(2, confirmed(5));
+    node.receive(2, confirmed(5));
     node.read(7);
     assert_eq!(ready(&mut node), []);
 }
@@ -215,10 +216,10 @@ fn a_follower_confirms_rounds_of_its_own_term_only() {
 fn reads_of_a_leader_that_is_deposed_are_refused() {
     let mut node = leader(3);
     node.read(7);
-    node.hear(2, append(2, entry(1, 1), &[], 1));
+    node.receive(2, append(2, entry(1, 1), &[], 1));
     let leader = None;
     assert_eq!(refused(&mut node), [(Token(7), Refusal::NotLeader { leader })]);
-    node.hear(2, confirmed(1));
+    node.receive(2, confirmed(1));
     assert_eq!(ready(&mut node), []);
 }
 
@@ -230,7 +231,7 @@ fn a_cancelled_read_is_refused_once_and_never_ready() {
     node.input(Input::Cancel(Token(7)));
     node.input(Input::Cancel(Token(7)));
     assert_eq!(refused(&mut node), [(Token(7), Refusal::Cancelled)]);
-    node.hear(2, confirmed(2));
+    node.receive(2, confirmed(2));
     assert_eq!(ready(&mut node), [(1, vec![8])]);
 }
 
@@ -242,8 +243,8 @@ fn no_more_reads_wait_than_the_bound_allows() {
     node.win(&[2]);
     (0..3).for_each(|token| node.read(token));
     assert_eq!(refused(&mut node), [(Token(2), Refusal::Busy)]);
-    node.hear(2, matches(1, 1));
-    node.hear(2, confirmed(1));
+    node.receive(2, matches(1, 1));
+    node.receive(2, confirmed(1));
     assert_eq!(ready(&mut node), [(1, vec![0, 1])]);
     node.read(3);
     assert_eq!(refused(&mut node), [], "there is room again");
@@ -268,7 +269,7 @@ fn a_leader_that_slept_through_an_election_answers_no_read() {
     asleep.read(7);
     for (to, message) in asleep.sent.clone() {
         let answers = cluster.node(to.0).answer(1, message);
-        answers.into_iter().for_each(|answer| asleep.hear(to.0, answer));
+        answers.into_iter().for_each(|answer| asleep.receive(to.0, answer));
     }
     assert_eq!(ready(&mut asleep.clone()), []);
     assert!(matches!(refused(&mut asleep)[..], [(Token(7), Refusal::NotLeader { .. })]));

@@ -73,10 +73,10 @@ fn a_log_that_is_kept_from_its_snapshot_on_begins_with_the_snapshots_last_entry(
         let mut config = config(1, 3);
         (config.bounds.snapshot_every, config.bounds.keep_log_bytes) = (4, keep_log_bytes);
         let mut node = Node::recover(config, []);
-        node.hear(2, append(2, entry(0, 0), &[1, 1], 0));
-        node.hear(2, append(2, entry(2, 1), &[1], 0));
-        node.hear(2, append(2, entry(3, 1), &[2], 4));
-        node.hear(2, append(2, entry(4, 2), &[2, 2], 4));
+        node.receive(2, append(2, entry(0, 0), &[1, 1], 0));
+        node.receive(2, append(2, entry(2, 1), &[1], 0));
+        node.receive(2, append(2, entry(3, 1), &[2], 4));
+        node.receive(2, append(2, entry(4, 2), &[2, 2], 4));
         node.compact(4);
         node.reboot();
         assert_eq!((node.view().base, node.view().last), (base, entry(6, 2)), "{keep_log_bytes}");
@@ -138,14 +138,14 @@ fn a_fingerprint_is_of_what_a_node_will_do_and_not_of_when_it_came_there() {
         node.engine.fingerprint(node.now, &mut hasher);
         hasher.finish()
     };
-    let hear = |seconds| {
+    let after_heartbeat_at = |seconds| {
         let mut node = Node::founder(1, 3);
         node.wait(Duration::from_secs(seconds));
-        node.hear(2, heartbeat(1, 0));
+        node.receive(2, heartbeat(1, 0));
         node
     };
-    let node = hear(1);
-    assert_eq!(fingerprint(&node), fingerprint(&hear(9)));
+    let node = after_heartbeat_at(1);
+    assert_eq!(fingerprint(&node), fingerprint(&after_heartbeat_at(9)));
     let after = |act: fn(&mut Node)| {
         let mut node = node.clone();
         act(&mut node);
@@ -155,10 +155,10 @@ fn a_fingerprint_is_of_what_a_node_will_do_and_not_of_when_it_came_there() {
         fingerprint(&node),
         after(|node| node.wait(Duration::from_millis(1))),
         after(|node| node.wait(Duration::from_secs(1))),
-        after(|node| node.hear(2, heartbeat(2, 0))),
-        after(|node| node.hear(2, append(1, entry(0, 0), &[1], 0))),
-        after(|node| node.hear(2, append(1, entry(0, 0), &[1], 1))),
-        after(|node| node.hear(3, wished_vote(2, entry(0, 0)))),
+        after(|node| node.receive(2, heartbeat(2, 0))),
+        after(|node| node.receive(2, append(1, entry(0, 0), &[1], 0))),
+        after(|node| node.receive(2, append(1, entry(0, 0), &[1], 1))),
+        after(|node| node.receive(3, wished_vote(2, entry(0, 0)))),
         after(|node| node.fire(Timer::Election)),
         after(|node| node.input(Input::Request { token: Token(7), request: Request::Read })),
     ];

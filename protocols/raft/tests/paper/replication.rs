@@ -30,18 +30,18 @@ fn appends_to(node: &mut Node, peer: u64) -> Vec<(EntryId, Option<(u64, u64)>)> 
         }
         _ => None,
     };
-    node.said_to(peer).into_iter().filter_map(shape).collect()
+    node.sent_to(peer).into_iter().filter_map(shape).collect()
 }
 
 /// Figure 2, AppendEntries 2: "Reply false if log doesn't contain an entry at prevLogIndex whose term
 /// matches prevLogTerm".
 #[test]
 fn entries_are_refused_unless_the_entry_before_them_is_shared() {
-    for (previous, place) in [(entry(4, 2), 3), (entry(3, 3), 3), (entry(2, 2), 2)] {
+    for (previous, position) in [(entry(4, 2), 3), (entry(3, 3), 3), (entry(2, 2), 2)] {
         let mut node = follower();
         let records = node.records.len();
         let answer = node.answer(2, append(3, previous, &[3], 9));
-        let hint = if place == 3 { entry(3, 2) } else { entry(1, 1) };
+        let hint = if position == 3 { entry(3, 2) } else { entry(1, 1) };
         assert_eq!(answer, [conflict(3, previous.index.0, 3, hint)]);
         assert_eq!((node.terms(), node.records.len()), (vec![1, 1, 2], records));
         assert_eq!(node.view().commit, Index(0));
@@ -74,7 +74,7 @@ fn a_conflicting_entry_goes_with_all_that_follow_it_and_no_other_does() {
 #[test]
 fn an_old_append_that_arrives_late_takes_nothing_away() {
     let mut node = follower();
-    node.hear(2, append(3, entry(3, 2), &[3, 3, 3], 0));
+    node.receive(2, append(3, entry(3, 2), &[3, 3, 3], 0));
     let records = node.records.len();
     assert_eq!(node.answer(2, append(3, entry(3, 2), &[3], 0)), [matches(3, 4)]);
     assert_eq!(node.terms(), [1, 1, 2, 3, 3, 3]);
@@ -84,8 +84,8 @@ fn an_old_append_that_arrives_late_takes_nothing_away() {
 #[test]
 fn only_what_is_new_is_written() {
     let mut node = follower();
-    node.hear(2, append(3, entry(1, 1), &[1], 0));
-    node.hear(2, append(3, entry(2, 1), &[2, 2], 0));
+    node.receive(2, append(3, entry(1, 1), &[1], 0));
+    node.receive(2, append(3, entry(2, 1), &[2, 2], 0));
     assert_eq!(node.records.last(), Some(&Record::Entries(batches(4, &[2]).pop().unwrap())));
 }
 
@@ -96,24 +96,24 @@ fn a_follower_commits_no_further_than_its_leader_and_than_the_last_entry_it_was_
         [(&[3, 3][..], 4, 4), (&[3, 3], 5, 5), (&[3, 3], 9, 5), (&[], 9, 3), (&[3], 1, 1)]
     {
         let mut node = follower();
-        node.hear(2, append(3, entry(3, 2), new, leader_commit));
+        node.receive(2, append(3, entry(3, 2), new, leader_commit));
         assert_eq!(node.view().commit, Index(expected));
         assert_eq!(node.committed(), (1..=expected).collect::<Vec<_>>());
     }
     let mut node = follower();
-    node.hear(2, append(3, entry(1, 1), &[], 9));
+    node.receive(2, append(3, entry(1, 1), &[], 9));
     assert_eq!(node.view().commit, Index(1), "the rest of its log may not be the leader's");
-    node.hear(2, heartbeat(3, 9));
+    node.receive(2, heartbeat(3, 9));
     assert_eq!(node.view().commit, Index(1), "and a heartbeat does not make it so");
 }
 
 #[test]
 fn the_commit_index_never_falls() {
     let mut node = follower();
-    node.hear(2, append(3, entry(3, 2), &[], 3));
+    node.receive(2, append(3, entry(3, 2), &[], 3));
     for message in [append(3, entry(3, 2), &[], 1), heartbeat(3, 0), append(4, entry(1, 1), &[], 1)]
     {
-        node.hear(2, message);
+        node.receive(2, message);
         assert_eq!(node.view().commit, Index(3));
     }
     assert_eq!(node.committed(), [1, 2, 3], "and each index is told once");
@@ -123,10 +123,10 @@ fn the_commit_index_never_falls() {
 #[test]
 fn what_is_shared_with_one_leader_is_not_taken_to_be_shared_with_the_next() {
     let mut node = follower();
-    node.hear(2, append(3, entry(3, 2), &[3, 3], 0));
-    node.hear(3, heartbeat(4, 5));
+    node.receive(2, append(3, entry(3, 2), &[3, 3], 0));
+    node.receive(3, heartbeat(4, 5));
     assert_eq!(node.view().commit, Index(0));
-    node.hear(3, append(4, entry(4, 3), &[], 5));
+    node.receive(3, append(4, entry(4, 3), &[], 5));
     assert_eq!(node.view().commit, Index(4));
 }
 
@@ -138,13 +138,13 @@ fn a_leader_goes_back_a_whole_term_at_once() {
     let mut leader = Node::with_log(1, 3, 5, &[1, 1, 4, 4, 5, 5]);
     leader.win(&[2]);
     assert_eq!(appends_to(&mut leader, 3), [(entry(6, 5), Some((7, 7)))], "its no-op first");
-    leader.hear(3, conflict(6, 6, 6, entry(3, 2)));
+    leader.receive(3, conflict(6, 6, 6, entry(3, 2)));
     assert_eq!(
         appends_to(&mut leader, 3),
         [(entry(2, 1), Some((3, 4)))],
         "it lacks the term: to where the follower's begins"
     );
-    leader.hear(3, matches(6, 4));
+    leader.receive(3, matches(6, 4));
     assert_eq!(
         appends_to(&mut leader, 3),
         [(entry(4, 4), Some((5, 6))), (entry(6, 5), Some((7, 7)))]
@@ -156,9 +156,9 @@ fn a_leader_that_has_the_hinted_term_goes_to_its_last_entry_of_it() {
     let mut leader = Node::with_log(1, 3, 5, &[1, 1, 4, 4, 5, 5]);
     leader.win(&[2]);
     leader.sent.clear();
-    leader.hear(3, conflict(6, 6, 9, entry(2, 4)));
+    leader.receive(3, conflict(6, 6, 9, entry(2, 4)));
     assert_eq!(appends_to(&mut leader, 3), [(entry(4, 4), Some((5, 6)))]);
-    leader.hear(3, conflict(6, 4, 2, entry(1, 1)));
+    leader.receive(3, conflict(6, 4, 2, entry(1, 1)));
     assert_eq!(appends_to(&mut leader, 3), [(entry(2, 1), Some((3, 4)))], "its log is that short");
 }
 
@@ -167,10 +167,10 @@ fn a_leader_that_has_the_hinted_term_goes_to_its_last_entry_of_it() {
 fn a_conflict_that_is_older_than_an_acknowledgement_counts_for_nothing() {
     let mut leader = Node::with_log(1, 3, 1, &[1, 1, 1]);
     leader.win(&[2]);
-    leader.hear(3, matches(2, 4));
+    leader.receive(3, matches(2, 4));
     leader.sent.clear();
-    leader.hear(3, conflict(2, 3, 0, entry(0, 0)));
-    leader.hear(3, conflict(2, 4, 0, entry(0, 0)));
+    leader.receive(3, conflict(2, 3, 0, entry(0, 0)));
+    leader.receive(3, conflict(2, 4, 0, entry(0, 0)));
     assert_eq!(appends_to(&mut leader, 3), []);
     leader.propose(1, "x");
     assert_eq!(appends_to(&mut leader, 3), [(entry(4, 2), Some((5, 5)))]);
@@ -180,9 +180,9 @@ fn a_conflict_that_is_older_than_an_acknowledgement_counts_for_nothing() {
 fn answers_to_one_probe_are_not_taken_for_answers_to_the_next() {
     let mut leader = Node::with_log(1, 3, 5, &[1, 1, 4, 4, 5, 5]);
     leader.win(&[2]);
-    leader.hear(3, conflict(6, 6, 6, entry(5, 3)));
+    leader.receive(3, conflict(6, 6, 6, entry(5, 3)));
     assert_eq!(appends_to(&mut leader, 3).pop(), Some((entry(4, 4), Some((5, 6)))));
-    leader.hear(3, conflict(6, 6, 6, entry(5, 3)));
+    leader.receive(3, conflict(6, 6, 6, entry(5, 3)));
     assert_eq!(appends_to(&mut leader, 3), [], "doubled on the way");
 }
 
@@ -239,14 +239,14 @@ fn a_window_of_appends_is_on_its_way_at_once_and_no_more() {
     (config.bounds.max_in_flight_appends, config.bounds.max_append_bytes) = (3, 1 << 20);
     let mut leader = Node::recover(config, []);
     leader.win(&[2]);
-    leader.hear(2, matches(1, 1));
+    leader.receive(2, matches(1, 1));
     leader.sent.clear();
     for token in 0..9 {
         leader.propose(token, "x");
     }
     let sent = appends_to(&mut leader, 2);
     assert_eq!(sent, [2, 3, 4].map(|index| (entry(index - 1, 1), Some((index, index)))));
-    leader.hear(2, matches(1, 3));
+    leader.receive(2, matches(1, 3));
     let waited = [(entry(4, 1), Some((5, 10)))];
     assert_eq!(appends_to(&mut leader, 2), waited, "what waited goes together");
 }
@@ -257,7 +257,7 @@ fn no_append_exceeds_its_bound_in_bytes_unless_one_entry_does() {
     config.bounds.max_append_bytes = 40;
     let mut leader = Node::recover(config, []);
     leader.win(&[2]);
-    leader.hear(2, matches(1, 1));
+    leader.receive(2, matches(1, 1));
     leader.sent.clear();
     for command in ["0123456789", "0123456789", "0123456789", "0123456789abcdef0123456789abcdef012"]
     {
@@ -276,17 +276,17 @@ fn the_window_is_bounded_in_bytes_too_and_opens_with_what_is_acknowledged() {
     (config.bounds.max_in_flight_bytes, config.bounds.max_append_bytes) = (36, 18);
     let mut leader = Node::recover(config, []);
     leader.win(&[2]);
-    leader.hear(2, matches(1, 1));
+    leader.receive(2, matches(1, 1));
     leader.sent.clear();
     (0..8).for_each(|token| leader.propose(token, "0123456789"));
     assert_eq!(appends_to(&mut leader, 2).len(), 2, "18 bytes each");
     for index in [2, 3, 4] {
-        leader.hear(2, matches(1, index));
+        leader.receive(2, matches(1, index));
         assert_eq!(appends_to(&mut leader, 2).len(), 1);
     }
     let peer = NodeId(2);
     leader.input(Input::Link { peer, state: LinkState::Closed });
-    leader.hear(2, matches(1, 4));
+    leader.receive(2, matches(1, 4));
     assert_eq!(appends_to(&mut leader, 2).len(), 2, "what was under way is gone");
 }
 
@@ -296,7 +296,7 @@ fn an_acknowledgement_tells_where_to_go_on_whatever_was_probed() {
     let mut leader = Node::with_log(1, 3, 5, &[1, 1, 4, 4, 5, 5]);
     leader.win(&[2]);
     leader.sent.clear();
-    leader.hear(3, matches(6, 4));
+    leader.receive(3, matches(6, 4));
     assert_eq!(
         appends_to(&mut leader, 3),
         [(entry(4, 4), Some((5, 6))), (entry(6, 5), Some((7, 7)))]
@@ -309,16 +309,16 @@ fn an_acknowledgement_tells_where_to_go_on_whatever_was_probed() {
 fn after_a_broken_link_everything_unacknowledged_is_sent_again() {
     let mut leader = Node::founder(1, 3);
     leader.win(&[2]);
-    leader.hear(2, matches(1, 1));
+    leader.receive(2, matches(1, 1));
     (0..3).for_each(|token| leader.propose(token, "x"));
-    leader.hear(2, matches(1, 2));
+    leader.receive(2, matches(1, 2));
     leader.sent.clear();
     for state in [LinkState::Closed, LinkState::Opened] {
         leader.input(Input::Link { peer: NodeId(2), state });
         leader.input(Input::Flush);
         assert_eq!(appends_to(&mut leader, 2), [(entry(2, 1), Some((3, 4)))]);
     }
-    leader.hear(2, matches(1, 3));
+    leader.receive(2, matches(1, 3));
     assert_eq!(appends_to(&mut leader, 2), [(entry(3, 1), Some((4, 4)))]);
 }
 
@@ -327,11 +327,11 @@ fn after_a_broken_link_everything_unacknowledged_is_sent_again() {
 fn a_follower_that_does_not_get_on_is_asked_and_one_that_does_is_not() {
     let mut leader = Node::founder(1, 3);
     leader.win(&[2, 3]);
-    leader.hear(2, matches(1, 1));
-    leader.hear(3, matches(1, 1));
+    leader.receive(2, matches(1, 1));
+    leader.receive(3, matches(1, 1));
     leader.fire(Timer::Heartbeat);
     leader.propose(1, "x");
-    leader.hear(3, matches(1, 2));
+    leader.receive(3, matches(1, 2));
     leader.sent.clear();
     leader.fire(Timer::Heartbeat);
     assert_eq!(appends_to(&mut leader, 2), [(entry(2, 1), None)]);
@@ -344,7 +344,7 @@ fn a_follower_takes_no_entries_while_its_state_machine_lags() {
     let mut config = config(1, 3);
     config.bounds.max_unapplied_entries = 2;
     let mut node = Node::recover(config, []);
-    node.hear(2, append(1, entry(0, 0), &[1, 1, 1], 3));
+    node.receive(2, append(1, entry(0, 0), &[1, 1, 1], 3));
     assert_eq!(node.answer(2, append(1, entry(3, 1), &[1], 4)), []);
     assert_eq!(node.terms().len(), 3);
     node.input(Input::Applied(1));

@@ -12,9 +12,9 @@ use crate::driver::{Disk, append, config_with, entry, matches, vote, vote_reply}
 use crate::paper::{arbiters, catch_up, forwarding, leases, membership};
 
 /// A scenario. Returns the violation that it found, if any.
-type Story = fn(Without) -> Option<String>;
+type Scenario = fn(Without) -> Option<String>;
 
-const STORIES: [(&str, &str, Story); 22] = [
+const SCENARIOS: [(&str, &str, Scenario); 22] = [
     ("vote_is_durable", "One Vote Per Term", a_voter_crashes_and_is_asked_by_another),
     ("one_vote_per_term", "One Vote Per Term", two_candidates_ask_the_same_voter),
     ("vote_for_up_to_date_log", "Leader Completeness", one_who_missed_it_all_campaigns),
@@ -49,11 +49,11 @@ const STORIES: [(&str, &str, Story); 22] = [
 
 #[test]
 fn every_rule_prevents_what_its_story_tells() {
-    assert_eq!(STORIES.map(|(rule, ..)| rule), RULES, "each rule has its story");
-    for (rule, expected, story) in STORIES {
-        assert_eq!(story(Without::default()), None, "with all rules kept: {rule}");
+    assert_eq!(SCENARIOS.map(|(rule, ..)| rule), RULES, "each rule has its story");
+    for (rule, expected, scenario) in SCENARIOS {
+        assert_eq!(scenario(Without::default()), None, "with all rules kept: {rule}");
         let without = Without::named(RULES, &[rule]).unwrap();
-        let found = story(without).unwrap_or_else(|| panic!("nothing happens without {rule}"));
+        let found = scenario(without).unwrap_or_else(|| panic!("nothing happens without {rule}"));
         assert!(found.starts_with(expected), "without {rule}: {found}");
     }
 }
@@ -74,8 +74,8 @@ fn violation(cluster: &Cluster<Without>) -> Option<String> {
 fn ask_for_votes(cluster: &mut Cluster<Without>, id: u64) {
     cluster.at(id, |node| node.wait(Duration::from_secs(1)));
     cluster.input(id, Input::Timer(Timer::Election));
-    while let Some(place) = cluster.network.iter().position(is_pre_vote) {
-        cluster.deliver(place);
+    while let Some(position) = cluster.network.iter().position(is_pre_vote) {
+        cluster.deliver(position);
     }
 }
 
@@ -85,16 +85,16 @@ fn is_pre_vote(envelope: &Envelope) -> bool {
 
 fn a_voter_crashes_and_is_asked_by_another(rules: Without) -> Option<String> {
     let mut cluster = cluster(rules, 0, &[&[], &[], &[]]);
-    cluster.at(2, |node| node.hear(1, vote(1, entry(0, 0))));
+    cluster.at(2, |node| node.receive(1, vote(1, entry(0, 0))));
     cluster.reboot(2);
-    cluster.at(2, |node| node.hear(3, vote(1, entry(0, 0))));
+    cluster.at(2, |node| node.receive(3, vote(1, entry(0, 0))));
     violation(&cluster)
 }
 
 fn two_candidates_ask_the_same_voter(rules: Without) -> Option<String> {
     let mut cluster = cluster(rules, 0, &[&[], &[], &[]]);
-    cluster.at(2, |node| node.hear(1, vote(1, entry(0, 0))));
-    cluster.at(2, |node| node.hear(3, vote(1, entry(0, 0))));
+    cluster.at(2, |node| node.receive(1, vote(1, entry(0, 0))));
+    cluster.at(2, |node| node.receive(3, vote(1, entry(0, 0))));
     violation(&cluster)
 }
 
@@ -107,7 +107,7 @@ fn one_who_missed_it_all_campaigns(rules: Without) -> Option<String> {
     assert_eq!(cluster.commits(), [2, 2, 0]);
     cluster.heal();
     cluster.isolate(&[1]);
-    cluster.at(3, |node| node.hear(2, vote_reply(1, false)));
+    cluster.at(3, |node| node.receive(2, vote_reply(1, false)));
     ask_for_votes(&mut cluster, 3);
     cluster.settle();
     violation(&cluster)
@@ -134,22 +134,22 @@ fn entries_come_after_ones_that_differ(rules: Without) -> Option<String> {
 fn figure_8(rules: Without) -> Option<String> {
     let mut cluster = cluster(rules, 3, &[&[1, 2], &[1, 2], &[1], &[1], &[1, 3]]);
     cluster.isolate(&[4, 5]);
-    cluster.at(4, |node| node.hear(5, vote_reply(3, false)));
+    cluster.at(4, |node| node.receive(5, vote_reply(3, false)));
     cluster.input(1, Input::Timer(Timer::Election));
     let answer = Message::PreVoteReply { term: Epoch(4), granted: true, better: None };
     cluster.at(1, |node| {
-        node.hear(4, answer.clone());
-        node.hear(5, answer);
-        node.hear(4, vote_reply(4, true));
-        node.hear(5, vote_reply(4, true));
+        node.receive(4, answer.clone());
+        node.receive(5, answer);
+        node.receive(4, vote_reply(4, true));
+        node.receive(5, vote_reply(4, true));
     });
     cluster.network.clear();
-    cluster.at(1, |node| node.hear(2, matches(4, 2)));
-    cluster.at(3, |node| node.hear(1, append(4, entry(1, 1), &[2], 0)));
+    cluster.at(1, |node| node.receive(2, matches(4, 2)));
+    cluster.at(3, |node| node.receive(1, append(4, entry(1, 1), &[2], 0)));
     cluster.settle_but(|envelope| envelope.from == 1);
     cluster.heal();
     cluster.isolate(&[1]);
-    cluster.at(5, |node| node.hear(4, vote_reply(4, false)));
+    cluster.at(5, |node| node.receive(4, vote_reply(4, false)));
     ask_for_votes(&mut cluster, 5);
     cluster.settle();
     violation(&cluster)
@@ -165,10 +165,10 @@ fn a_vote_arrives_an_election_late(rules: Without) -> Option<String> {
     ask_for_votes(&mut cluster, 1);
     cluster.network.clear();
     cluster.isolate(&[1]);
-    cluster.at(3, |node| node.hear(2, vote_reply(1, false)));
+    cluster.at(3, |node| node.receive(2, vote_reply(1, false)));
     ask_for_votes(&mut cluster, 3);
     cluster.settle();
-    cluster.at(1, |node| node.hear(2, late.message));
+    cluster.at(1, |node| node.receive(2, late.message));
     violation(&cluster)
 }
 
@@ -210,7 +210,7 @@ fn an_answer_comes_a_life_late(rules: Without) -> Option<String> {
     cluster.settle_but(|envelope| envelope.to == 2);
     assert_eq!(cluster.commits(), [2, 1, 2]);
     cluster.at(2, |node| node.read(7));
-    cluster.at(2, |node| node.hear(1, late.pop().expect("an answer to the earlier life")));
+    cluster.at(2, |node| node.receive(1, late.pop().expect("an answer to the earlier life")));
     let index = read_index(&cluster, 2)?;
     Some(format!("a stale read at {index}, and 2 was committed"))
 }
@@ -226,7 +226,7 @@ fn a_new_leader_is_asked_at_once(rules: Without) -> Option<String> {
     cluster.settle_but(|envelope| matches!(envelope.message, Message::AppendReply { .. }));
     cluster.at(2, |node| node.read(7));
     cluster.at(2, |node| {
-        node.hear(3, Message::HeartbeatReply { term: Epoch(2), round: 1, promise_ms: 0 });
+        node.receive(3, Message::HeartbeatReply { term: Epoch(2), round: 1, promise_ms: 0 });
     });
     let index = read_index(&cluster, 2)?;
     Some(format!("a stale read at {index}, and 2 was committed"))

@@ -20,7 +20,7 @@ fn install(term: u64, snapshot: Snapshot) -> Message {
 /// Node 1 of three in term 3, with a log of the terms 1 1 2 2 and 2 of them committed.
 fn follower() -> Node {
     let mut node = Node::with_log(1, 3, 3, &[1, 1, 2, 2]);
-    node.hear(2, append(3, entry(2, 1), &[], 2));
+    node.receive(2, append(3, entry(2, 1), &[], 2));
     node.committed();
     node
 }
@@ -39,7 +39,7 @@ fn compacted_leader(keep_log_bytes: usize) -> Node {
     (config.bounds.snapshot_every, config.bounds.keep_log_bytes) = (5, keep_log_bytes);
     let mut node = Node::recover(config, lived(3, 1, None, &[1, 1, 1, 1]));
     node.win(&[2]);
-    node.hear(2, matches(2, 5));
+    node.receive(2, matches(2, 5));
     node.compact(5);
     node.sent.clear();
     node
@@ -126,7 +126,7 @@ fn an_installed_snapshot_is_acknowledged_once_its_checkpoint_is_durable() {
     node.disk = Disk::Manual;
     assert_eq!(node.answer(2, install(3, snapshot(9, 3))), []);
     node.sync();
-    assert_eq!(node.said_to(2), [matches(3, 9)]);
+    assert_eq!(node.sent_to(2), [matches(3, 9)]);
     node.reboot();
     assert_eq!((node.view().commit, node.view().last), (Index(9), entry(9, 3)));
 }
@@ -154,7 +154,7 @@ fn a_follower_that_lacks_what_is_compacted_gets_the_snapshot_and_then_the_rest()
     );
     assert_eq!(sent[0].attachment(), Some(snapshot(5, 2).blob));
     node.propose(2, "y");
-    assert_eq!(node.said_to(3), [], "one at a time");
+    assert_eq!(node.sent_to(3), [], "one at a time");
     let late = synod_raft::AppendResult::Conflict {
         previous: Index(6),
         last: Index(0),
@@ -175,11 +175,11 @@ fn a_follower_that_is_a_little_late_needs_no_snapshot() {
     let mut node = Node::founder(1, 3);
     node = Node::recover(config, node.records.clone());
     node.win(&[2]);
-    node.hear(2, matches(1, 1));
-    node.hear(3, matches(1, 1));
+    node.receive(2, matches(1, 1));
+    node.receive(3, matches(1, 1));
     for token in 0..5 {
         node.propose(token, "x");
-        node.hear(2, matches(1, token + 2));
+        node.receive(2, matches(1, token + 2));
     }
     node.compact(6);
     assert_eq!(node.view().base, entry(3, 1), "three entries are kept");
@@ -199,11 +199,11 @@ fn a_follower_that_is_a_little_late_needs_no_snapshot() {
 #[test]
 fn a_fully_compacted_log_votes_follows_and_leads_by_its_last_entry() {
     let mut node = Node::with_log(1, 3, 3, &[]);
-    node.hear(2, install(3, snapshot(7, 2)));
+    node.receive(2, install(3, snapshot(7, 2)));
     node.wait(Duration::from_secs(1));
     assert_eq!(node.answer(3, vote(4, entry(6, 2))), [vote_reply(4, false)]);
     assert_eq!(node.answer(3, vote(4, entry(7, 2))), [vote_reply(4, true)]);
-    node.hear(3, append(4, entry(7, 2), &[4], 8));
+    node.receive(3, append(4, entry(7, 2), &[4], 8));
     assert_eq!(node.committed().last(), Some(&8));
     node.reboot();
     assert_eq!(node.view().last, entry(8, 4));
@@ -215,7 +215,7 @@ fn a_fully_compacted_log_votes_follows_and_leads_by_its_last_entry() {
 #[test]
 fn a_probe_before_the_compacted_part_of_a_log_agrees_with_it() {
     let mut node = Node::with_log(1, 3, 3, &[]);
-    node.hear(2, install(3, snapshot(7, 2)));
+    node.receive(2, install(3, snapshot(7, 2)));
     assert_eq!(node.answer(2, append(3, entry(5, 1), &[], 0)), [matches(3, 5)]);
     let answer = node.answer(2, append(3, entry(7, 1), &[3], 0));
     assert!(!answer.contains(&matches(3, 8)), "where it ends its term is known: {answer:?}");
@@ -229,8 +229,8 @@ fn a_snapshot_is_due_after_so_many_applied_entries_and_one_at_a_time() {
     let mut config = config(1, 3);
     (config.bounds.snapshot_every, config.bounds.keep_log_bytes) = (3, 0);
     let mut node = Node::recover(config, []);
-    node.hear(2, append(1, entry(0, 0), &[1; 6], 6));
-    node.hear(2, append(1, entry(6, 1), &[1; 3], 6));
+    node.receive(2, append(1, entry(0, 0), &[1; 6], 6));
+    node.receive(2, append(1, entry(6, 1), &[1; 3], 6));
     node.input(Input::Applied(2));
     assert_eq!(node.tasks.len(), 0);
     node.input(Input::Applied(3));
@@ -249,10 +249,10 @@ fn a_snapshot_is_due_after_so_many_bytes_once_something_new_is_applied() {
     let mut config = config(1, 3);
     config.bounds.snapshot_every_bytes = 60;
     let mut node = Node::recover(config, []);
-    node.hear(2, append(1, entry(0, 0), &[1; 20], 20));
+    node.receive(2, append(1, entry(0, 0), &[1; 20], 20));
     assert!(node.engine.log().size_behind(Index(4)) > 60);
     node.reboot();
-    node.hear(2, append(1, entry(20, 1), &[], 20));
+    node.receive(2, append(1, entry(20, 1), &[], 20));
     node.input(Input::Applied(0));
     assert_eq!(node.tasks.len(), 0);
     node.compact(4);
@@ -276,13 +276,13 @@ fn the_next_snapshot_waits_while_a_follower_installs_the_last_one() {
     for token in 0..10 {
         node.propose(token, "x");
     }
-    node.hear(2, matches(2, 15));
+    node.receive(2, matches(2, 15));
     let mut installed = node.clone();
     node.input(Input::Applied(14));
     assert_eq!(node.tasks.len(), 0);
     node.input(Input::Applied(15));
     assert_eq!(node.tasks.len(), 1);
-    installed.hear(3, matches(2, 5));
+    installed.receive(3, matches(2, 5));
     installed.input(Input::Applied(10));
     assert_eq!(installed.tasks.len(), 1);
 }
@@ -296,11 +296,11 @@ fn a_snapshot_that_nobody_acknowledges_is_sent_again_after_20_heartbeats() {
         last: Index(0),
         hint: entry(0, 0),
     };
-    node.hear(3, Message::AppendReply { term: Epoch(2), result: lacks });
+    node.receive(3, Message::AppendReply { term: Epoch(2), result: lacks });
     node.sent.clear();
     let again = (1..=100).find(|_| {
         node.fire(Timer::Heartbeat);
-        node.said_to(3).iter().any(|message| matches!(message, Message::Install { .. }))
+        node.sent_to(3).iter().any(|message| matches!(message, Message::Install { .. }))
     });
     assert_eq!(again, Some(21));
 }
@@ -311,7 +311,7 @@ fn a_snapshot_that_failed_is_tried_again_later() {
     let mut config = config(1, 3);
     config.bounds.snapshot_every = 4;
     let mut node = Node::recover(config, []);
-    node.hear(2, append(1, entry(0, 0), &[1; 20], 20));
+    node.receive(2, append(1, entry(0, 0), &[1; 20], 20));
     node.input(Input::Applied(4));
     let (id, _) = node.tasks.pop().unwrap();
     let records = node.records.len();
@@ -393,10 +393,10 @@ fn a_snapshot_that_was_overtaken_by_an_installed_one_is_dropped() {
     let mut config = config(1, 3);
     config.bounds.snapshot_every = 2;
     let mut node = Node::recover(config, []);
-    node.hear(2, append(1, entry(0, 0), &[1; 4], 4));
+    node.receive(2, append(1, entry(0, 0), &[1; 4], 4));
     node.input(Input::Applied(4));
     let (id, _) = node.tasks.pop().unwrap();
-    node.hear(2, install(1, snapshot(9, 1)));
+    node.receive(2, install(1, snapshot(9, 1)));
     let (view, records) = (node.view(), node.records.len());
     for index in [4, 9] {
         let mut node = node.clone();

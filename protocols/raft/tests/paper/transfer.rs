@@ -21,8 +21,8 @@ fn leader() -> Node {
     for token in 101..104 {
         node.propose(token, "x");
     }
-    node.hear(2, matches(1, 4));
-    node.hear(3, matches(1, 0));
+    node.receive(2, matches(1, 4));
+    node.receive(3, matches(1, 0));
     node.sent.clear();
     node.events.clear();
     node
@@ -65,14 +65,14 @@ fn endings(node: &Node, token: u64) -> Vec<Event> {
 fn the_successor_is_told_to_campaign_once_its_log_is_the_leaders_and_durable() {
     let mut node = leader();
     node.transfer(7, 3);
-    assert!(!node.said_to(3).contains(&timeout_now(1, 4)), "it has nothing yet");
-    node.hear(3, matches(1, 3));
-    assert!(!node.said_to(3).contains(&timeout_now(1, 4)), "one is missing");
-    node.hear(3, matches(1, 4));
-    assert_eq!(node.said_to(3), [timeout_now(1, 4)]);
+    assert!(!node.sent_to(3).contains(&timeout_now(1, 4)), "it has nothing yet");
+    node.receive(3, matches(1, 3));
+    assert!(!node.sent_to(3).contains(&timeout_now(1, 4)), "one is missing");
+    node.receive(3, matches(1, 4));
+    assert_eq!(node.sent_to(3), [timeout_now(1, 4)]);
     let mut ready = leader();
     ready.transfer(7, 2);
-    assert_eq!(ready.said_to(2), [timeout_now(1, 4)], "who has all is told at once");
+    assert_eq!(ready.sent_to(2), [timeout_now(1, 4)], "who has all is told at once");
 }
 
 /// Thesis §3.10: it "starts a new election (incrementing its term and becoming a candidate)", and
@@ -99,10 +99,10 @@ fn who_is_told_campaigns_at_once_and_wins_although_the_leader_is_heard() {
 #[test]
 fn a_wished_campaign_begins_with_a_durable_vote_for_oneself() {
     let mut node = Node::with_log(2, 3, 1, &[1]);
-    node.hear(1, heartbeat(1, 1));
+    node.receive(1, heartbeat(1, 1));
     node.sent.clear();
     node.disk = crate::driver::Disk::Manual;
-    node.hear(1, timeout_now(1, 1));
+    node.receive(1, timeout_now(1, 1));
     assert_eq!((node.view().role, node.view().term), (Role::Candidate, Epoch(2)));
     assert_eq!(node.sent, []);
     node.sync();
@@ -197,11 +197,11 @@ fn reads_go_on_during_a_transfer_and_do_not_prolong_it() {
 fn a_transfer_that_another_node_wins_is_refused_with_its_name() {
     let mut node = leader();
     node.transfer(7, 2);
-    node.hear(2, wished_vote(2, entry(4, 1)));
+    node.receive(2, wished_vote(2, entry(4, 1)));
     assert_eq!((node.view().role, endings(&node, 7)), (Role::Follower, vec![]));
-    node.hear(3, append(3, entry(4, 1), &[3], 0));
+    node.receive(3, append(3, entry(4, 1), &[3], 0));
     assert_eq!(endings(&node, 7), [refused(7, not_leader(3))]);
-    node.hear(2, append(4, entry(4, 1), &[4], 0));
+    node.receive(2, append(4, entry(4, 1), &[4], 0));
     assert_eq!(endings(&node, 7).len(), 1, "it ended once");
 }
 
@@ -209,7 +209,7 @@ fn a_transfer_that_another_node_wins_is_refused_with_its_name() {
 fn a_transfer_after_which_nobody_is_heard_is_refused_in_time() {
     let mut node = leader();
     node.transfer(7, 2);
-    node.hear(2, wished_vote(2, entry(4, 1)));
+    node.receive(2, wished_vote(2, entry(4, 1)));
     node.fire(Timer::Election);
     assert_eq!(endings(&node, 7), [refused(7, Refusal::NotLeader { leader: None })]);
 }
@@ -225,13 +225,13 @@ fn a_cancelled_transfer_ends_once_and_the_leader_goes_on() {
     assert_eq!(endings(&node, 7), [refused(7, Refusal::Cancelled)]);
     assert_eq!(node.view().last, entry(5, 1));
     assert!(!node.timers.contains_key(&Timer::Transfer));
-    node.hear(3, matches(1, 5));
-    assert!(!node.said_to(3).contains(&timeout_now(1, 5)));
+    node.receive(3, matches(1, 5));
+    assert!(!node.sent_to(3).contains(&timeout_now(1, 5)));
     let mut late = leader();
     late.transfer(7, 2);
-    late.hear(2, wished_vote(2, entry(4, 1)));
+    late.receive(2, wished_vote(2, entry(4, 1)));
     late.input(Input::Cancel(Token(7)));
-    late.hear(2, heartbeat(2, 0));
+    late.receive(2, heartbeat(2, 0));
     assert_eq!(endings(&late, 7), [refused(7, Refusal::Cancelled)]);
 }
 
@@ -260,8 +260,8 @@ fn leadership_goes_only_to_those_who_may_lead() {
 #[test]
 fn the_best_successor_is_up_to_date_then_of_high_priority() {
     let mut cluster = group(5, 0, Sound);
-    let wish = |node, priority| Change::Prioritise { node: NodeId(node), priority };
-    cluster.at(1, |node| node.change(20, [wish(3, 3), wish(4, 9), wish(5, 2)]));
+    let prioritise = |node, priority| Change::Prioritise { node: NodeId(node), priority };
+    cluster.at(1, |node| node.change(20, [prioritise(3, 3), prioritise(4, 9), prioritise(5, 2)]));
     cluster.settle();
     cluster.isolate(&[4]);
     for token in 40..50 {
@@ -304,11 +304,11 @@ fn a_stale_successor_does_not_campaign() {
     for index in [before.last.index.0 + 1, 1] {
         let last = entry(index, 1);
         let call = Message::TimeoutNow { term: Epoch(1), last };
-        cluster.at(4, |node| node.hear(1, call));
+        cluster.at(4, |node| node.receive(1, call));
         assert_eq!(cluster.nodes[&4].view().role, Role::Follower);
     }
     let last = before.last;
-    cluster.at(4, |node| node.hear(1, Message::TimeoutNow { term: Epoch(1), last }));
+    cluster.at(4, |node| node.receive(1, Message::TimeoutNow { term: Epoch(1), last }));
     assert_eq!(
         cluster.nodes[&4].view().role,
         Role::Follower,
@@ -325,11 +325,11 @@ fn a_stale_successor_does_not_campaign() {
 #[test]
 fn a_late_call_is_void() {
     let mut node = Node::with_log(2, 3, 1, &[1, 1]);
-    node.hear(1, append(1, entry(2, 1), &[1], 2));
+    node.receive(1, append(1, entry(2, 1), &[1], 2));
     let before = node.view();
-    node.hear(1, timeout_now(1, 2));
+    node.receive(1, timeout_now(1, 2));
     assert_eq!(node.view(), before);
-    node.hear(3, heartbeat(2, 0));
+    node.receive(3, heartbeat(2, 0));
     let before = node.view();
     let answer = node.answer(1, timeout_now(1, 3));
     assert_eq!(answer.iter().map(Message::term).collect::<Vec<_>>(), [Epoch(2)]);
@@ -340,11 +340,11 @@ fn a_late_call_is_void() {
 #[test]
 fn a_doubled_call_is_obeyed_once() {
     let mut node = Node::with_log(2, 3, 1, &[1]);
-    node.hear(1, timeout_now(1, 1));
-    node.hear(1, timeout_now(1, 1));
+    node.receive(1, timeout_now(1, 1));
+    node.receive(1, timeout_now(1, 1));
     assert_eq!((node.view().role, node.view().term), (Role::Candidate, Epoch(2)));
-    node.hear(3, vote_reply(2, true));
-    node.hear(1, timeout_now(2, 2));
+    node.receive(3, vote_reply(2, true));
+    node.receive(1, timeout_now(2, 2));
     assert_eq!((node.view().role, node.view().term), (Role::Leader, Epoch(2)));
 }
 
@@ -379,9 +379,9 @@ fn a_removed_leader_that_nobody_replaces_steps_down() {
 /// A group of three led by 1, whose voters have these priorities.
 fn with_priorities(priorities: [u8; 3]) -> Cluster {
     let mut cluster = group(3, 0, Sound);
-    let wishes = (1..).zip(priorities);
-    let wishes = wishes.map(|(id, priority)| Change::Prioritise { node: NodeId(id), priority });
-    cluster.at(1, |node| node.change(20, wishes.collect::<Vec<_>>()));
+    let changes = (1..).zip(priorities);
+    let changes = changes.map(|(id, priority)| Change::Prioritise { node: NodeId(id), priority });
+    cluster.at(1, |node| node.change(20, changes.collect::<Vec<_>>()));
     cluster.settle();
     cluster
 }
@@ -447,8 +447,8 @@ fn equal_priorities_move_nothing_and_no_knob_no_takeover() {
         config
     });
     off.elect(1);
-    let wish = Change::Prioritise { node: NodeId(3), priority: 9 };
-    off.at(1, |node| node.change(20, [wish]));
+    let change = Change::Prioritise { node: NodeId(3), priority: 9 };
+    off.at(1, |node| node.change(20, [change]));
     off.run(Duration::from_secs(60));
     assert_eq!((off.leader(), off.nodes[&1].view().term), (Some(1), Epoch(1)));
 }
@@ -465,7 +465,7 @@ fn a_node_of_priority_0_never_campaigns() {
         cluster.at(id, |node| node.fire(Timer::Election));
         assert_eq!(cluster.nodes[&id].view().role, Role::Follower);
         let last = cluster.nodes[&id].view().last;
-        cluster.at(id, |node| node.hear(1, Message::TimeoutNow { term: Epoch(1), last }));
+        cluster.at(id, |node| node.receive(1, Message::TimeoutNow { term: Epoch(1), last }));
         assert_eq!(cluster.nodes[&id].view().role, Role::Follower);
     }
     cluster.heal();
@@ -486,8 +486,8 @@ fn a_node_of_priority_0_never_campaigns() {
 #[test]
 fn a_priority_that_comes_with_the_last_entries_counts_at_once() {
     let mut cluster = with_priorities([1, 0, 0]);
-    let wish = Change::Prioritise { node: NodeId(3), priority: 1 };
-    cluster.at(1, |node| node.change(30, [wish]));
+    let change = Change::Prioritise { node: NodeId(3), priority: 1 };
+    cluster.at(1, |node| node.change(30, [change]));
     cluster.settle();
     cluster.isolate(&[1]);
     cluster.run(Duration::from_secs(2));

@@ -53,19 +53,19 @@ fn slow_follower_after_compaction() {
 fn append_aba_race_with_async_storage() {
     let mut node = Node::with_log(1, 3, 1, &[]);
     node.disk = Disk::Manual;
-    node.hear(2, append(1, entry(0, 0), &[1], 0));
-    node.hear(3, append(2, entry(0, 0), &[2], 0));
-    node.hear(2, append(3, entry(0, 0), &[1], 0));
+    node.receive(2, append(1, entry(0, 0), &[1], 0));
+    node.receive(3, append(2, entry(0, 0), &[2], 0));
+    node.receive(2, append(3, entry(0, 0), &[1], 0));
     assert_eq!(node.terms(), [1]);
-    let mut said = false;
+    let mut sent = false;
     for _ in 0..node.records.len() {
         node.sync_one();
-        said |= node.said_to(2).contains(&matches(3, 1));
+        sent |= node.sent_to(2).contains(&matches(3, 1));
         let down = node.rebuilt();
         let is_down = (down.view().term, down.log().last()) == (Epoch(3), entry(1, 1));
-        assert!(is_down || !said, "what is down is {}", down.view());
+        assert!(is_down || !sent, "what is down is {}", down.view());
     }
-    assert!(said, "once it is down");
+    assert!(sent, "once it is down");
 }
 
 /// The ABA race on a leader's own disk: it was deposed before its entries were durable, lost them,
@@ -77,22 +77,22 @@ fn append_aba_race_of_a_leader_that_leads_again() {
     node.disk = Disk::Manual;
     (0..3).for_each(|token| node.propose(token, "x"));
     assert_eq!(node.view().last, entry(4, 1));
-    node.hear(3, append(2, entry(1, 1), &[2], 0));
+    node.receive(3, append(2, entry(1, 1), &[2], 0));
     assert_eq!(node.view().last, entry(2, 2), "its own entries were replaced");
     node.wait(std::time::Duration::from_secs(1));
     node.fire(Timer::Election);
-    node.hear(3, Message::PreVoteReply { term: Epoch(3), granted: true, better: None });
+    node.receive(3, Message::PreVoteReply { term: Epoch(3), granted: true, better: None });
     let from = node.id();
     node.input(Input::Message { from, message: matches(1, 4) });
     let mut led = false;
     for _ in 0..20 {
         node.sync_one();
         if node.view().role == Role::Candidate {
-            node.hear(3, vote_reply(3, true));
+            node.receive(3, vote_reply(3, true));
         }
         if node.view().role == Role::Leader {
             led = true;
-            node.hear(3, matches(3, 3));
+            node.receive(3, matches(3, 3));
             let down = node.rebuilt().log().last();
             assert!(node.view().commit < Index(3) || down == entry(3, 3), "{down}");
         }
@@ -106,10 +106,10 @@ fn append_aba_race_of_a_leader_that_leads_again() {
 fn a_vote_that_is_being_written_is_not_given_again() {
     let mut node = Node::with_log(1, 3, 1, &[]);
     node.disk = Disk::Manual;
-    node.hear(2, vote(2, entry(0, 0)));
-    node.hear(3, vote(2, entry(0, 0)));
+    node.receive(2, vote(2, entry(0, 0)));
+    node.receive(3, vote(2, entry(0, 0)));
     assert_eq!(node.sent, []);
     node.sync();
-    assert_eq!(node.said_to(2), [vote_reply(2, true)]);
-    assert_eq!(node.said_to(3), [vote_reply(2, false)]);
+    assert_eq!(node.sent_to(2), [vote_reply(2, true)]);
+    assert_eq!(node.sent_to(3), [vote_reply(2, false)]);
 }

@@ -10,7 +10,7 @@ use synod_log::EntryId;
 
 impl Message {
     /// Whether a correct node could have sent this message.
-    pub(crate) fn makes_sense(&self) -> bool {
+    pub(crate) fn is_well_formed(&self) -> bool {
         match self {
             Self::Propose { epoch, previous, entries, .. }
             | Self::Inform { epoch, previous, entries, .. } => {
@@ -18,7 +18,7 @@ impl Message {
                     && (previous.epoch..=*epoch).contains(&entries.epoch())
                     && entries.last() < LAST_INDEX
             }
-            Self::AckEpoch { epoch, summary, .. } => summary.makes_sense(*epoch),
+            Self::AckEpoch { epoch, summary, .. } => summary.is_well_formed(*epoch),
             Self::Trunc { epoch, last, to } => {
                 to < last
                     && to.index < last.index
@@ -61,7 +61,7 @@ impl Message {
 impl Summary {
     /// Whether indices and epochs decrease from one run to the next, down to the base, and no epoch
     /// is later than `epoch`.
-    fn makes_sense(&self, epoch: Epoch) -> bool {
+    fn is_well_formed(&self, epoch: Epoch) -> bool {
         let falls =
             |pair: &[EntryId]| pair[0].epoch > pair[1].epoch && pair[0].index > pair[1].index;
         let end = self.runs.last().copied().unwrap_or(self.base);
@@ -106,19 +106,24 @@ mod tests {
 
     #[test]
     fn proposals_follow_on_their_entry_in_epochs_that_do_not_fall() {
-        assert!(propose(id(7, 3), 8, 3).makes_sense() && propose(id(7, 3), 8, 4).makes_sense());
-        assert!(!propose(id(7, 3), 9, 3).makes_sense(), "a hole");
-        assert!(!propose(id(7, 3), 8, 2).makes_sense(), "an epoch before the entry's");
-        assert!(!propose(id(7, 3), 8, 5).makes_sense(), "an epoch after the leader's");
+        assert!(
+            propose(id(7, 3), 8, 3).is_well_formed() && propose(id(7, 3), 8, 4).is_well_formed()
+        );
+        assert!(!propose(id(7, 3), 9, 3).is_well_formed(), "a hole");
+        assert!(!propose(id(7, 3), 8, 2).is_well_formed(), "an epoch before the entry's");
+        assert!(!propose(id(7, 3), 8, 5).is_well_formed(), "an epoch after the leader's");
         let end = LAST_INDEX.0 - 1;
-        assert!(!propose(id(end - 1, 3), end, 3).makes_sense(), "beyond all that can be counted");
+        assert!(
+            !propose(id(end - 1, 3), end, 3).is_well_formed(),
+            "beyond all that can be counted"
+        );
     }
 
     #[test]
     fn a_summary_falls_from_its_last_entry_to_its_base() {
         let base = id(2, 1);
-        assert!(ack_epoch(&[id(9, 4), id(5, 2)], base, 4).makes_sense());
-        assert!(ack_epoch(&[], base, 1).makes_sense());
+        assert!(ack_epoch(&[id(9, 4), id(5, 2)], base, 4).is_well_formed());
+        assert!(ack_epoch(&[], base, 1).is_well_formed());
         let nonsense = [
             ack_epoch(&[id(5, 2), id(9, 4)], base, 4),
             ack_epoch(&[id(9, 4), id(9, 2)], base, 4),
@@ -129,38 +134,38 @@ mod tests {
             ack_epoch(&[EntryId { index: LAST_INDEX, ..id(9, 4) }], base, 4),
         ];
         for message in nonsense {
-            assert!(!message.makes_sense(), "{message:?}");
+            assert!(!message.is_well_formed(), "{message:?}");
         }
         let runs: Vec<_> = (0..=MAX_RUNS as u64).rev().map(|at| id(10 + at, 10 + at)).collect();
         let summary = |runs: &[EntryId]| Summary { current: EPOCH, runs: runs.to_vec(), base };
-        assert!(summary(&runs[1..]).makes_sense(Epoch(1000)));
-        assert!(!summary(&runs).makes_sense(Epoch(1000)), "too many");
+        assert!(summary(&runs[1..]).is_well_formed(Epoch(1000)));
+        assert!(!summary(&runs).is_well_formed(Epoch(1000)), "too many");
     }
 
     #[test]
     fn what_a_leader_says_of_a_history_is_of_its_epoch_or_an_earlier_one() {
         let (epoch, began) = (EPOCH, Index(5));
         for (entry, fits) in [(id(9, 4), true), (id(9, 5), false)] {
-            let said = [
+            let messages = [
                 Message::Diff { epoch, after: entry },
                 Message::Trunc { epoch, last: entry, to: id(2, 1) },
                 Message::NewLeader { epoch, last: entry, began },
                 Message::HandOver { epoch, successor: NodeId(1), last: entry },
             ];
-            for message in said {
-                assert_eq!(message.makes_sense(), fits, "{message}");
+            for message in messages {
+                assert_eq!(message.is_well_formed(), fits, "{message}");
             }
         }
         let cuts_nothing = Message::Trunc { epoch, last: id(9, 4), to: id(9, 3) };
         let begins_later = Message::NewLeader { epoch, last: id(9, 4), began: Index(10) };
-        assert!(!cuts_nothing.makes_sense() && !begins_later.makes_sense());
+        assert!(!cuts_nothing.is_well_formed() && !begins_later.is_well_formed());
     }
 
     #[test]
     fn nothing_lies_beyond_what_can_be_counted() {
         let (epoch, began, base) = (EPOCH, Index(5), id(2, 1));
         let command = || vec![bytes::Bytes::new()];
-        let said = |index: Index| {
+        let message_at = |index: Index| {
             let entry = EntryId { index, ..id(0, 4) };
             let snapshot = Snapshot { index, epoch, blob: BLOB };
             let members: Arc<Membership> =
@@ -179,36 +184,36 @@ mod tests {
                 Message::SyncReply { epoch, id: ReadId { life: 1, number: 1 }, result },
             ]
         };
-        for message in said(Index(LAST_INDEX.0 - 1)) {
-            assert!(message.makes_sense(), "{message}");
+        for message in message_at(Index(LAST_INDEX.0 - 1)) {
+            assert!(message.is_well_formed(), "{message}");
         }
-        for message in said(LAST_INDEX) {
-            assert!(!message.makes_sense(), "{message}");
+        for message in message_at(LAST_INDEX) {
+            assert!(!message.is_well_formed(), "{message}");
         }
-        assert!(!Message::Request { epoch, lane: 1, first: 0, commands: vec![] }.makes_sense());
+        assert!(!Message::Request { epoch, lane: 1, first: 0, commands: vec![] }.is_well_formed());
     }
 
     #[test]
     fn a_cut_leaves_less_and_a_snapshot_holds_more_than_before_its_epoch() {
         let (epoch, base) = (EPOCH, id(2, 1));
         let trunc = |last, to| Message::Trunc { epoch, last, to };
-        assert!(!trunc(base, base).makes_sense(), "nothing is cut");
-        assert!(!trunc(id(2, 4), base).makes_sense(), "another entry at the same place");
-        assert!(!trunc(base, id(9, 4)).makes_sense(), "backwards");
+        assert!(!trunc(base, base).is_well_formed(), "nothing is cut");
+        assert!(!trunc(id(2, 4), base).is_well_formed(), "another entry at the same place");
+        assert!(!trunc(base, id(9, 4)).is_well_formed(), "backwards");
         let snap = |index, of, nodes: &[NodeId]| {
             let snapshot = Snapshot { index: Index(index), epoch: Epoch(of), blob: BLOB };
             let members = Arc::new(Membership::founded_by(&nodes.iter().copied().collect()));
             Message::Snap { epoch, snapshot, began: Index(5), members }
         };
         let one = [NodeId(1)];
-        assert!(snap(6, 4, &one).makes_sense());
-        assert!(!snap(5, 4, &one).makes_sense(), "it ends where its epoch began");
-        assert!(!snap(6, 5, &one).makes_sense(), "of an epoch after the leader's");
+        assert!(snap(6, 4, &one).is_well_formed());
+        assert!(!snap(5, 4, &one).is_well_formed(), "it ends where its epoch began");
+        assert!(!snap(6, 5, &one).is_well_formed(), "of an epoch after the leader's");
         let Message::Snap { snapshot, began, .. } = snap(6, 4, &one) else { unreachable!() };
         let nobody = Message::Snap { epoch, snapshot, began, members: Arc::default() };
-        assert!(!nobody.makes_sense(), "whose members are nobody");
+        assert!(!nobody.is_well_formed(), "whose members are nobody");
         let ends = Message::NewLeader { epoch, last: id(5, 4), began: Index(5) };
-        assert!(ends.makes_sense(), "an epoch without entries");
+        assert!(ends.is_well_formed(), "an epoch without entries");
     }
 
     #[test]

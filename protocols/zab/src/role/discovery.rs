@@ -83,7 +83,7 @@ impl Discovery {
     /// it.
     fn choose<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
         let newest = self.infos.values().max().copied().unwrap_or_default();
-        let epoch = newest.max(state.heard).max(state.epoch()).next();
+        let epoch = newest.max(state.highest_seen).max(state.epoch()).next();
         self.epoch = Some(epoch);
         self.accepted.clear();
         self.observers.clear();

@@ -9,7 +9,7 @@ mod synchronisation;
 
 use synod_consensus::{Event, Index, Refusal};
 use synod_engine::{NodeId, Token};
-use synod_log::{Forwards, Questions, Transfer};
+use synod_log::{FollowerReads, Forwards, Transfer};
 
 use crate::role::Becomes;
 use crate::role::follower::resync::Resync;
@@ -39,7 +39,7 @@ pub(crate) struct Follower {
     acknowledge: Option<Index>,
     /// A transfer that this node started as leader, pending until the next leader is known.
     pub(crate) transfer: Option<Transfer>,
-    questions: Questions,
+    reads: FollowerReads,
     forwards: Forwards,
 }
 
@@ -62,7 +62,7 @@ impl Follower {
             resync: Resync::default(),
             acknowledge: None,
             transfer: None,
-            questions: Questions::default(),
+            reads: FollowerReads::default(),
             forwards: Forwards::default(),
         };
         follower.inform(state, context);
@@ -96,13 +96,17 @@ impl Follower {
     }
 
     /// Records a message from the leader and resets the sync limit.
-    pub(crate) fn hear<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
+    pub(crate) fn record_contact<R: Rules>(
+        &mut self,
+        state: &State<R>,
+        context: &mut Context<'_, R>,
+    ) {
         (self.is_cut, self.others_look) = (false, false);
         context.set_timer(Timer::Limit, state.config.sync_limit());
     }
 
     /// Handles another voter's election. Joins it if this node's link to the leader is broken too.
-    pub(crate) fn hear_of_look(&mut self) -> Becomes {
+    pub(crate) fn peer_is_looking(&mut self) -> Becomes {
         self.others_look = true;
         if self.is_cut { Becomes::Looking } else { Becomes::Same }
     }
@@ -124,14 +128,14 @@ impl Follower {
         if self.others_look {
             return Becomes::Looking;
         }
-        context.emit_all_now(self.questions.refuse(self.known_leader()));
+        context.emit_all_now(self.reads.refuse(self.known_leader()));
         context.emit_all_now(self.forwards.lose());
         (self.phase, self.is_synced) = (Phase::Discovery, false);
         self.resync.begins();
         self.acknowledge = None;
         let soon = state.config.sync_limit() / 4;
-        let patience = context.random().duration(soon / 4, soon);
-        context.set_timer(Timer::Limit, patience);
+        let timeout = context.random().duration(soon / 4, soon);
+        context.set_timer(Timer::Limit, timeout);
         self.inform(state, context);
         Becomes::Same
     }
@@ -152,7 +156,7 @@ impl Follower {
     pub(crate) fn cancel<R: Rules>(&mut self, context: &mut Context<'_, R>, token: Token) {
         if let Some(transfer) = self.transfer.take_if(|transfer| transfer.is_for(token)) {
             context.emit_all_now(transfer.cancel());
-        } else if self.questions.cancel(token) || self.forwards.cancel(token) {
+        } else if self.reads.cancel(token) || self.forwards.cancel(token) {
             context.emit_now(Event::Refused { token, refusal: Refusal::Cancelled });
         }
     }
@@ -183,7 +187,7 @@ impl Follower {
         leader: Option<NodeId>,
     ) -> Option<Transfer> {
         context.cancel_timer(Timer::Inform);
-        if self.questions.is_timed() {
+        if self.reads.is_timed() {
             context.cancel_timer(Timer::Read);
         }
         self.end_requests(context, leader);
@@ -192,7 +196,7 @@ impl Follower {
 
     /// Ends all pending reads and proposals of the local user.
     fn end_requests<R: Rules>(&mut self, context: &mut Context<'_, R>, leader: Option<NodeId>) {
-        context.emit_all_now(self.questions.refuse(leader));
+        context.emit_all_now(self.reads.refuse(leader));
         if self.forwards.is_timed() {
             context.cancel_timer(Timer::Forward);
         }

@@ -86,7 +86,7 @@ impl Leader {
         leader.follow_members(state);
         for (node, summary) in answers {
             if let Some(progress) = leader.followers.get_mut(&node) {
-                progress.presence.hear();
+                progress.presence.record_response();
                 progress.enter(Stage::Waits(summary));
             }
         }
@@ -199,7 +199,8 @@ impl Leader {
         context.cancel_timer(Timer::Ping);
         context.cancel_timer(Timer::Transfer);
         if leader.is_none() {
-            let followers = self.followers.iter().filter(|(_, it)| it.stage != Stage::Away);
+            let followers =
+                self.followers.iter().filter(|(_, progress)| progress.stage != Stage::Away);
             followers.for_each(|(peer, _)| {
                 context.send_now(*peer, Message::Look { epoch: state.epochs.current });
             });

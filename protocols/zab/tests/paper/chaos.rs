@@ -82,21 +82,23 @@ fn happen<R: Rules>(cluster: &mut Cluster<R>, random: &mut Random, token: &mut u
             let under_way = cluster.network.len() as u64;
             if under_way == 0 {
                 let due = cluster.nodes.iter().filter(|(_, node)| node.is_up);
-                let due =
-                    due.flat_map(|(id, node)| node.timers.iter().map(|(it, at)| (*at, *id, *it)));
+                let due = due.flat_map(|(id, node)| {
+                    node.timers.iter().map(|(timer, at)| (*at, *id, *timer))
+                });
                 if let Some((_, id, timer)) = due.min() {
                     cluster.at(id, |node| node.fire(timer));
                 }
                 return;
             }
-            let place = if random.chance(700_000) { 0 } else { random.below(under_way) as usize };
+            let position =
+                if random.chance(700_000) { 0 } else { random.below(under_way) as usize };
             match draw {
-                43..45 => drop(cluster.network.remove(place)),
+                43..45 => drop(cluster.network.remove(position)),
                 45..48 => {
-                    let twin = cluster.network[place].clone();
+                    let twin = cluster.network[position].clone();
                     cluster.network.push(twin);
                 }
-                _ => cluster.deliver(place),
+                _ => cluster.deliver(position),
             }
         }
     }

@@ -17,17 +17,17 @@ fn f_1_1_a_follower_tells_its_prospective_leader_the_last_epoch_that_it_accepted
     let past = Past { accepted: 5, ..took_part(&[1, 4]) };
     let mut node = Node::lived(1, 3, &past);
     node.called_by(2, 6);
-    assert_eq!(node.said_to(2), [follower_info(5)]);
+    assert_eq!(node.sent_to(2), [follower_info(5)]);
     assert_eq!(node.view().phase, Phase::Discovery);
 }
 
 #[test]
 fn l_1_1_nobody_is_asked_to_accept_an_epoch_before_a_quorum_follows() {
     let mut node = elected(1, 5, &Past::default());
-    node.hear(2, follower_info(0));
-    assert_eq!((node.said_to(2), epochs(&node)), (vec![], (0, 0)));
-    node.hear(3, follower_info(0));
-    assert_eq!((node.said_to(2), node.said_to(3)), (vec![new_epoch(1)], vec![new_epoch(1)]));
+    node.receive(2, follower_info(0));
+    assert_eq!((node.sent_to(2), epochs(&node)), (vec![], (0, 0)));
+    node.receive(3, follower_info(0));
+    assert_eq!((node.sent_to(2), node.sent_to(3)), (vec![new_epoch(1)], vec![new_epoch(1)]));
 }
 
 #[test]
@@ -35,9 +35,9 @@ fn l_1_1_the_new_epoch_is_later_than_any_that_its_quorum_accepted() {
     let past = Past { accepted: 3, ..took_part(&[2]) };
     for (second, third, epoch) in [(0, 0, 4), (7, 2, 8), (1, 9, 10)] {
         let mut node = elected(1, 5, &past);
-        node.hear(2, follower_info(second));
-        node.hear(3, follower_info(third));
-        assert_eq!(node.said_to(2), [new_epoch(epoch)]);
+        node.receive(2, follower_info(second));
+        node.receive(3, follower_info(third));
+        assert_eq!(node.sent_to(2), [new_epoch(epoch)]);
     }
 }
 
@@ -46,10 +46,10 @@ fn l_1_1_the_new_epoch_is_later_than_any_that_its_quorum_accepted() {
 fn l_1_1_the_leader_has_accepted_its_epoch_durably_before_anyone_hears_of_it() {
     let mut node = elected(1, 3, &Past::default());
     node.disk = Disk::Manual;
-    node.hear(2, follower_info(0));
-    assert_eq!((epochs(&node), node.said_to(2)), ((1, 0), vec![]));
+    node.receive(2, follower_info(0));
+    assert_eq!((epochs(&node), node.sent_to(2)), ((1, 0), vec![]));
     node.sync();
-    assert_eq!(node.said_to(2), [new_epoch(1)]);
+    assert_eq!(node.sent_to(2), [new_epoch(1)]);
     assert_eq!(node.rebuilt().view().accepted, Epoch(1));
 }
 
@@ -60,10 +60,10 @@ fn f_1_2_a_later_epoch_is_accepted_durably_and_answered_with_what_the_follower_k
     node.called_by(2, 5);
     node.sent.clear();
     node.disk = Disk::Manual;
-    node.hear(2, new_epoch(5));
-    assert_eq!(node.said_to(2), [], "nothing is durable");
+    node.receive(2, new_epoch(5));
+    assert_eq!(node.sent_to(2), [], "nothing is durable");
     node.sync();
-    assert_eq!(node.said_to(2), [ack_epoch(5, 3, &[1, 1, 3])]);
+    assert_eq!(node.sent_to(2), [ack_epoch(5, 3, &[1, 1, 3])]);
     assert_eq!(node.rebuilt().view().accepted, Epoch(5));
     assert_eq!(epochs(&node), (5, 3), "the epoch of its history is another matter");
 }
@@ -103,33 +103,33 @@ fn f_1_2_the_leader_that_was_answered_may_ask_again() {
 #[test]
 fn l_1_2_no_history_is_handed_out_before_a_quorum_has_accepted_the_epoch() {
     let mut node = elected(1, 5, &took_part(&[1, 1]));
-    [2, 3, 4].into_iter().for_each(|peer| node.hear(peer, follower_info(1)));
+    [2, 3, 4].into_iter().for_each(|peer| node.receive(peer, follower_info(1)));
     node.sent.clear();
-    node.hear(2, ack_epoch(2, 1, &[1]));
-    assert_eq!((node.said_to(2), node.view().phase), (vec![], Phase::Discovery));
-    node.hear(3, ack_epoch(2, 1, &[1, 1]));
+    node.receive(2, ack_epoch(2, 1, &[1]));
+    assert_eq!((node.sent_to(2), node.view().phase), (vec![], Phase::Discovery));
+    node.receive(3, ack_epoch(2, 1, &[1, 1]));
     assert_eq!(node.view().phase, Phase::Synchronisation);
-    assert!(matches!(node.said_to(2)[..], [Message::Diff { .. }, ..]));
-    assert_eq!(node.said_to(4), [], "it has not accepted the epoch");
+    assert!(matches!(node.sent_to(2)[..], [Message::Diff { .. }, ..]));
+    assert_eq!(node.sent_to(4), [], "it has not accepted the epoch");
 }
 
 #[test]
 fn l_1_2_an_answer_that_accepted_the_epoch_of_another_does_not_count() {
     let mut node = elected(1, 3, &Past::default());
-    node.hear(2, follower_info(0));
+    node.receive(2, follower_info(0));
     node.sent.clear();
-    node.hear(2, not_counting(ack_epoch(1, 0, &[])));
+    node.receive(2, not_counting(ack_epoch(1, 0, &[])));
     assert_eq!(node.view().phase, Phase::Discovery);
-    assert_eq!(node.said_to(2), [new_epoch(2)], "it is asked to accept a later one");
+    assert_eq!(node.sent_to(2), [new_epoch(2)], "it is asked to accept a later one");
 }
 
 #[test]
 fn l_1_2_an_answer_for_another_epoch_does_not_count() {
     let mut node = elected(1, 3, &Past::default());
-    node.hear(2, follower_info(4));
-    node.hear(2, ack_epoch(4, 0, &[]));
+    node.receive(2, follower_info(4));
+    node.receive(2, ack_epoch(4, 0, &[]));
     assert_eq!(node.view().phase, Phase::Discovery);
-    node.hear(2, ack_epoch(5, 0, &[]));
+    node.receive(2, ack_epoch(5, 0, &[]));
     assert_eq!(node.view().phase, Phase::Synchronisation);
 }
 
@@ -142,15 +142,15 @@ fn l_1_2_who_knows_less_than_one_of_its_quorum_does_not_lead() {
     let older: [(u64, &[u64]); 4] = [(2, &mine), (2, &[1, 1]), (1, &[1, 1, 1, 1]), (0, &[])];
     for (current, history) in newer {
         let mut node = elected(1, 3, &took_part(&mine));
-        node.hear(2, follower_info(3));
-        node.hear(2, ack_epoch(4, current, history));
+        node.receive(2, follower_info(3));
+        node.receive(2, ack_epoch(4, current, history));
         assert_eq!(node.view().phase, Phase::Election, "current {current}, {history:?}");
         assert_eq!(node.history(), mine);
     }
     for (current, history) in older {
         let mut node = elected(1, 3, &took_part(&mine));
-        node.hear(2, follower_info(3));
-        node.hear(2, ack_epoch(4, current, history));
+        node.receive(2, follower_info(3));
+        node.receive(2, ack_epoch(4, current, history));
         assert_eq!(node.view().phase, Phase::Synchronisation, "current {current}, {history:?}");
     }
 }
@@ -163,14 +163,14 @@ fn two_leaders_that_choose_the_same_epoch_do_not_both_lead_it() {
     let mut leading = 0;
     for (rival, id) in rivals.iter_mut().zip(1..) {
         voter.follow(id);
-        let [info] = &voter.said_to(id)[..] else { panic!("it follows") };
+        let [info] = &voter.sent_to(id)[..] else { panic!("it follows") };
         rival.sent.clear();
-        rival.hear(3, info.clone());
-        let asked = rival.said_to(3);
+        rival.receive(3, info.clone());
+        let asked = rival.sent_to(3);
         for message in asked {
             let mut answers = voter.answer(id, message);
             while let Some(answer) = answers.pop() {
-                rival.hear(3, answer);
+                rival.receive(3, answer);
             }
         }
         leading += usize::from(rival.view().phase == Phase::Synchronisation);

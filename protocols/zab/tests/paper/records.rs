@@ -30,7 +30,7 @@ fn records_that_contradict_each_other_stop_the_node() {
     let past = took_part(&[1, 1, 2]);
     let compacted = Past { snapshot: Some(snapshot(5, 1)), ..took_part(&[2, 2]) };
     let truncated = |last| Record::Truncated(Index(last));
-    let stories = [
+    let scenarios = [
         (&past, epochs(2, 2), true, "the same epochs again"),
         (&past, epochs(3, 2), true, "another epoch accepted"),
         (&past, epochs(1, 1), false, "both are taken back"),
@@ -46,8 +46,8 @@ fn records_that_contradict_each_other_stop_the_node() {
         (&past, entries(5, 2), false, "a gap"),
         (&past, entries(4, 1), false, "an epoch that falls"),
     ];
-    for (past, record, fits, story) in stories {
-        assert_eq!(replays(past, [record]), fits, "{story}");
+    for (past, record, fits, scenario) in scenarios {
+        assert_eq!(replays(past, [record]), fits, "{scenario}");
     }
 }
 
@@ -58,8 +58,8 @@ fn a_history_of_many_epochs_is_told_as_far_as_a_message_may_tell() {
     let history: Vec<u64> = (1..=300).collect();
     let mut node = Node::lived(1, 3, &took_part(&history));
     node.called_by_and_asked(2, 301);
-    let said = node.said_to(2);
-    let runs = said.iter().find_map(|message| match message {
+    let sent = node.sent_to(2);
+    let runs = sent.iter().find_map(|message| match message {
         Message::AckEpoch { summary, .. } => Some(&summary.runs),
         _ => None,
     });
@@ -75,8 +75,8 @@ trait Asked {
 impl Asked for Node {
     fn called_by_and_asked(&mut self, leader: u64, epoch: u64) {
         let (commit, established) = (Index(0), true);
-        self.hear(leader, Message::Ping { epoch: Epoch(epoch), established, commit, round: 0 });
-        self.hear(leader, new_epoch(epoch));
+        self.receive(leader, Message::Ping { epoch: Epoch(epoch), established, commit, round: 0 });
+        self.receive(leader, new_epoch(epoch));
     }
 }
 
@@ -110,7 +110,7 @@ fn a_snapshot_that_is_asked_for_is_written_if_it_holds_more_than_the_last() {
     assert!(!compact(&mut node), "nothing was applied");
     assert_eq!(node.records.len(), records);
     node.propose(1, "a");
-    node.hear(2, Message::Ack { epoch: Epoch(1), index: Index(1) });
+    node.receive(2, Message::Ack { epoch: Epoch(1), index: Index(1) });
     node.applied(1);
     assert!(compact(&mut node), "an entry");
     node.compact(1);

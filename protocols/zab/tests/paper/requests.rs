@@ -13,9 +13,9 @@ use crate::words::{Past, ack, entry, new_epoch};
 fn serving() -> Node {
     let mut node = called();
     let (epoch, last, began) = (Epoch(2), entry(0, 0), Index(0));
-    node.hear(2, Message::Diff { epoch, after: last });
-    node.hear(2, Message::NewLeader { epoch, last, began });
-    node.hear(2, Message::UpToDate { epoch, commit: Index(0) });
+    node.receive(2, Message::Diff { epoch, after: last });
+    node.receive(2, Message::NewLeader { epoch, last, began });
+    node.receive(2, Message::UpToDate { epoch, commit: Index(0) });
     node.sent.clear();
     node.events.clear();
     node
@@ -53,8 +53,8 @@ fn ends(node: &mut Node) -> Vec<(u64, &'static str)> {
 
 /// The lane and the number of the last proposal that was forwarded.
 fn forwarded(node: &mut Node) -> (u64, u64) {
-    let said = node.said_to(2);
-    let request = said.iter().rev().find_map(|message| match message {
+    let sent = node.sent_to(2);
+    let request = sent.iter().rev().find_map(|message| match message {
         Message::Request { lane, first, .. } => Some((*lane, *first)),
         _ => None,
     });
@@ -70,13 +70,13 @@ fn a_follower_forwards_and_ends_a_proposal_by_what_it_sees_committed() {
     let mut node = serving();
     node.propose(1, "a");
     let which = forwarded(&mut node);
-    node.hear(2, requested(which, 1));
+    node.receive(2, requested(which, 1));
     let payload = synod_consensus::Payload::Command(Bytes::from_static(b"a"));
     let entries = synod_consensus::Batch::new(Index(1), Epoch(2), vec![payload]);
     let (epoch, previous, commit) = (Epoch(2), entry(0, 0), Index(0));
-    node.hear(2, Message::Propose { epoch, previous, entries, commit });
+    node.receive(2, Message::Propose { epoch, previous, entries, commit });
     assert_eq!(ends(&mut node), []);
-    node.hear(2, Message::Commit { epoch, index: Index(1) });
+    node.receive(2, Message::Commit { epoch, index: Index(1) });
     assert_eq!(ends(&mut node), [(1, "committed")]);
 }
 
@@ -87,9 +87,9 @@ fn what_was_placed_in_an_epoch_that_is_over_is_unknown() {
     let mut node = serving();
     node.propose(1, "a");
     let which = forwarded(&mut node);
-    node.hear(2, requested(which, 1));
+    node.receive(2, requested(which, 1));
     node.propose(2, "b");
-    node.hear(2, new_epoch(3));
+    node.receive(2, new_epoch(3));
     assert_eq!(ends(&mut node), [(2, "unknown"), (1, "unknown")]);
     assert_eq!(node.view().accepted, Epoch(3));
 }
@@ -159,13 +159,13 @@ fn what_is_cancelled_before_it_is_sent_never_takes_effect() {
         node.input(Input::Cancel(Token(2)));
         node.input(Input::Flush);
         assert_eq!(ends(node), [(1, "cancelled"), (2, "cancelled")]);
-        let is_said = |message: &Message| {
+        let is_expected = |message: &Message| {
             matches!(
                 message,
                 Message::Request { .. } | Message::Sync { .. } | Message::Propose { .. }
             )
         };
-        assert!(!node.said_to(2).iter().any(is_said));
+        assert!(!node.sent_to(2).iter().any(is_expected));
     }
 }
 
@@ -180,11 +180,11 @@ fn a_leader_reads_once_a_quorum_has_answered_a_ping_that_came_after() {
     });
     let round = round.expect("it asks");
     let pong = |round| Message::Pong { epoch: Epoch(1), round };
-    node.hear(2, pong(round - 1));
+    node.receive(2, pong(round - 1));
     assert_eq!(ends(&mut node), []);
-    node.hear(2, Message::Pong { epoch: Epoch(2), round });
+    node.receive(2, Message::Pong { epoch: Epoch(2), round });
     assert_eq!(ends(&mut node), [], "another epoch");
-    node.hear(2, pong(round));
+    node.receive(2, pong(round));
     assert_eq!(ends(&mut node), [(1, "ready")]);
 }
 
@@ -192,24 +192,24 @@ fn a_leader_reads_once_a_quorum_has_answered_a_ping_that_came_after() {
 fn a_follower_reads_once_it_has_what_its_leader_names() {
     let mut node = serving();
     ask(&mut node, 1, Request::Read);
-    let id = node.said_to(2).iter().find_map(|message| match message {
+    let id = node.sent_to(2).iter().find_map(|message| match message {
         Message::Sync { id, .. } => Some(*id),
         _ => None,
     });
     let id = id.expect("it asks");
     let reply = |id, result| Message::SyncReply { epoch: Epoch(2), id, result };
     let other = ReadId { life: id.life.wrapping_add(1), ..id };
-    node.hear(2, reply(other, ReadResult::Index(Index(0))));
-    node.hear(3, reply(id, ReadResult::Index(Index(0))));
+    node.receive(2, reply(other, ReadResult::Index(Index(0))));
+    node.receive(3, reply(id, ReadResult::Index(Index(0))));
     assert_eq!(ends(&mut node), [], "another life, another leader");
-    node.hear(2, reply(id, ReadResult::Index(Index(0))));
+    node.receive(2, reply(id, ReadResult::Index(Index(0))));
     assert_eq!(ends(&mut node), [(1, "ready")]);
     ask(&mut node, 2, Request::Read);
     let id = ReadId { number: id.number + 1, ..id };
-    node.hear(2, reply(id, ReadResult::Busy));
+    node.receive(2, reply(id, ReadResult::Busy));
     ask(&mut node, 3, Request::Read);
     let id = ReadId { number: id.number + 1, ..id };
-    node.hear(2, reply(id, ReadResult::NotLeader));
+    node.receive(2, reply(id, ReadResult::NotLeader));
     assert_eq!(ends(&mut node), [(2, "busy"), (3, "no leader")]);
 }
 
@@ -219,8 +219,8 @@ fn a_read_that_nobody_answers_is_asked_again_and_refused_in_the_end() {
     let mut node = serving();
     ask(&mut node, 1, Request::Read);
     let asked = |node: &mut Node| {
-        let said = node.said_to(2);
-        said.iter().filter(|message| matches!(message, Message::Sync { .. })).count()
+        let sent = node.sent_to(2);
+        sent.iter().filter(|message| matches!(message, Message::Sync { .. })).count()
     };
     assert_eq!(asked(&mut node), 1);
     node.fire(Timer::Read);
@@ -252,7 +252,7 @@ fn who_never_led_refuses_what_is_forwarded_and_who_may_have_led_is_silent() {
     assert!(refuses(&mut node, 2), "its leader's epoch");
     assert!(!refuses(&mut node, 1), "one that is over");
     let mut leader = established();
-    leader.hear(2, ack(1, 0));
+    leader.receive(2, ack(1, 0));
     leader.fire(Timer::Limit);
     leader.fire(Timer::Limit);
     assert!(!refuses(&mut leader, 1), "it led that");
@@ -264,8 +264,8 @@ fn who_never_led_refuses_what_is_forwarded_and_who_may_have_led_is_silent() {
 fn a_history_that_has_nothing_in_common_with_the_leaders_is_not_synchronised() {
     let mut node = established();
     let summary = Summary { current: Epoch(0), runs: Vec::new(), base: entry(7, 1) };
-    node.hear(3, Message::AckEpoch { epoch: Epoch(1), counts: true, summary });
-    assert_eq!(node.said_to(3), []);
+    node.receive(3, Message::AckEpoch { epoch: Epoch(1), counts: true, summary });
+    assert_eq!(node.sent_to(3), []);
 }
 
 /// Each would wait for the other for as long as an election may take.
@@ -273,7 +273,7 @@ fn a_history_that_has_nothing_in_common_with_the_leaders_is_not_synchronised() {
 fn two_that_elected_each_other_look_again() {
     let mut node = recover(config(1, 3), []);
     node.follow(2);
-    node.hear(2, Message::FollowerInfo { accepted: Epoch(0) });
+    node.receive(2, Message::FollowerInfo { accepted: Epoch(0) });
     assert_eq!(node.view().phase, Phase::Election);
-    assert!(node.said_to(2).iter().any(|message| matches!(message, Message::Look { .. })));
+    assert!(node.sent_to(2).iter().any(|message| matches!(message, Message::Look { .. })));
 }

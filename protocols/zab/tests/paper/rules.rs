@@ -12,7 +12,7 @@ use synod_zab::{Message, Phase, RULES, Timer, Zxid};
 use crate::cluster::{Cluster, Envelope, ZabCluster as _};
 use crate::driver::{Node, ZabNode as _, config_with, elected_with};
 use crate::paper::chaos::chaos;
-use crate::words::{Past, promote, remove, says};
+use crate::words::{Past, notification, promote, remove};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -20,23 +20,26 @@ const SECOND: Duration = Duration::from_secs(1);
 const SEEDS: u64 = 1000;
 
 /// A scenario. Returns the violation that it found, if any.
-type Story = fn(Without) -> Option<String>;
+type Scenario = fn(Without) -> Option<String>;
 
 /// The way in which a disabled rule is exposed.
 enum Shown {
     /// By random faults.
     Chaos,
     /// By a scenario that ends in this violation.
-    Story(&'static str, Story),
+    Scenario(&'static str, Scenario),
 }
 
-use Shown::{Chaos, Story as Told};
+use Shown::{Chaos, Scenario as ByScenario};
 
 const SHOWN: [(&str, Shown); 18] = [
     ("accepted_epoch_is_durable", Chaos),
-    ("epoch_is_new", Told("two lead epoch 1", two_leaders_choose_the_same_epoch)),
-    ("history_newest_leads", Told("Primary Integrity", one_who_missed_it_all_is_elected)),
-    ("earlier_leaders_are_left", Told("Prefix Consistency", an_old_leaders_proposal_comes_late)),
+    ("epoch_is_new", ByScenario("two lead epoch 1", two_leaders_choose_the_same_epoch)),
+    ("history_newest_leads", ByScenario("Primary Integrity", one_who_missed_it_all_is_elected)),
+    (
+        "earlier_leaders_are_left",
+        ByScenario("Prefix Consistency", an_old_leaders_proposal_comes_late),
+    ),
     ("trunc_before_diff", Chaos),
     ("sync_never_skips", Chaos),
     ("current_epoch_after_history", Chaos),
@@ -45,14 +48,14 @@ const SHOWN: [(&str, Shown); 18] = [
     ("proposals_are_durable", Chaos),
     ("commit_after_quorum", Chaos),
     ("commit_in_order", Chaos),
-    ("read_is_confirmed", Told("a stale read at 1", a_deposed_leader_is_asked)),
-    ("read_answer_is_fresh", Told("a stale read at 1", an_answer_comes_late)),
+    ("read_is_confirmed", ByScenario("a stale read at 1", a_deposed_leader_is_asked)),
+    ("read_answer_is_fresh", ByScenario("a stale read at 1", an_answer_comes_late)),
     (
         "established_before_change",
-        Told("Primary Integrity", members_change_in_the_middle_of_a_synchronisation),
+        ByScenario("Primary Integrity", members_change_in_the_middle_of_a_synchronisation),
     ),
-    ("one_change_at_a_time", Told("Primary Integrity", two_changes_at_once)),
-    ("both_majorities", Told("Primary Integrity", the_old_majority_is_not_asked)),
+    ("one_change_at_a_time", ByScenario("Primary Integrity", two_changes_at_once)),
+    ("both_majorities", ByScenario("Primary Integrity", the_old_majority_is_not_asked)),
     ("forwarded_once", Chaos),
 ];
 
@@ -63,9 +66,9 @@ fn every_rule_prevents_what_happens_without_it() {
         let without = Without::named(RULES, &[rule]).unwrap();
         let (expected, found) = match shown {
             Chaos => ("", (0..SEEDS).find_map(|seed| chaos(seed, 6000, without).found())),
-            Told(expected, story) => {
-                assert_eq!(story(Without::default()), None, "with all rules kept: {rule}");
-                (expected, story(without))
+            ByScenario(expected, scenario) => {
+                assert_eq!(scenario(Without::default()), None, "with all rules kept: {rule}");
+                (expected, scenario(without))
             }
         };
         let found = found.unwrap_or_else(|| panic!("nothing happens without {rule}"));
@@ -95,16 +98,16 @@ fn two_leaders_choose_the_same_epoch(rules: Without) -> Option<String> {
     for id in [1, 2] {
         let mut rival = elected_with(id, 3, &Past::default(), rules);
         // The `FollowerInfo` dates from before the voter accepted the first rival's epoch.
-        rival.hear(3, Message::FollowerInfo { accepted: synod_consensus::Epoch(0) });
+        rival.receive(3, Message::FollowerInfo { accepted: synod_consensus::Epoch(0) });
         voter.follow(id);
         // Phase 1 only: a node that adopts a history would not follow the second rival.
         let asks = |rival: &mut Node<Without>| {
-            let mut asked = rival.said_to(3).into_iter();
+            let mut asked = rival.sent_to(3).into_iter();
             asked.rfind(|message| matches!(message, Message::NewEpoch { .. }))
         };
         while let Some(asked) = asks(&mut rival) {
             for answer in voter.answer(id, asked) {
-                rival.hear(3, answer);
+                rival.receive(3, answer);
             }
         }
         assert_eq!(rival.view().phase, Phase::Synchronisation, "{}", rival.view());
@@ -125,7 +128,7 @@ fn one_who_missed_it_all_is_elected(rules: Without) -> Option<String> {
     [1, 3].into_iter().for_each(|id| cluster.restart(id));
     cluster.network.clear();
     let vote = Vote { epoch: 0, zxid: Zxid::ZERO, leader: NodeId(3) };
-    cluster.at(3, |node| node.hear(1, says(State::Looking, vote)));
+    cluster.at(3, |node| node.receive(1, notification(State::Looking, vote)));
     cluster.at(3, |node| node.fire(Timer::Election(fle::Timer::Finalize)));
     cluster.at(1, |node| node.follow(3));
     cluster.establish();

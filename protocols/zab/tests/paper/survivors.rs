@@ -24,8 +24,9 @@ fn turmoil(random: &mut Random) -> Cluster {
     }
     for token in 100..100 + random.between(5, 30) {
         if let Some(leader) = cluster.leader() {
-            let wishes: Vec<_> = (0..random.between(1, 2)).map(|_| wish(random, nodes)).collect();
-            cluster.at(leader, |node| node.change(token, wishes));
+            let changes: Vec<_> =
+                (0..random.between(1, 2)).map(|_| random_change(random, nodes)).collect();
+            cluster.at(leader, |node| node.change(token, changes));
         }
         let id = random.between(1, nodes);
         match random.below(5) {
@@ -47,7 +48,7 @@ fn turmoil(random: &mut Random) -> Cluster {
 }
 
 /// A random membership change for one of `nodes` nodes.
-fn wish(random: &mut Random, nodes: u64) -> Change {
+fn random_change(random: &mut Random, nodes: u64) -> Change {
     let node = random.between(1, nodes);
     match random.below(6) {
         0 => add(node),

@@ -70,14 +70,14 @@ fn uptodate_names_what_is_committed_not_what_was_acknowledged() {
     cluster.settle();
     cluster.node(1).disk = Disk::Instant;
     cluster.at(1, Node::sync);
-    let mut told = Vec::new();
+    let mut delivered = Vec::new();
     cluster.settle_but(|envelope: &Envelope| {
         if let (1, Message::UpToDate { commit, .. }) = (envelope.to, &envelope.message) {
-            told.push(commit.0);
+            delivered.push(commit.0);
         }
         false
     });
-    assert_eq!(told, [2], "NEWLEADER was for 1");
+    assert_eq!(delivered, [2], "NEWLEADER was for 1");
     cluster.write(3, "b");
     assert_eq!(cluster.commits(), [3, 3, 3]);
     cluster.assert_sound();
@@ -88,10 +88,10 @@ fn uptodate_names_what_is_committed_not_what_was_acknowledged() {
 #[test]
 fn a_proposal_that_comes_twice_has_one_place() {
     let mut node = called();
-    node.hear(2, diff(2, entry(0, 0)));
-    node.hear(2, propose(2, entry(0, 0), &[1, 1], 0));
-    node.hear(2, new_leader(2, entry(2, 1)));
-    node.hear(2, propose(2, entry(2, 1), &[2], 2));
+    node.receive(2, diff(2, entry(0, 0)));
+    node.receive(2, propose(2, entry(0, 0), &[1, 1], 0));
+    node.receive(2, new_leader(2, entry(2, 1)));
+    node.receive(2, propose(2, entry(2, 1), &[2], 2));
     let (before, records) = (node.history(), node.records.len());
     assert_eq!(before, [1, 1, 2]);
     let again = node.answer(2, propose(2, entry(2, 1), &[2], 2));

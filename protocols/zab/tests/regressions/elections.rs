@@ -9,7 +9,7 @@ use synod_zab::{Message, Phase, Timer, Zxid};
 
 use crate::cluster::{Cluster, Founded as _, ZabCluster as _};
 use crate::driver::{config, elected, recover};
-use crate::words::{Past, new_epoch, promote, remove, says, snapshot, took_part};
+use crate::words::{Past, new_epoch, notification, promote, remove, snapshot, took_part};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -88,22 +88,22 @@ fn who_votes_in_a_lower_round_than_those_who_lag_behind_a_change_of_members_catc
 fn who_hears_of_a_better_stranger_before_the_elected_answers_looks_again_and_tells_its_round() {
     let looks = |node: u64| {
         let vote = Vote { epoch: 0, zxid: Zxid::ZERO, leader: NodeId(node) };
-        says(State::Looking, vote)
+        notification(State::Looking, vote)
     };
     let mut node = recover(config(1, 3), []);
-    [2, 3].into_iter().for_each(|voter| node.hear(voter, looks(2)));
+    [2, 3].into_iter().for_each(|voter| node.receive(voter, looks(2)));
     node.fire(Timer::Election(fle::Timer::Finalize));
     assert_eq!((node.view().phase, node.view().leader), (Phase::Discovery, Some(NodeId(2))));
-    node.hear(3, looks(3));
+    node.receive(3, looks(3));
     assert_eq!(node.view().phase, Phase::Discovery, "a voter is told when this node looks");
     node.sent.clear();
-    node.hear(9, looks(9));
+    node.receive(9, looks(9));
     assert_eq!(node.view().phase, Phase::Election);
-    let said = node.sent.iter().rev().find_map(|(to, message)| match message {
-        Message::Election(said) if *to == NodeId(9) => Some((said.state, said.round.0)),
+    let sent = node.sent.iter().rev().find_map(|(to, message)| match message {
+        Message::Election(sent) if *to == NodeId(9) => Some((sent.state, sent.round.0)),
         _ => None,
     });
-    assert_eq!(said, Some((State::Looking, 2)));
+    assert_eq!(sent, Some((State::Looking, 2)));
 }
 
 /// Found by the simulator (the store's seeds 20123 with `drifting` and 20777 with `bad-clocks`,
@@ -126,14 +126,14 @@ fn a_follower_of_an_epoch_that_was_given_up_follows_who_is_elected_again() {
 fn who_follows_a_call_leaves_when_its_own_poll_comes_to_a_better_one() {
     let votes = |node: u64, epoch: u32| {
         let vote = Vote { epoch, zxid: Zxid::new(epoch, 0), leader: NodeId(node) };
-        says(State::Looking, vote)
+        notification(State::Looking, vote)
     };
     let (epoch, commit) = (Epoch(0), Index::ZERO);
     let mut node = recover(config(1, 3), []);
-    node.hear(3, votes(3, 0));
-    node.hear(3, Message::Ping { epoch, established: false, commit, round: 0 });
+    node.receive(3, votes(3, 0));
+    node.receive(3, Message::Ping { epoch, established: false, commit, round: 0 });
     assert_eq!((node.view().phase, node.view().leader), (Phase::Discovery, Some(NodeId(3))));
-    node.hear(2, votes(2, 1));
+    node.receive(2, votes(2, 1));
     node.fire(Timer::Election(fle::Timer::Finalize));
     assert_eq!((node.view().phase, node.view().leader), (Phase::Discovery, Some(NodeId(2))));
 }

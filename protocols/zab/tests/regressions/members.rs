@@ -9,7 +9,7 @@ use synod_zab::{Message, Phase, Timer, Zxid};
 
 use crate::cluster::{Cluster, Founded as _, ZabCluster as _};
 use crate::driver::{Disk, ZabNode as _, config, recover};
-use crate::words::{add, lived, remove, says, took_part};
+use crate::words::{add, lived, notification, remove, took_part};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -30,8 +30,8 @@ fn led_by_3() -> Cluster {
 fn a_member_that_is_removed_and_added_again_while_it_follows_gets_what_is_proposed() {
     for steps in [vec![vec![remove(1)], vec![add(1)]], vec![vec![remove(1), add(1)]]] {
         let mut cluster = led_by_3();
-        for (token, wishes) in (10..).zip(steps) {
-            cluster.at(3, |node| node.change(token, wishes));
+        for (token, changes) in (10..).zip(steps) {
+            cluster.at(3, |node| node.change(token, changes));
             cluster.settle();
         }
         assert_eq!(cluster.nodes[&1].view().phase, Phase::Broadcast, "it has not looked");
@@ -96,14 +96,14 @@ fn another_life_of_a_voter_elects_nobody_and_is_not_elected() {
     let vote = Vote { epoch: 1, zxid: Zxid::new(1, 2), leader: NodeId(1) };
     for _ in 0..3 {
         for voter in [2, 3] {
-            node.hear(voter, says(State::Looking, vote));
+            node.receive(voter, notification(State::Looking, vote));
         }
         node.fire(Timer::Election(fle::Timer::Finalize));
         node.fire(Timer::Limit);
         assert_eq!(node.view().phase, Phase::Election);
     }
     let votes = |(_, message): &(NodeId, Message)| match message {
-        Message::Election(said) => said.vote.is_some(),
+        Message::Election(notification) => notification.vote.is_some(),
         other => panic!("{other}"),
     };
     assert!(!node.sent.is_empty() && !node.sent.iter().any(votes), "it only asks");
@@ -120,14 +120,14 @@ fn a_follower_that_hears_of_a_handover_before_the_successor_does_not_look() {
         node.input(Input::Request { token: Token(2), request });
         node.input(Input::Flush);
     });
-    let place = |cluster: &Cluster, from: u64, to: u64| {
-        cluster.network.iter().position(|it| (it.from, it.to) == (from, to))
+    let position = |cluster: &Cluster, from: u64, to: u64| {
+        cluster.network.iter().position(|envelope| (envelope.from, envelope.to) == (from, to))
     };
-    while let Some(next) = place(&cluster, 3, 1).or_else(|| place(&cluster, 1, 2)) {
+    while let Some(next) = position(&cluster, 3, 1).or_else(|| position(&cluster, 1, 2)) {
         cluster.deliver(next);
     }
     assert_eq!(cluster.nodes[&1].view().leader, Some(NodeId(2)));
-    assert!(place(&cluster, 3, 2).is_some(), "the successor does not know");
+    assert!(position(&cluster, 3, 2).is_some(), "the successor does not know");
     let looks = |cluster: &mut Cluster| cluster.nodes[&1].view().phase == Phase::Election;
     let led = |cluster: &mut Cluster| {
         assert!(!looks(cluster), "{}", cluster.picture());

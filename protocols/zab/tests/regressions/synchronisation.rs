@@ -19,31 +19,33 @@ const SECOND: Duration = Duration::from_secs(1);
 fn newleader_is_not_acknowledged_before_the_diff_is_durable() {
     let mut node = called();
     node.disk = Disk::Manual;
-    node.hear(2, diff(2, entry(0, 0)));
-    node.hear(2, propose(2, entry(0, 0), &[1, 1], 0));
-    node.hear(2, propose(2, entry(2, 1), &[1], 0));
-    node.hear(2, new_leader(2, entry(3, 1)));
-    let mut said = node.said_to(2).contains(&ack_new_leader(2, 3));
-    assert!(!said, "nothing is durable yet");
+    node.receive(2, diff(2, entry(0, 0)));
+    node.receive(2, propose(2, entry(0, 0), &[1, 1], 0));
+    node.receive(2, propose(2, entry(2, 1), &[1], 0));
+    node.receive(2, new_leader(2, entry(3, 1)));
+    let mut sent = node.sent_to(2).contains(&ack_new_leader(2, 3));
+    assert!(!sent, "nothing is durable yet");
     while node.durable_records().len() < node.records.len() {
         node.sync_one();
-        said |= node.said_to(2).contains(&ack_new_leader(2, 3));
+        sent |= node.sent_to(2).contains(&ack_new_leader(2, 3));
         let down = node.rebuilt().log().last();
         let current = synod_engine::Engine::view(&node.rebuilt()).current.0;
-        assert!(!said || (down, current) == (entry(3, 1), 2), "{down}, current {current}");
+        assert!(!sent || (down, current) == (entry(3, 1), 2), "{down}, current {current}");
     }
-    assert!(said, "once it is durable");
+    assert!(sent, "once it is durable");
 }
 
 /// The early acknowledgement of NEWLEADER, with three nodes: the leader relies on entries that a
 /// follower then loses.
 #[test]
 fn what_a_leader_established_on_is_not_lost_with_a_follower() {
-    fn story(rules: Without) -> Option<String> {
+    fn scenario(rules: Without) -> Option<String> {
         let pasts = [Past::default(), Past::default(), took_part(&[1, 1])];
         let mut cluster = Cluster::keeping(rules, &pasts);
         cluster.isolate(&[1]);
-        assert!(cluster.run_until(|it| it.nodes[&2].view().phase == Phase::Synchronisation));
+        assert!(
+            cluster.run_until(|cluster| cluster.nodes[&2].view().phase == Phase::Synchronisation)
+        );
         cluster.node(2).disk = Disk::Manual;
         cluster.run(SECOND / 5);
         cluster.crash(2);
@@ -57,9 +59,9 @@ fn what_a_leader_established_on_is_not_lost_with_a_follower() {
         cluster.run(5 * SECOND);
         cluster.found()
     }
-    assert_eq!(story(Without::default()), None);
+    assert_eq!(scenario(Without::default()), None);
     let rules = Without::named(RULES, &["newleader_ack_after_sync_durable"]).unwrap();
-    assert!(story(rules).is_some(), "nobody misses the rule");
+    assert!(scenario(rules).is_some(), "nobody misses the rule");
 }
 
 /// Three nodes: 3 leads and has compacted what it committed with 2 while 1 was cut off.
@@ -124,7 +126,7 @@ fn a_snapshot_of_a_leader_that_died_is_there_after_a_diff_of_the_next_and_a_rest
 /// follower's memory. The follower becomes leader and passes the gap on.
 #[test]
 fn a_lost_proposal_leaves_no_hole_that_a_new_leader_could_hand_on() {
-    fn story(rules: Without, lose: usize) -> Option<String> {
+    fn scenario(rules: Without, lose: usize) -> Option<String> {
         let pasts = [Past::default(), Past::default(), took_part(&[1, 1, 1, 1, 1])];
         let mut cluster = Cluster::with(&pasts, |id| {
             let mut config = config_with(id, 3, rules);
@@ -138,8 +140,8 @@ fn a_lost_proposal_leaves_no_hole_that_a_new_leader_could_hand_on() {
             is_one && proposals == lose
         };
         cluster.isolate(&[1]);
-        let done = |it: &mut Cluster<Without>| {
-            it.leader() == Some(3) && it.nodes[&2].view().phase == Phase::Broadcast
+        let done = |cluster: &mut Cluster<Without>| {
+            cluster.leader() == Some(3) && cluster.nodes[&2].view().phase == Phase::Broadcast
         };
         cluster.run_until_but(is_lost, done);
         // The node with the gap, if there is one, leads next.
@@ -156,8 +158,8 @@ fn a_lost_proposal_leaves_no_hole_that_a_new_leader_could_hand_on() {
     let broken = Without::named(RULES, &["sync_never_skips"]).unwrap();
     let mut missed = 0;
     for lose in 1..=5 {
-        assert_eq!(story(Without::default(), lose), None, "proposal {lose} is lost");
-        missed += usize::from(story(broken, lose).is_some());
+        assert_eq!(scenario(Without::default(), lose), None, "proposal {lose} is lost");
+        missed += usize::from(scenario(broken, lose).is_some());
     }
     assert!(missed > 0, "nobody misses the rule");
 }
@@ -281,12 +283,12 @@ fn a_synchronisation_that_begins_again_unasked_comes_to_an_end() {
         if let Some(Envelope { message: Message::Diff { .. }, .. }) = next {
             begun = next.cloned();
         }
-        next.is_some_and(|it| matches!(it.message, Message::NewLeader { .. }))
+        next.is_some_and(|envelope| matches!(envelope.message, Message::NewLeader { .. }))
     };
     assert!(cluster.run_until(is_next), "{}", cluster.picture());
     cluster.deliver(0);
     let begun = begun.expect("it began with DIFF");
-    cluster.at(1, |node| node.hear(3, begun.message));
+    cluster.at(1, |node| node.receive(3, begun.message));
     let mut lost = 0;
     cluster.run_but(SECOND / 2, |envelope| {
         let is_it = envelope.from == 1 && matches!(envelope.message, Message::AckEpoch { .. });

@@ -28,13 +28,14 @@ fn a_mistake_is_told_with_its_line() {
 
 #[test]
 fn who_leads_in_the_end_is_told() {
-    let told = |told: &[(&str, &[&str])]| {
+    let steps = |steps: &[(&str, &[&str])]| {
         let lines = |lines: &[&str]| lines.iter().map(|line| (*line).to_owned()).collect();
-        let told: Vec<_> = told.iter().map(|(it, came)| ((*it).to_owned(), lines(came))).collect();
-        leaders(&told)
+        let steps: Vec<_> =
+            steps.iter().map(|(command, came)| ((*command).to_owned(), lines(came))).collect();
+        leaders(&steps)
     };
     let both = [("a", &["n1 led by n1 in epoch 1", "n2 led by n2 in epoch 2"][..])];
-    assert_eq!(told(&both), ["n1 in epoch 1", "n2 in epoch 2"]);
-    assert_eq!(told(&[both[0], ("crash n1", &[])]), ["n2 in epoch 2"]);
-    assert_eq!(told(&[both[0], ("b", &["n2 leaderless", "n1 led by n2 in epoch 3"])]), [""; 0]);
+    assert_eq!(steps(&both), ["n1 in epoch 1", "n2 in epoch 2"]);
+    assert_eq!(steps(&[both[0], ("crash n1", &[])]), ["n2 in epoch 2"]);
+    assert_eq!(steps(&[both[0], ("b", &["n2 leaderless", "n1 led by n2 in epoch 3"])]), [""; 0]);
 }

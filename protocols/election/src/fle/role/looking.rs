@@ -25,7 +25,7 @@ pub(crate) struct Looking {
     /// The nodes that vote and may be elected.
     pub(crate) voters: Quorum,
     /// The latest notification from each voter since this node began to look.
-    heard: BTreeMap<NodeId, Notification>,
+    received: BTreeMap<NodeId, Notification>,
     /// Whether a quorum has voted alike, and only a better vote can keep it from electing.
     pub(crate) is_closing: bool,
     /// The number of times that the vote was repeated without a change.
@@ -41,8 +41,9 @@ impl Looking {
         own: Option<Vote>,
         voters: Quorum,
     ) -> Self {
-        let heard = BTreeMap::new();
-        let mut looking = Self { round, own, vote: own, voters, heard, is_closing: false, vain: 0 };
+        let received = BTreeMap::new();
+        let mut looking =
+            Self { round, own, vote: own, voters, received, is_closing: false, vain: 0 };
         context.cancel_timer(Timer::Finalize);
         looking.announce(config, context);
         looking.count(config, context);
@@ -72,7 +73,7 @@ impl Looking {
         context: &mut Context<'_, Fle<R>>,
     ) {
         self.vain = self.vain.saturating_add(1);
-        self.tell_voters(config, context);
+        self.notify_voters(config, context);
     }
 
     /// Ends the poll with an elected leader, unless a better vote has reopened it.
@@ -84,19 +85,20 @@ impl Looking {
 
     /// Handles a notification and answers it if needed. Returns the new role if the node joined a
     /// leader.
-    pub(crate) fn hear<R: Rules>(
+    pub(crate) fn receive<R: Rules>(
         &mut self,
         config: &Config<R>,
         context: &mut Context<'_, Fle<R>>,
         from: NodeId,
-        said: Notification,
+        notification: Notification,
     ) -> Option<Settled> {
-        let lags = said.round < self.round && config.rules.lower_round_is_answered();
+        let lags = notification.round < self.round && config.rules.lower_round_is_answered();
         // A peer that still votes worse after this node repeated its vote was not looking when that
         // vote arrived. Without an answer, it would have to wait for the next repetition.
-        let is_late = said.round == self.round && said.vote < self.vote && self.vain > 0;
-        let is_answered = said.asks && (lags || is_late || !self.voters.contains(from));
-        let joined = self.consider(config, context, from, said);
+        let is_late =
+            notification.round == self.round && notification.vote < self.vote && self.vain > 0;
+        let is_answered = notification.asks && (lags || is_late || !self.voters.contains(from));
+        let joined = self.consider(config, context, from, notification);
         if is_answered && self.own.is_some() && joined.is_none() {
             context.send(from, self.answer());
         }
@@ -109,36 +111,39 @@ impl Looking {
         config: &Config<R>,
         context: &mut Context<'_, Fle<R>>,
         from: NodeId,
-        said: Notification,
+        notification: Notification,
     ) -> Option<Settled> {
-        let vote = said.vote?;
+        let vote = notification.vote?;
         // Rule `voters_only`. With weights, a node of weight zero is not a candidate either.
         let is_known = |node| self.voters.contains(node);
-        let is_heard = (is_known(from) && is_known(vote.leader)) || self.surpasses(vote);
-        if !is_heard && config.rules.voters_only() {
+        let is_considered = (is_known(from) && is_known(vote.leader)) || self.surpasses(vote);
+        if !is_considered && config.rules.voters_only() {
             // Adopt a voter's higher round even if its candidate is ignored, because that voter
             // counts no votes from lower rounds.
-            if said.state == State::Looking && is_known(from) && said.round > self.round {
+            if notification.state == State::Looking
+                && is_known(from)
+                && notification.round > self.round
+            {
                 let own = self.own?;
-                self.compare(config, context, said.round, own);
+                self.compare(config, context, notification.round, own);
                 self.count(config, context);
             }
             return None;
         }
-        match said.state {
+        match notification.state {
             State::Looking => {
-                if self.is_overtaken(from, said) {
+                if self.is_overtaken(from, notification) {
                     return None;
                 }
                 if is_known(from) {
-                    self.heard.insert(from, said);
+                    self.received.insert(from, notification);
                 }
-                self.compare(config, context, said.round, vote);
+                self.compare(config, context, notification.round, vote);
             }
             State::Following | State::Leading => {
                 // Of the non-voters, only the leader's own notification matters.
                 if is_known(from) || from == vote.leader {
-                    self.heard.insert(from, said);
+                    self.received.insert(from, notification);
                 }
                 if let Some(joined) = self.join(config, vote) {
                     return Some(joined);
@@ -158,10 +163,12 @@ impl Looking {
     }
 
     /// Whether a better vote of the same voter came before this one: votes rise within a round.
-    fn is_overtaken(&self, from: NodeId, said: Notification) -> bool {
+    fn is_overtaken(&self, from: NodeId, notification: Notification) -> bool {
         let looking = |known: &&Notification| known.state == State::Looking;
-        let known = self.heard.get(&from).filter(looking);
-        known.is_some_and(|known| known.round == said.round && known.vote > said.vote)
+        let known = self.received.get(&from).filter(looking);
+        known.is_some_and(|known| {
+            known.round == notification.round && known.vote > notification.vote
+        })
     }
 
     /// Compares another looking node's vote with this node's, and adopts it if it is better.
@@ -196,13 +203,13 @@ impl Looking {
     fn join<R: Rules>(&self, config: &Config<R>, vote: Vote) -> Option<Settled> {
         // Rounds and zxids may differ among those who follow one leader, since they may have found it
         // in different rounds. One epoch has one leader.
-        let follows = |said: &Notification| {
+        let follows = |notification: &Notification| {
             let alike = |other: Vote| (other.leader, other.epoch) == (vote.leader, vote.epoch);
-            said.state != State::Looking && said.vote.is_some_and(alike)
+            notification.state != State::Looking && notification.vote.is_some_and(alike)
         };
-        let by = |node| self.heard.get(&node).filter(|said| follows(said));
+        let by = |node| self.received.get(&node).filter(|notification| follows(notification));
         let is_followed = self.voters.is_quorum(|node| by(node).is_some());
-        let leads = by(vote.leader).filter(|said| said.state == State::Leading);
+        let leads = by(vote.leader).filter(|notification| notification.state == State::Leading);
         // Rules `quorum_follows` and `leader_confirms`.
         if (config.rules.quorum_follows() && !is_followed)
             || (config.rules.leader_confirms() && leads.is_none())
@@ -210,18 +217,18 @@ impl Looking {
             return None;
         }
         let state = if self.own.is_some() { State::Following } else { State::Observing };
-        let round = leads.map_or(self.round, |said| said.round);
-        let vote = leads.and_then(|said| said.vote).unwrap_or(vote);
+        let round = leads.map_or(self.round, |notification| notification.round);
+        let vote = leads.and_then(|notification| notification.vote).unwrap_or(vote);
         Some(Settled { state, vote, round, found: Found::Joined })
     }
 
     /// Starts or cancels the finalize timer, depending on whether a quorum votes as this node does.
     fn count<R: Rules>(&mut self, config: &Config<R>, context: &mut Context<'_, Fle<R>>) {
-        let alike = |said: &Notification| {
-            let in_round = said.round == self.round || !config.rules.votes_match_round();
-            in_round && said.vote == self.vote
+        let alike = |notification: &Notification| {
+            let in_round = notification.round == self.round || !config.rules.votes_match_round();
+            in_round && notification.vote == self.vote
         };
-        let agrees = |node| node == config.node || self.heard.get(&node).is_some_and(alike);
+        let agrees = |node| node == config.node || self.received.get(&node).is_some_and(alike);
         // Rule `quorum_of_votes`.
         let is_elected = self.voters.is_quorum(agrees) || !config.rules.quorum_of_votes();
         let is_closing = self.own.is_some() && is_elected;
@@ -239,10 +246,10 @@ impl Looking {
     /// Sends a changed vote to the voters and resets the repeat interval.
     fn announce<R: Rules>(&mut self, config: &Config<R>, context: &mut Context<'_, Fle<R>>) {
         self.vain = 0;
-        self.tell_voters(config, context);
+        self.notify_voters(config, context);
     }
 
-    fn tell_voters<R: Rules>(&self, config: &Config<R>, context: &mut Context<'_, Fle<R>>) {
+    fn notify_voters<R: Rules>(&self, config: &Config<R>, context: &mut Context<'_, Fle<R>>) {
         for voter in self.voters.iter().filter(|voter| *voter != config.node) {
             context.send(voter, self.question());
         }

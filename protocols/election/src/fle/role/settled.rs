@@ -25,7 +25,7 @@ pub(crate) enum Found {
     /// A quorum already followed that leader.
     Joined,
     /// The outer engine named the leader; no election confirms it.
-    Told,
+    Assigned,
 }
 
 impl Settled {
@@ -35,14 +35,14 @@ impl Settled {
 
     /// Rule `settled_answers`: reports the leader to a looking node. Ignores all other
     /// notifications.
-    pub(crate) fn hear<R: Rules>(
+    pub(crate) fn receive<R: Rules>(
         &self,
         config: &Config<R>,
         context: &mut Context<'_, Fle<R>>,
         from: NodeId,
-        said: Notification,
+        notification: Notification,
     ) {
-        if said.asks && config.rules.settled_answers() {
+        if notification.asks && config.rules.settled_answers() {
             context.send(from, self.answer());
         }
     }

@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use synod_consensus::Epoch;
 use synod_election::bully::{Bully, Config, Message, Timer};
-use synod_election::{Begun, Event, Reign};
+use synod_election::{Begun, Event, Leadership};
 use synod_engine::{Input, NodeId};
 
-use crate::hand::{Did, Hand};
+use crate::harness::{Harness, Outputs};
 
-fn node(id: u64, records: &[Begun]) -> Hand<Bully> {
+fn node(id: u64, records: &[Begun]) -> Harness<Bully> {
     let config = Config::new(NodeId(id), [1, 2, 3, 4].map(NodeId));
-    Hand::new(config, records.iter().copied())
+    Harness::new(config, records.iter().copied())
 }
 
-fn waits(did: &Did<Bully>) -> Option<Duration> {
-    did.set(Timer::Patience)
+fn waits(outputs: &Outputs<Bully>) -> Option<Duration> {
+    outputs.set(Timer::Patience)
 }
 
 fn election(known: u64) -> Message {
@@ -36,21 +36,21 @@ fn heartbeat(epoch: u64) -> Message {
 }
 
 fn led(leader: u64, epoch: u64) -> Event {
-    Event::Led(Reign { epoch: Epoch(epoch), leader: NodeId(leader) })
+    Event::Led(Leadership { epoch: Epoch(epoch), leader: NodeId(leader) })
 }
 
 #[test]
 fn who_starts_asks_the_higher_ones_and_leads_if_none_answers() {
     let mut node = node(2, &[]);
-    let did = node.step(Input::Start);
-    assert_eq!(did.sent(), [(3, election(0)), (4, election(0))]);
-    assert_eq!(waits(&did), Some(Duration::from_millis(400)), "a question and an answer");
-    let did = node.step(Input::Timer(Timer::Patience));
-    assert_eq!(did.sent(), [(1, coordinator(2))]);
-    assert_eq!(did.persisted().len(), 1, "before anybody is told");
-    assert_eq!(did.events(), [led(2, 2)]);
-    let did = node.step(Input::Timer(Timer::Patience));
-    assert_eq!(did.sent(), [1, 3, 4].map(|other| (other, heartbeat(2))));
+    let outputs = node.step(Input::Start);
+    assert_eq!(outputs.sent(), [(3, election(0)), (4, election(0))]);
+    assert_eq!(waits(&outputs), Some(Duration::from_millis(400)), "a question and an answer");
+    let outputs = node.step(Input::Timer(Timer::Patience));
+    assert_eq!(outputs.sent(), [(1, coordinator(2))]);
+    assert_eq!(outputs.persisted().len(), 1, "before anybody is told");
+    assert_eq!(outputs.events(), [led(2, 2)]);
+    let outputs = node.step(Input::Timer(Timer::Patience));
+    assert_eq!(outputs.sent(), [1, 3, 4].map(|other| (other, heartbeat(2))));
 }
 
 #[test]
@@ -63,78 +63,78 @@ fn the_highest_asks_nobody() {
 fn who_is_answered_yields_and_asks_again_if_nothing_comes_of_it() {
     let mut node = node(2, &[]);
     node.step(Input::Start);
-    let did = node.hears(3, ok(0));
-    assert_eq!(waits(&did), Some(Duration::from_millis(800)));
-    assert_eq!(waits(&node.hears(4, ok(0))), None, "it yields already");
-    let did = node.step(Input::Timer(Timer::Patience));
-    assert_eq!(did.sent(), [(3, election(0)), (4, election(0))]);
-    let did = node.hears(4, coordinator(4));
-    assert_eq!(did.events(), [led(4, 4)]);
-    assert_eq!(waits(&did), Some(Duration::from_secs(1)));
+    let outputs = node.receive(3, ok(0));
+    assert_eq!(waits(&outputs), Some(Duration::from_millis(800)));
+    assert_eq!(waits(&node.receive(4, ok(0))), None, "it yields already");
+    let outputs = node.step(Input::Timer(Timer::Patience));
+    assert_eq!(outputs.sent(), [(3, election(0)), (4, election(0))]);
+    let outputs = node.receive(4, coordinator(4));
+    assert_eq!(outputs.events(), [led(4, 4)]);
+    assert_eq!(waits(&outputs), Some(Duration::from_secs(1)));
 }
 
 #[test]
 fn who_is_asked_answers_and_takes_over() {
     let mut node = node(2, &[]);
     node.step(Input::Start);
-    node.hears(4, coordinator(4));
-    let did = node.hears(1, election(4));
-    assert_eq!(did.sent(), [(1, ok(4)), (3, election(4)), (4, election(4))]);
-    assert_eq!(did.events(), [Event::Leaderless]);
-    assert_eq!(node.hears(1, election(4)).sent(), [(1, ok(4))], "it asks already");
+    node.receive(4, coordinator(4));
+    let outputs = node.receive(1, election(4));
+    assert_eq!(outputs.sent(), [(1, ok(4)), (3, election(4)), (4, election(4))]);
+    assert_eq!(outputs.events(), [Event::Leaderless]);
+    assert_eq!(node.receive(1, election(4)).sent(), [(1, ok(4))], "it asks already");
 }
 
 #[test]
 fn a_leader_that_is_asked_says_that_it_leads() {
     let mut node = node(4, &[]);
     node.step(Input::Start);
-    assert_eq!(node.hears(1, election(3)).sent(), [(1, ok(4)), (1, coordinator(4))]);
-    let did = node.hears(1, election(7));
+    assert_eq!(node.receive(1, election(3)).sent(), [(1, ok(4)), (1, coordinator(4))]);
+    let outputs = node.receive(1, election(7));
     let announced = [1, 2, 3].map(|other| (other, coordinator(12)));
-    assert_eq!(did.sent(), [&[(1, ok(7))], &announced[..]].concat(), "its epoch was past");
+    assert_eq!(outputs.sent(), [&[(1, ok(7))], &announced[..]].concat(), "its epoch was past");
 }
 
 #[test]
 fn a_heartbeat_is_as_good_as_an_announcement_that_was_lost() {
     let mut node = node(2, &[]);
     node.step(Input::Start);
-    assert_eq!(node.hears(4, heartbeat(4)).events(), [led(4, 4)]);
-    let did = node.hears(4, heartbeat(4));
-    assert!(did.events().is_empty() && did.persisted().is_empty());
-    assert_eq!(waits(&did), Some(Duration::from_secs(1)), "it lives");
+    assert_eq!(node.receive(4, heartbeat(4)).events(), [led(4, 4)]);
+    let outputs = node.receive(4, heartbeat(4));
+    assert!(outputs.events().is_empty() && outputs.persisted().is_empty());
+    assert_eq!(waits(&outputs), Some(Duration::from_secs(1)), "it lives");
 }
 
 #[test]
 fn a_late_announcement_does_not_win_even_after_a_restart() {
     let mut first = node(2, &[]);
     first.step(Input::Start);
-    let did = first.hears(4, coordinator(12));
-    let records: Vec<Begun> = did.persisted().into_iter().copied().collect();
+    let outputs = first.receive(4, coordinator(12));
+    let records: Vec<Begun> = outputs.persisted().into_iter().copied().collect();
     for mut node in [first, node(2, &records)] {
-        let did = node.hears(3, coordinator(7));
-        assert_eq!(did.sent(), [(3, election(12))], "so that it announces itself anew");
-        assert!(did.events().is_empty());
+        let outputs = node.receive(3, coordinator(7));
+        assert_eq!(outputs.sent(), [(3, election(12))], "so that it announces itself anew");
+        assert!(outputs.events().is_empty());
     }
 }
 
 #[test]
 fn a_lower_leader_is_overthrown_and_one_that_has_not_noticed_is_told() {
     let mut node = node(4, &[]);
-    let did = node.hears(2, heartbeat(10));
-    assert!(did.sent().is_empty(), "it has not started yet, and will");
+    let outputs = node.receive(2, heartbeat(10));
+    assert!(outputs.sent().is_empty(), "it has not started yet, and will");
     node.step(Input::Start);
     assert_eq!(node.is_led(), Some((4, 16)));
-    assert_eq!(node.hears(2, heartbeat(10)).sent(), [(2, coordinator(16))]);
-    let did = node.hears(3, heartbeat(19));
-    assert_eq!(did.events(), [Event::Leaderless, led(4, 24)]);
+    assert_eq!(node.receive(2, heartbeat(10)).sent(), [(2, coordinator(16))]);
+    let outputs = node.receive(3, heartbeat(19));
+    assert_eq!(outputs.events(), [Event::Leaderless, led(4, 24)]);
 }
 
 #[test]
 fn the_user_may_ask_for_an_election() {
     let mut node = node(2, &[]);
     node.step(Input::Start);
-    node.hears(4, coordinator(4));
-    let did = node.elects();
-    assert_eq!(did.sent(), [(3, election(4)), (4, election(4))]);
-    assert_eq!(did.events(), [Event::Leaderless]);
+    node.receive(4, coordinator(4));
+    let outputs = node.elects();
+    assert_eq!(outputs.sent(), [(3, election(4)), (4, election(4))]);
+    assert_eq!(outputs.events(), [Event::Leaderless]);
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use synod_election::bully::{Bully, Config, Safety};
-use synod_election::{Elects, Reign};
+use synod_election::{Elects, Leadership};
 use synod_engine::NodeId;
 use synod_sim::{Mix, Plan, Sim, Transport, Verdict};
 
@@ -43,8 +43,8 @@ fn in_a_parted_network_two_lead_at_once_each_in_its_own_epoch() {
     sim.isolate(&[NodeId(4), NodeId(5)]);
     sim.run_for(Duration::from_secs(3));
     assert_eq!(leaders(&sim), [3, 5], "a majority follows n3; n5 has noticed nothing");
-    let reign = |node| sim.engine(NodeId(node)).and_then(Elects::reign).expect("it leads");
-    let (old, new): (Reign, Reign) = (reign(5), reign(3));
+    let leadership = |node| sim.engine(NodeId(node)).and_then(Elects::reign).expect("it leads");
+    let (old, new): (Leadership, Leadership) = (leadership(5), leadership(3));
     assert!(old.epoch < new.epoch, "whoever has seen the new epoch can refuse the old one");
     sim.heal();
     sim.run_for(Duration::from_secs(3));
@@ -55,7 +55,7 @@ fn in_a_parted_network_two_lead_at_once_each_in_its_own_epoch() {
 
 fn leaders(sim: &Sim<Bully, (), Safety, ()>) -> Vec<u64> {
     let leads = |(node, engine): (NodeId, &Bully)| {
-        engine.reign().filter(|reign| reign.leader == node).map(|_| node.0)
+        engine.reign().filter(|leadership| leadership.leader == node).map(|_| node.0)
     };
     sim.engines().filter_map(leads).collect()
 }

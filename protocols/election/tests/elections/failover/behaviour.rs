@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use synod_consensus::Epoch;
-use synod_election::Reign;
+use synod_election::Leadership;
 use synod_election::failover::{
     Cause, Config, Event, Failover, Memory, Message, Progress, Request, Role, Rules, Timer,
 };
 use synod_engine::{Engine, Input, NodeId, Sound, Without};
 
-use crate::hand::{Did, Hand};
+use crate::harness::{Harness, Outputs};
 
 pub(super) fn config<R: Rules>(node: u64, rules: R) -> Config<R> {
     let shards = [[1, 4], [2, 5], [3, 6]].map(|shard| shard.map(NodeId).to_vec());
@@ -19,14 +19,14 @@ pub(super) fn config<R: Rules>(node: u64, rules: R) -> Config<R> {
 }
 
 /// A started node that has replayed `records`.
-pub(crate) fn node(id: u64, records: &[Memory]) -> Hand<Failover> {
-    let mut node = Hand::new(config(id, Sound), records.iter().cloned());
+pub(crate) fn node(id: u64, records: &[Memory]) -> Harness<Failover> {
+    let mut node = Harness::new(config(id, Sound), records.iter().cloned());
     node.step(Input::Start);
     node
 }
 
-pub(crate) fn reign(leader: u64, epoch: u64) -> Reign {
-    Reign { epoch: Epoch(epoch), leader: NodeId(leader) }
+pub(crate) fn leadership(leader: u64, epoch: u64) -> Leadership {
+    Leadership { epoch: Epoch(epoch), leader: NodeId(leader) }
 }
 
 pub(super) fn wrote(epoch: u64, offset: u64) -> Progress {
@@ -36,10 +36,10 @@ pub(super) fn wrote(epoch: u64, offset: u64) -> Progress {
 /// The heartbeat of a node whose primary leads since the beginning.
 pub(super) fn heartbeat(leader: u64, progress: Progress, misses: &[u64]) -> Message {
     let misses = misses.iter().copied().map(NodeId).collect();
-    Message::Heartbeat { known: Epoch(3), reign: reign(leader, leader), progress, misses }
+    Message::Heartbeat { known: Epoch(3), reign: leadership(leader, leader), progress, misses }
 }
 
-fn request(epoch: u64, of: Reign, cause: Cause) -> Message {
+fn request(epoch: u64, of: Leadership, cause: Cause) -> Message {
     Message::AuthRequest { epoch: Epoch(epoch), reign: of, cause }
 }
 
@@ -48,14 +48,14 @@ fn ack(epoch: u64) -> Message {
 }
 
 /// Makes two of the three primaries report the third as suspected.
-fn fails<R: Rules>(node: &mut Hand<Failover<R>>, primary: u64) -> Did<Failover<R>> {
+fn fails<R: Rules>(node: &mut Harness<Failover<R>>, primary: u64) -> Outputs<Failover<R>> {
     let mut others = [1, 2, 3].into_iter().filter(|other| *other != primary);
-    let mut says = || {
+    let mut report_failure = || {
         let other = others.next().expect("one of two");
-        node.hears(other, heartbeat(other, Progress::default(), &[primary]))
+        node.receive(other, heartbeat(other, Progress::default(), &[primary]))
     };
-    assert!(says().events().is_empty(), "one is not enough");
-    says()
+    assert!(report_failure().events().is_empty(), "one is not enough");
+    report_failure()
 }
 
 #[test]
@@ -64,61 +64,61 @@ fn a_replica_stands_once_a_majority_misses_its_primary_and_leads_once_a_majority
     assert_eq!(node.is_led(), Some((1, 1)));
     node.asks(Request::Reached(wrote(1, 10)));
     assert!(node.step(Input::Timer(Timer::Silence(NodeId(1)))).events().is_empty(), "no say in it");
-    let did = fails(&mut node, 1);
-    assert_eq!(did.events(), [Event::Leaderless]);
-    let wait = did.set(Timer::Stand).expect("its turn comes");
+    let outputs = fails(&mut node, 1);
+    assert_eq!(outputs.events(), [Event::Leaderless]);
+    let wait = outputs.set(Timer::Stand).expect("its turn comes");
     assert!((Duration::from_millis(500)..=Duration::from_secs(1)).contains(&wait), "{wait:?}");
-    let did = node.step(Input::Timer(Timer::Stand));
-    let asks = request(10, reign(1, 1), Cause::Failed);
-    assert_eq!(did.sent(), [1, 2, 3].map(|primary| (primary, asks.clone())), "its own epoch");
-    assert!(node.hears(2, ack(10)).events().is_empty());
-    assert!(node.hears(2, ack(10)).events().is_empty(), "the same vote again");
-    assert!(node.hears(3, ack(9)).events().is_empty(), "for another epoch");
-    let did = node.hears(3, ack(10));
-    assert_eq!(did.events(), [Event::Led(reign(4, 10))]);
-    assert_eq!(did.persisted().len(), 1, "before anybody is told");
-    assert_eq!(did.sent().len(), 5, "everybody is told at once");
+    let outputs = node.step(Input::Timer(Timer::Stand));
+    let asks = request(10, leadership(1, 1), Cause::Failed);
+    assert_eq!(outputs.sent(), [1, 2, 3].map(|primary| (primary, asks.clone())), "its own epoch");
+    assert!(node.receive(2, ack(10)).events().is_empty());
+    assert!(node.receive(2, ack(10)).events().is_empty(), "the same vote again");
+    assert!(node.receive(3, ack(9)).events().is_empty(), "for another epoch");
+    let outputs = node.receive(3, ack(10));
+    assert_eq!(outputs.events(), [Event::Led(leadership(4, 10))]);
+    assert_eq!(outputs.persisted().len(), 1, "before anybody is told");
+    assert_eq!(outputs.sent().len(), 5, "everybody is told at once");
 }
 
 #[test]
 fn a_primary_that_is_heard_again_is_followed_again() {
     let mut node = node(4, &[]);
     fails(&mut node, 1);
-    let did = node.hears(2, heartbeat(2, Progress::default(), &[]));
-    assert_eq!(did.events(), [Event::Led(reign(1, 1))]);
+    let outputs = node.receive(2, heartbeat(2, Progress::default(), &[]));
+    assert_eq!(outputs.events(), [Event::Led(leadership(1, 1))]);
 }
 
 #[test]
 fn who_has_more_of_the_data_goes_first() {
     let shards = [vec![1, 4, 5, 6], vec![2], vec![3]];
     let shards = shards.map(|shard| shard.into_iter().map(NodeId).collect());
-    let mut node = Hand::new(Config::new(NodeId(4), shards), []);
+    let mut node = Harness::new(Config::new(NodeId(4), shards), []);
     node.step(Input::Start);
     node.asks(Request::Reached(wrote(1, 10)));
-    node.hears(1, heartbeat(1, wrote(1, 30), &[]));
-    node.hears(5, heartbeat(1, wrote(1, 11), &[]));
-    node.hears(6, heartbeat(1, wrote(0, 99), &[]));
+    node.receive(1, heartbeat(1, wrote(1, 30), &[]));
+    node.receive(5, heartbeat(1, wrote(1, 11), &[]));
+    node.receive(6, heartbeat(1, wrote(0, 99), &[]));
     node.step(Input::Timer(Timer::Silence(NodeId(1))));
     let wait = fails(&mut node, 1).set(Timer::Stand).expect("its turn comes");
     assert!(wait >= Duration::from_millis(1500), "after n5, but not after who is dead: {wait:?}");
-    node.hears(6, heartbeat(1, wrote(1, 12), &[]));
-    let did = node.step(Input::Timer(Timer::Stand));
-    assert_eq!(did.set(Timer::Stand), Some(Duration::from_secs(1)), "n6 has caught up");
+    node.receive(6, heartbeat(1, wrote(1, 12), &[]));
+    let outputs = node.step(Input::Timer(Timer::Stand));
+    assert_eq!(outputs.set(Timer::Stand), Some(Duration::from_secs(1)), "n6 has caught up");
     assert!(!node.step(Input::Timer(Timer::Stand)).sent().is_empty());
 }
 
 #[test]
 fn whose_data_is_too_old_does_not_stand() {
     fn stands<R: Rules>(rules: R) -> bool {
-        let mut node = Hand::new(config(4, rules), []);
+        let mut node = Harness::new(config(4, rules), []);
         node.step(Input::Start);
-        let did = node.asks(Request::Reached(wrote(1, 10)));
-        assert_eq!(did.set(Timer::Age), Some(Duration::from_secs(30)));
+        let outputs = node.asks(Request::Reached(wrote(1, 10)));
+        assert_eq!(outputs.set(Timer::Age), Some(Duration::from_secs(30)));
         node.step(Input::Timer(Timer::Age));
         fails(&mut node, 1);
-        let did = node.step(Input::Timer(Timer::Stand));
-        assert!(did.set(Timer::Stand).is_some(), "perhaps later");
-        !did.sent().is_empty()
+        let outputs = node.step(Input::Timer(Timer::Stand));
+        assert!(outputs.set(Timer::Stand).is_some(), "perhaps later");
+        !outputs.sent().is_empty()
     }
     assert!(!stands(Sound));
     let rules = synod_election::failover::RULES;
@@ -128,14 +128,14 @@ fn whose_data_is_too_old_does_not_stand() {
 #[test]
 fn a_primary_votes_once_per_epoch_and_remembers_it() {
     let mut first = node(2, &[]);
-    let asks = |epoch, shard| request(epoch, reign(shard, shard), Cause::Force);
-    let did = first.hears(4, asks(10, 1));
-    assert_eq!(did.sent(), [(4, ack(10))]);
-    let records: Vec<Memory> = did.persisted().into_iter().cloned().collect();
+    let asks = |epoch, shard| request(epoch, leadership(shard, shard), Cause::Force);
+    let outputs = first.receive(4, asks(10, 1));
+    assert_eq!(outputs.sent(), [(4, ack(10))]);
+    let records: Vec<Memory> = outputs.persisted().into_iter().cloned().collect();
     assert_eq!(records.len(), 1, "before it is told");
     for mut node in [first, node(2, &records)] {
-        assert!(node.hears(6, asks(12, 3)).sent().is_empty(), "of the same block of six");
-        assert_eq!(node.hears(6, asks(18, 3)).sent(), [(6, ack(18))]);
+        assert!(node.receive(6, asks(12, 3)).sent().is_empty(), "of the same block of six");
+        assert_eq!(node.receive(6, asks(18, 3)).sent(), [(6, ack(18))]);
     }
 }
 
@@ -143,46 +143,49 @@ fn a_primary_votes_once_per_epoch_and_remembers_it() {
 fn a_primary_votes_for_nobody_without_need_and_for_one_replica_of_a_shard_at_a_time() {
     let shards = [vec![1, 4, 5], vec![2], vec![3]];
     let shards = shards.map(|shard| shard.into_iter().map(NodeId).collect());
-    let mut node = Hand::<Failover>::new(Config::new(NodeId(2), shards), []);
+    let mut node = Harness::<Failover>::new(Config::new(NodeId(2), shards), []);
     node.step(Input::Start);
-    let asks = |epoch| request(epoch, reign(1, 1), Cause::Failed);
-    assert!(node.hears(4, asks(9)).sent().is_empty(), "n1 lives");
+    let asks = |epoch| request(epoch, leadership(1, 1), Cause::Failed);
+    assert!(node.receive(4, asks(9)).sent().is_empty(), "n1 lives");
     node.step(Input::Timer(Timer::Silence(NodeId(1))));
-    node.hears(3, heartbeat(3, Progress::default(), &[1]));
-    assert_eq!(node.hears(4, asks(9)).sent(), [(4, ack(9))]);
-    assert!(node.hears(5, asks(15)).sent().is_empty(), "n4 may have won");
-    assert_eq!(node.hears(4, asks(19)).sent(), [(4, ack(19))], "again, if it has not");
+    node.receive(3, heartbeat(3, Progress::default(), &[1]));
+    assert_eq!(node.receive(4, asks(9)).sent(), [(4, ack(9))]);
+    assert!(node.receive(5, asks(15)).sent().is_empty(), "n4 may have won");
+    assert_eq!(node.receive(4, asks(19)).sent(), [(4, ack(19))], "again, if it has not");
     node.step(Input::Timer(Timer::Truce(0)));
-    assert_eq!(node.hears(5, asks(25)).sent(), [(5, ack(25))]);
+    assert_eq!(node.receive(5, asks(25)).sent(), [(5, ack(25))]);
 }
 
 #[test]
 fn replicas_have_no_vote() {
-    let asks = request(10, reign(1, 1), Cause::Force);
-    assert!(node(5, &[]).hears(4, asks).sent().is_empty());
+    let asks = request(10, leadership(1, 1), Cause::Force);
+    assert!(node(5, &[]).receive(4, asks).sent().is_empty());
 }
 
 #[test]
 fn who_does_not_know_the_latest_primary_is_told_and_gets_no_vote() {
     let mut node = node(2, &[]);
-    let news = Message::Update(reign(4, 10));
-    assert!(node.hears(4, news.clone()).events().is_empty(), "it is another shard's");
-    let did = node.hears(1, heartbeat(1, Progress::default(), &[]));
-    assert_eq!(did.sent(), [(1, news.clone())]);
-    let did = node.hears(1, request(13, reign(1, 1), Cause::Force));
-    assert_eq!(did.sent(), [(1, news)]);
+    let news = Message::Update(leadership(4, 10));
+    assert!(node.receive(4, news.clone()).events().is_empty(), "it is another shard's");
+    let outputs = node.receive(1, heartbeat(1, Progress::default(), &[]));
+    assert_eq!(outputs.sent(), [(1, news.clone())]);
+    let outputs = node.receive(1, request(13, leadership(1, 1), Cause::Force));
+    assert_eq!(outputs.sent(), [(1, news)]);
 }
 
 #[test]
 fn a_primary_leads_while_it_hears_a_majority_and_returns_unless_it_was_replaced() {
     let mut node = node(1, &[]);
     assert_eq!(node.is_led(), None, "it may have been replaced while it was down");
-    let did = node.hears(2, heartbeat(2, Progress::default(), &[]));
-    assert_eq!(did.set(Timer::Return), Some(Duration::from_millis(400)));
-    assert_eq!(node.step(Input::Timer(Timer::Return)).events(), [Event::Led(reign(1, 1))]);
-    let did = node.step(Input::Timer(Timer::Silence(NodeId(2))));
-    assert_eq!(did.events(), [Event::Leaderless]);
-    node.hears(3, heartbeat(3, Progress::default(), &[]));
-    assert_eq!(node.hears(3, Message::Update(reign(4, 10))).events(), [Event::Led(reign(4, 10))]);
+    let outputs = node.receive(2, heartbeat(2, Progress::default(), &[]));
+    assert_eq!(outputs.set(Timer::Return), Some(Duration::from_millis(400)));
+    assert_eq!(node.step(Input::Timer(Timer::Return)).events(), [Event::Led(leadership(1, 1))]);
+    let outputs = node.step(Input::Timer(Timer::Silence(NodeId(2))));
+    assert_eq!(outputs.events(), [Event::Leaderless]);
+    node.receive(3, heartbeat(3, Progress::default(), &[]));
+    assert_eq!(
+        node.receive(3, Message::Update(leadership(4, 10))).events(),
+        [Event::Led(leadership(4, 10))]
+    );
     assert_eq!(node.engine.view().role, Role::Following);
 }

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use synod_election::failover::{Config, Failover, Message, RULES, Request, Rules, Shard, Timer};
 use synod_engine::{Input, NodeId, Sound, Without};
 
-use crate::hand::Hand;
+use crate::harness::Harness;
 
-struct Cluster<R: Rules>(BTreeMap<u64, Hand<Failover<R>>>);
+struct Cluster<R: Rules>(BTreeMap<u64, Harness<Failover<R>>>);
 
 impl<R: Rules> Cluster<R> {
     /// Three shards; the first node of each leads.
@@ -22,7 +22,7 @@ impl<R: Rules> Cluster<R> {
         });
         let node = |id| {
             let config = Config::with_rules(NodeId(id), shards.clone(), rules);
-            let mut node = Hand::new(config, []);
+            let mut node = Harness::new(config, []);
             node.step(Input::Start);
             (id, node)
         };
@@ -31,25 +31,25 @@ impl<R: Rules> Cluster<R> {
 
     /// Steps a node and returns the last message that it sent.
     fn step(&mut self, node: u64, input: Input<Failover<R>>) -> Option<Message> {
-        let did = self.0.get_mut(&node).expect("one of seven").step(input);
-        did.sent().pop().map(|(_, message)| message)
+        let outputs = self.0.get_mut(&node).expect("one of seven").step(input);
+        outputs.sent().pop().map(|(_, message)| message)
     }
 
-    fn hears(&mut self, node: u64, from: u64, message: Message) -> Option<Message> {
+    fn receive(&mut self, node: u64, from: u64, message: Message) -> Option<Message> {
         self.step(node, Input::Message { from: NodeId(from), message })
     }
 
-    /// Delivers a replica's vote request to two primaries and their votes back. The nodes in `told`
+    /// Delivers a replica's vote request to two primaries and their votes back. The nodes in `notified`
     /// receive its announcement.
-    fn wins(&mut self, node: u64, asks: Option<Message>, voters: [u64; 2], told: &[u64]) {
+    fn wins(&mut self, node: u64, asks: Option<Message>, voters: [u64; 2], notified: &[u64]) {
         let asks = asks.expect("a request");
-        let mut says = None;
+        let mut announcement = None;
         for voter in voters {
-            let vote = self.hears(voter, node, asks.clone()).expect("a vote");
-            says = self.hears(node, voter, vote);
+            let vote = self.receive(voter, node, asks.clone()).expect("a vote");
+            announcement = self.receive(node, voter, vote);
         }
-        for other in told {
-            self.hears(*other, node, says.clone().expect("an announcement"));
+        for other in notified {
+            self.receive(*other, node, announcement.clone().expect("an announcement"));
         }
     }
 }
@@ -66,8 +66,8 @@ fn epochs<R: Rules>(rules: R) -> [u64; 2] {
     let asks = cluster.step(6, force());
     cluster.wins(6, asks, [4, 7], &[]);
     for primary in [1, 3] {
-        let lives = cluster.step(primary, Input::Timer(Timer::Heartbeat)).expect("a heartbeat");
-        cluster.hears(5, primary, lives);
+        let heartbeat = cluster.step(primary, Input::Timer(Timer::Heartbeat)).expect("a heartbeat");
+        cluster.receive(5, primary, heartbeat);
     }
     // The first request of n5 is lost.
     cluster.step(5, force());

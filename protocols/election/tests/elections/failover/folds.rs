@@ -6,8 +6,8 @@ use synod_engine::{
     Effect, Input, Instant, Invariants, NodeId, Sometimes, Sound, Stepped, To, Violation, When,
 };
 
-use super::behaviour::{config, heartbeat, node, reign, wrote};
-use crate::hand::Hand;
+use super::behaviour::{config, heartbeat, leadership, node, wrote};
+use crate::harness::Harness;
 
 fn safety() -> Safety {
     Safety::new(&config(1, Sound))
@@ -17,17 +17,17 @@ fn found(result: Result<(), Violation>) -> Option<&'static str> {
     result.err().map(|violation| violation.invariant)
 }
 
-fn says(safety: &mut Safety, node: u64, to: u64, message: Message) -> Option<&'static str> {
+fn sends(safety: &mut Safety, node: u64, to: u64, message: Message) -> Option<&'static str> {
     let send = Effect::Send { to: To::Node(NodeId(to)), message, when: When::Held };
     found(Invariants::<Failover>::performed(safety, NodeId(node), &send))
 }
 
 fn votes(safety: &mut Safety, node: u64, candidate: u64, epoch: u64) -> Option<&'static str> {
-    says(safety, node, candidate, Message::AuthAck { epoch: Epoch(epoch) })
+    sends(safety, node, candidate, Message::AuthAck { epoch: Epoch(epoch) })
 }
 
 fn is_led(safety: &mut Safety, node: u64, leader: u64, epoch: u64) -> Option<&'static str> {
-    let led = Effect::Emit { event: Event::Led(reign(leader, epoch)), when: When::Held };
+    let led = Effect::Emit { event: Event::Led(leadership(leader, epoch)), when: When::Held };
     found(Invariants::<Failover>::performed(safety, NodeId(node), &led))
 }
 
@@ -35,11 +35,11 @@ fn is_led(safety: &mut Safety, node: u64, leader: u64, epoch: u64) -> Option<&'s
 fn steps(
     safety: &mut Safety,
     id: u64,
-    node: &Hand<Failover>,
+    node: &Harness<Failover>,
     cause: Option<Cause>,
 ) -> Option<&'static str> {
     let ask = |cause| {
-        let message = Message::AuthRequest { epoch: Epoch(10), reign: reign(1, 1), cause };
+        let message = Message::AuthRequest { epoch: Epoch(10), reign: leadership(1, 1), cause };
         Effect::Send { to: To::Node(NodeId(2)), message, when: When::Held }
     };
     let effects: Vec<_> = cause.map(ask).into_iter().collect();
@@ -78,10 +78,10 @@ fn who_stands_although_few_miss_its_primary_is_found() {
     assert_eq!(steps(&mut safety, 4, &replica, None), None, "it does not stand");
     assert_eq!(steps(&mut safety, 4, &replica, failed), Some("A majority misses"));
     let misses = |primary| heartbeat(2, Progress::default(), &[primary]);
-    assert_eq!(says(&mut safety, 2, 4, misses(1)), None);
-    assert_eq!(says(&mut safety, 3, 4, misses(2)), None);
+    assert_eq!(sends(&mut safety, 2, 4, misses(1)), None);
+    assert_eq!(sends(&mut safety, 3, 4, misses(2)), None);
     assert_eq!(steps(&mut safety, 4, &replica, failed), Some("A majority misses"), "one does");
-    assert_eq!(says(&mut safety, 3, 4, misses(1)), None);
+    assert_eq!(sends(&mut safety, 3, 4, misses(1)), None);
     assert_eq!(steps(&mut safety, 4, &replica, failed), None);
 }
 
@@ -97,7 +97,7 @@ fn who_takes_over_from_a_primary_that_still_leads_or_has_more_is_found() {
     let loses = Some("A handover loses nothing");
     assert_eq!(steps(&mut safety, 4, &replica, hands_over), loses, "ten writes");
     let mut primary = node(1, &[]);
-    primary.hears(2, heartbeat(2, Progress::default(), &[]));
+    primary.receive(2, heartbeat(2, Progress::default(), &[]));
     primary.step(Input::Timer(Timer::Return));
     assert_eq!(steps(&mut safety, 1, &primary, None), None);
     assert_eq!(steps(&mut safety, 4, &replica, hands_over), loses, "it leads");

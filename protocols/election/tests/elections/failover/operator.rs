@@ -6,7 +6,7 @@ use synod_consensus::Epoch;
 use synod_election::failover::{Cause, Event, Memory, Message, Progress, Request, Role, Timer};
 use synod_engine::{Engine, Input, NodeId};
 
-use super::behaviour::{heartbeat, node, reign, wrote};
+use super::behaviour::{heartbeat, leadership, node, wrote};
 
 fn stopped(epoch: u64, progress: Progress) -> Message {
     Message::Stopped { epoch: Epoch(epoch), progress }
@@ -15,70 +15,73 @@ fn stopped(epoch: u64, progress: Progress) -> Message {
 #[test]
 fn the_primary_stops_and_does_not_lead_again_even_after_a_restart() {
     let mut primary = node(1, &[]);
-    primary.hears(2, heartbeat(2, Progress::default(), &[]));
+    primary.receive(2, heartbeat(2, Progress::default(), &[]));
     primary.step(Input::Timer(Timer::Return));
     primary.asks(Request::Reached(wrote(1, 10)));
-    let did = primary.hears(4, Message::HandOver);
+    let outputs = primary.receive(4, Message::HandOver);
     assert_eq!(
-        (did.events(), did.sent()),
+        (outputs.events(), outputs.sent()),
         (vec![Event::Stop], vec![]),
         "some writes are under way"
     );
-    let did = primary.asks(Request::Stopped(wrote(1, 12)));
-    assert_eq!(did.sent(), [(4, stopped(1, wrote(1, 12)))]);
-    assert_eq!(did.events(), [Event::Leaderless]);
-    let records: Vec<Memory> = did.persisted().into_iter().cloned().collect();
+    let outputs = primary.asks(Request::Stopped(wrote(1, 12)));
+    assert_eq!(outputs.sent(), [(4, stopped(1, wrote(1, 12)))]);
+    assert_eq!(outputs.events(), [Event::Leaderless]);
+    let records: Vec<Memory> = outputs.persisted().into_iter().cloned().collect();
     assert_eq!(records.len(), 1);
     let mut again = node(1, &records);
-    again.hears(2, heartbeat(2, Progress::default(), &[]));
+    again.receive(2, heartbeat(2, Progress::default(), &[]));
     assert!(matches!(again.engine.view().role, Role::Orphaned { .. }), "it may be elected");
-    assert_eq!(again.hears(4, Message::HandOver).sent(), [(4, stopped(1, wrote(1, 12)))]);
+    assert_eq!(again.receive(4, Message::HandOver).sent(), [(4, stopped(1, wrote(1, 12)))]);
 }
 
 #[test]
 fn the_heir_waits_until_it_has_everything_and_stands_at_once() {
-    let mut heir = node(4, &[]);
-    let did = heir.asks(Request::TakeOver);
-    assert_eq!(did.sent(), [(1, Message::HandOver)]);
-    assert_eq!(did.set(Timer::Mandate), Some(Duration::from_secs(5)));
-    let again = heir.step(Input::Timer(Timer::Heartbeat)).sent();
+    let mut successor = node(4, &[]);
+    let outputs = successor.asks(Request::TakeOver);
+    assert_eq!(outputs.sent(), [(1, Message::HandOver)]);
+    assert_eq!(outputs.set(Timer::Mandate), Some(Duration::from_secs(5)));
+    let again = successor.step(Input::Timer(Timer::Heartbeat)).sent();
     assert_eq!(again.last(), Some(&(1, Message::HandOver)), "the first may be lost");
-    heir.hears(1, stopped(1, wrote(1, 12)));
-    assert!(heir.asks(Request::Reached(wrote(1, 11))).sent().is_empty());
+    successor.receive(1, stopped(1, wrote(1, 12)));
+    assert!(successor.asks(Request::Reached(wrote(1, 11))).sent().is_empty());
     let cause = Cause::HandOver;
-    let asks = Message::AuthRequest { epoch: Epoch(10), reign: reign(1, 1), cause };
-    let did = heir.asks(Request::Reached(wrote(1, 12)));
-    assert_eq!(did.sent(), [1, 2, 3].map(|primary| (primary, asks.clone())));
+    let asks = Message::AuthRequest { epoch: Epoch(10), reign: leadership(1, 1), cause };
+    let outputs = successor.asks(Request::Reached(wrote(1, 12)));
+    assert_eq!(outputs.sent(), [1, 2, 3].map(|primary| (primary, asks.clone())));
 }
 
 /// Found by seed 8878: n3 had stopped, was elected again, and wrote more.
 #[test]
 fn a_late_word_of_an_earlier_end_hands_nothing_over() {
-    let mut heir = node(4, &[]);
-    heir.hears(1, Message::Update(reign(1, 7)));
-    heir.asks(Request::TakeOver);
-    heir.asks(Request::Reached(wrote(7, 1)));
-    assert!(heir.hears(1, stopped(1, wrote(1, 12))).sent().is_empty());
-    assert!(!heir.hears(1, stopped(7, wrote(1, 12))).sent().is_empty());
+    let mut successor = node(4, &[]);
+    successor.receive(1, Message::Update(leadership(1, 7)));
+    successor.asks(Request::TakeOver);
+    successor.asks(Request::Reached(wrote(7, 1)));
+    assert!(successor.receive(1, stopped(1, wrote(1, 12))).sent().is_empty());
+    assert!(!successor.receive(1, stopped(7, wrote(1, 12))).sent().is_empty());
 }
 
 #[test]
 fn what_an_operator_wants_is_not_tried_for_ever() {
-    let mut heir = node(4, &[]);
-    heir.asks(Request::TakeOver);
-    heir.step(Input::Timer(Timer::Mandate));
-    assert!(heir.hears(1, stopped(1, wrote(1, 0))).sent().is_empty());
-    assert_eq!(heir.asks(Request::Force).events(), [Event::Leaderless]);
-    assert!(matches!(heir.engine.view().role, Role::Standing { .. }));
-    assert_eq!(heir.step(Input::Timer(Timer::Mandate)).events(), [Event::Led(reign(1, 1))]);
-    assert_eq!(heir.is_led(), Some((1, 1)));
+    let mut successor = node(4, &[]);
+    successor.asks(Request::TakeOver);
+    successor.step(Input::Timer(Timer::Mandate));
+    assert!(successor.receive(1, stopped(1, wrote(1, 0))).sent().is_empty());
+    assert_eq!(successor.asks(Request::Force).events(), [Event::Leaderless]);
+    assert!(matches!(successor.engine.view().role, Role::Standing { .. }));
+    assert_eq!(
+        successor.step(Input::Timer(Timer::Mandate)).events(),
+        [Event::Led(leadership(1, 1))]
+    );
+    assert_eq!(successor.is_led(), Some((1, 1)));
 }
 
 #[test]
 fn nobody_takes_over_from_itself_or_for_another_shard() {
     let mut primary = node(1, &[]);
     assert!(primary.asks(Request::Force).sent().is_empty());
-    primary.hears(NodeId(2).0, heartbeat(2, Progress::default(), &[]));
+    primary.receive(NodeId(2).0, heartbeat(2, Progress::default(), &[]));
     primary.step(Input::Timer(Timer::Return));
-    assert!(primary.hears(5, Message::HandOver).events().is_empty());
+    assert!(primary.receive(5, Message::HandOver).events().is_empty());
 }

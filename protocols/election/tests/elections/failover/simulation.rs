@@ -57,7 +57,10 @@ fn a_primary_that_is_cut_off_leads_until_it_misses_the_majority_and_gives_way_wh
     assert!(leads(&sim, 4));
     sim.heal();
     sim.run_for(Duration::from_secs(1));
-    let reign = |node| sim.engine(NodeId(node)).and_then(Elects::reign);
-    assert!(reign(1).is_some_and(|reign| reign.leader == NodeId(4)) && reign(1) == reign(4));
+    let leadership = |node| sim.engine(NodeId(node)).and_then(Elects::reign);
+    assert!(
+        leadership(1).is_some_and(|leadership| leadership.leader == NodeId(4))
+            && leadership(1) == leadership(4)
+    );
     assert_eq!(sim.report().verdict, Verdict::Sound);
 }

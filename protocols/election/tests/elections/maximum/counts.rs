@@ -4,7 +4,7 @@ use synod_election::maximum::{Direction, Maximum, Timer};
 use synod_elections::maximum::{configs, know, spread};
 use synod_engine::{Input, NodeId};
 
-use crate::hand::Hand;
+use crate::harness::Harness;
 
 const DIRECTIONS: [Direction; 3] = [Direction::Push, Direction::Pull, Direction::PushPull];
 
@@ -15,23 +15,24 @@ fn mean(seeds: u64, tenths: impl Fn(u64) -> u64) -> u64 {
 
 /// Tenths of rounds needed when all nodes call at the same moment and receive afterwards.
 fn in_step(direction: Direction, nodes: u64, seed: u64) -> u64 {
-    let node =
-        |(id, config): (NodeId, _)| Hand::<Maximum>::new(config, []).with_seed(seed << 32 | id.0);
+    let node = |(id, config): (NodeId, _)| {
+        Harness::<Maximum>::new(config, []).with_seed(seed << 32 | id.0)
+    };
     let mut cluster: Vec<_> = configs(direction, nodes).map(node).collect();
     for round in 0.. {
         if know(cluster.iter().map(|node| &node.engine), nodes) == nodes {
             return 10 * round;
         }
-        let call = |node: &mut Hand<Maximum>| node.step(Input::Timer(Timer::Round)).sent().pop();
+        let call = |node: &mut Harness<Maximum>| node.step(Input::Timer(Timer::Round)).sent().pop();
         let calls: Vec<_> = cluster.iter_mut().map(call).collect();
         let mut answers = Vec::new();
         for (from, call) in (1..).zip(calls) {
             let (to, call) = call.expect("one call a round");
-            let did = cluster[to as usize - 1].hears(from, call);
-            answers.extend(did.sent().into_iter().map(|(caller, answer)| (to, caller, answer)));
+            let outputs = cluster[to as usize - 1].receive(from, call);
+            answers.extend(outputs.sent().into_iter().map(|(caller, answer)| (to, caller, answer)));
         }
         for (from, to, answer) in answers {
-            cluster[to as usize - 1].hears(from, answer);
+            cluster[to as usize - 1].receive(from, answer);
         }
     }
     unreachable!("there is always another round")

@@ -40,8 +40,8 @@ fn while_news_of_a_higher_node_spreads_some_follow_another_leader() {
     let engines = (1..=50).map(|id| (NodeId(id), Config::new(NodeId(id), (1..=50).map(NodeId))));
     let mut sim = Sim::<Maximum, (), _, ()>::new(plan, engines, (), Safety::default(), ());
     let leaders = |sim: &Sim<Maximum, (), Safety, ()>| {
-        let reigns = sim.engines().filter_map(|(_, engine)| engine.reign());
-        reigns.map(|reign| reign.leader.0).collect::<std::collections::BTreeSet<_>>()
+        let leaderships = sim.engines().filter_map(|(_, engine)| engine.reign());
+        leaderships.map(|leadership| leadership.leader.0).collect::<std::collections::BTreeSet<_>>()
     };
     sim.run_for(Duration::from_secs(5));
     assert_eq!(leaders(&sim), [50].into());

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use synod_consensus::Epoch;
 use synod_election::ring::{Config, Message, Ring, Timer, Token};
-use synod_election::{Event, Reign};
+use synod_election::{Event, Leadership};
 use synod_engine::{Engine, Input, LinkState, NodeId};
 
-use crate::hand::Hand;
+use crate::harness::Harness;
 
-fn node(id: u64) -> Hand<Ring> {
-    let mut node = Hand::new(Config::new(NodeId(id), [1, 2, 3, 4].map(NodeId)), []);
+fn node(id: u64) -> Harness<Ring> {
+    let mut node = Harness::new(Config::new(NodeId(id), [1, 2, 3, 4].map(NodeId)), []);
     node.step(Input::Start);
     node
 }
@@ -19,8 +19,8 @@ fn candidate(round: u64, node: u64) -> Token {
     Token::Candidate { round: Epoch(round), node: NodeId(node) }
 }
 
-fn reign(leader: u64, epoch: u64) -> Reign {
-    Reign { epoch: Epoch(epoch), leader: NodeId(leader) }
+fn leadership(leader: u64, epoch: u64) -> Leadership {
+    Leadership { epoch: Epoch(epoch), leader: NodeId(leader) }
 }
 
 fn heartbeat(epoch: u64) -> Message {
@@ -31,8 +31,8 @@ fn heartbeat(epoch: u64) -> Message {
 fn who_starts_gives_a_leader_time_before_it_begins_a_round() {
     let mut node = node(2);
     assert_eq!(node.is_led(), None);
-    let did = node.step(Input::Timer(Timer::Patience));
-    assert_eq!(did.sent(), [(3, Message::Pass(candidate(1, 2)))]);
+    let outputs = node.step(Input::Timer(Timer::Patience));
+    assert_eq!(outputs.sent(), [(3, Message::Pass(candidate(1, 2)))]);
 }
 
 #[test]
@@ -40,32 +40,36 @@ fn a_higher_candidate_is_passed_on_and_a_lower_one_stopped() {
     let mut node = node(2);
     let taken = |token| (1, Message::Taken(token));
     let passed = |token| (3, Message::Pass(token));
-    let did = node.hears(1, Message::Pass(candidate(1, 4)));
-    assert_eq!(did.sent(), [taken(candidate(1, 4)), passed(candidate(1, 4))]);
-    let did = node.hears(1, Message::Pass(candidate(1, 1)));
-    assert_eq!(did.sent(), [taken(candidate(1, 1))]);
-    let did = node.hears(1, Message::Pass(candidate(2, 1)));
-    assert_eq!(did.sent(), [taken(candidate(2, 1)), passed(candidate(2, 2))], "another round");
+    let outputs = node.receive(1, Message::Pass(candidate(1, 4)));
+    assert_eq!(outputs.sent(), [taken(candidate(1, 4)), passed(candidate(1, 4))]);
+    let outputs = node.receive(1, Message::Pass(candidate(1, 1)));
+    assert_eq!(outputs.sent(), [taken(candidate(1, 1))]);
+    let outputs = node.receive(1, Message::Pass(candidate(2, 1)));
+    assert_eq!(outputs.sent(), [taken(candidate(2, 1)), passed(candidate(2, 2))], "another round");
 }
 
 #[test]
 fn who_gets_its_own_token_leads_and_tells_the_ring() {
     let mut node = node(4);
     node.elects();
-    let did = node.hears(3, Message::Pass(candidate(1, 4)));
-    assert_eq!(did.events(), [Event::Led(reign(4, 8))], "its own of the block after the round's");
-    assert_eq!(did.persisted().len(), 1);
-    assert_eq!(did.sent()[1..], [(1, Message::Pass(Token::Leader(reign(4, 8))))]);
-    let did = node.hears(3, Message::Pass(Token::Leader(reign(4, 8))));
-    assert_eq!(did.sent().len(), 1, "taken, and it has gone round");
+    let outputs = node.receive(3, Message::Pass(candidate(1, 4)));
+    assert_eq!(
+        outputs.events(),
+        [Event::Led(leadership(4, 8))],
+        "its own of the block after the round's"
+    );
+    assert_eq!(outputs.persisted().len(), 1);
+    assert_eq!(outputs.sent()[1..], [(1, Message::Pass(Token::Leader(leadership(4, 8))))]);
+    let outputs = node.receive(3, Message::Pass(Token::Leader(leadership(4, 8))));
+    assert_eq!(outputs.sent().len(), 1, "taken, and it has gone round");
 }
 
 #[test]
 fn a_token_that_comes_home_after_a_higher_one_passed_elects_nobody() {
     let mut node = node(2);
     node.elects();
-    node.hears(1, Message::Pass(candidate(1, 4)));
-    assert!(node.hears(1, Message::Pass(candidate(1, 2))).events().is_empty());
+    node.receive(1, Message::Pass(candidate(1, 4)));
+    assert!(node.receive(1, Message::Pass(candidate(1, 2))).events().is_empty());
 }
 
 #[test]
@@ -74,13 +78,13 @@ fn a_successor_that_takes_nothing_is_skipped_until_it_is_heard() {
     node.elects();
     let offered = |to| vec![(to, Message::Pass(candidate(1, 2)))];
     for to in [3, 3, 4] {
-        let did = node.step(Input::Timer(Timer::Taking));
-        assert_eq!(did.sent(), offered(to));
-        assert_eq!(did.set(Timer::Taking), Some(Duration::from_millis(200)));
+        let outputs = node.step(Input::Timer(Timer::Taking));
+        assert_eq!(outputs.sent(), offered(to));
+        assert_eq!(outputs.set(Timer::Taking), Some(Duration::from_millis(200)));
     }
-    node.hears(4, Message::Taken(candidate(1, 2)));
+    node.receive(4, Message::Taken(candidate(1, 2)));
     assert_eq!(node.engine.view().successor, Some(NodeId(4)));
-    node.hears(3, heartbeat(0));
+    node.receive(3, heartbeat(0));
     assert_eq!(node.engine.view().successor, Some(NodeId(3)));
 }
 
@@ -88,8 +92,8 @@ fn a_successor_that_takes_nothing_is_skipped_until_it_is_heard() {
 fn a_successor_whose_link_closes_is_skipped_at_once() {
     let mut node = node(2);
     node.elects();
-    let did = node.step(Input::Link { peer: NodeId(3), state: LinkState::Closed });
-    assert_eq!(did.sent(), [(4, Message::Pass(candidate(1, 2)))]);
+    let outputs = node.step(Input::Link { peer: NodeId(3), state: LinkState::Closed });
+    assert_eq!(outputs.sent(), [(4, Message::Pass(candidate(1, 2)))]);
 }
 
 #[test]
@@ -105,12 +109,12 @@ fn who_is_left_alone_leads_itself() {
 #[test]
 fn what_is_past_convinces_nobody() {
     let mut node = node(2);
-    node.hears(4, heartbeat(8));
+    node.receive(4, heartbeat(8));
     assert_eq!(node.is_led(), Some((4, 8)));
-    for late in [Token::Leader(reign(3, 7)), candidate(8, 3)] {
-        let did = node.hears(1, Message::Pass(late));
-        assert_eq!(did.sent(), [(1, Message::Taken(late))]);
+    for late in [Token::Leader(leadership(3, 7)), candidate(8, 3)] {
+        let outputs = node.receive(1, Message::Pass(late));
+        assert_eq!(outputs.sent(), [(1, Message::Taken(late))]);
     }
-    assert!(node.hears(3, heartbeat(7)).events().is_empty());
+    assert!(node.receive(3, heartbeat(7)).events().is_empty());
     assert_eq!(node.is_led(), Some((4, 8)));
 }

@@ -47,13 +47,16 @@ fn a_ring_that_is_parted_closes_on_both_sides_and_has_two_leaders_until_it_heals
     sim.heal();
     sim.run_for(Duration::from_secs(5));
     assert_eq!(leaders(&sim), [4], "the later epoch remains, not the higher id");
-    assert!(sim.engines().all(|(_, node)| node.reign().is_some_and(|reign| reign.leader.0 == 4)));
+    assert!(
+        sim.engines()
+            .all(|(_, node)| node.reign().is_some_and(|leadership| leadership.leader.0 == 4))
+    );
     assert_eq!(sim.report().verdict, Verdict::Sound);
 }
 
 fn leaders(sim: &Sim<Ring, (), Safety, ()>) -> Vec<u64> {
     let leads = |(node, engine): (NodeId, &Ring)| {
-        engine.reign().filter(|reign| reign.leader == node).map(|_| node.0)
+        engine.reign().filter(|leadership| leadership.leader == node).map(|_| node.0)
     };
     sim.engines().filter_map(leads).collect()
 }

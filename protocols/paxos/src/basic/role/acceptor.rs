@@ -56,7 +56,7 @@ impl Acceptor {
                 context.persist(Record::Accept(proposal.clone()));
             }
         }
-        for learner in config.told() {
+        for learner in config.notified() {
             context.send(learner, Message::Accepted { proposal: proposal.clone() });
         }
     }

@@ -21,7 +21,7 @@ pub(crate) struct Learner {
     /// The highest proposal that each acceptor is known to have accepted.
     accepted: BTreeMap<NodeId, Proposal>,
     /// The number of `Ask` rounds since the first known acceptance.
-    vain: u32,
+    failed: u32,
 }
 
 impl Learner {
@@ -69,8 +69,8 @@ impl Learner {
     fn settle<R: Rules>(&mut self, config: &Config<R>, context: &mut Context<'_, Paxos<R>>) {
         let last = self.accepted.values().max_by_key(|proposal| proposal.ballot);
         let Some(Proposal { value, .. }) = last else { return };
-        self.vain = self.vain.saturating_add(1);
-        if self.vain <= config.vain_asks {
+        self.failed = self.failed.saturating_add(1);
+        if self.failed <= config.vain_asks {
             return;
         }
         let any = context.random().below(config.proposers.len() as u64) as usize;

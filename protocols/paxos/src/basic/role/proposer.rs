@@ -31,7 +31,7 @@ pub(crate) struct Work {
     /// The nodes that wait for the outcome. Bounded by the number of nodes.
     clients: BTreeSet<NodeId>,
     /// The number of abandoned ballots.
-    vain: u32,
+    failed: u32,
     /// The present attempt.
     pub(crate) phase: Phase,
 }
@@ -67,7 +67,7 @@ impl Proposer {
             }
             None => {
                 let clients = BTreeSet::from([from]);
-                self.work = Some(Work { value, clients, vain: 0, phase: Phase::Delayed });
+                self.work = Some(Work { value, clients, failed: 0, phase: Phase::Delayed });
                 self.prepare(config, context);
             }
         }
@@ -86,7 +86,7 @@ impl Proposer {
         for acceptor in config.acceptors.iter() {
             context.send(acceptor, Message::Prepare { ballot });
         }
-        let attempt = config.attempt(work.vain);
+        let attempt = config.attempt(work.failed);
         let after = context.random().duration(attempt, 2 * attempt);
         context.set_timer(Timer::Retry, after);
     }
@@ -99,8 +99,8 @@ impl Proposer {
         context: &mut Context<'_, Paxos<R>>,
     ) {
         if let Some(work) = &mut self.work {
-            work.vain = work.vain.saturating_add(1);
-            if matches!(work.phase, Phase::Accepting { .. }) && !config.is_told(config.node) {
+            work.failed = work.failed.saturating_add(1);
+            if matches!(work.phase, Phase::Accepting { .. }) && !config.is_notified(config.node) {
                 let learners = config.learners.iter().filter(|node| **node != config.node);
                 learners.for_each(|learner| context.send_now(*learner, Message::Ask));
             }
@@ -173,7 +173,7 @@ impl Proposer {
         tally.record(from, false);
         if tally.outcome(&config.acceptors) == Outcome::Lost {
             work.phase = Phase::Delayed;
-            let after = context.random().duration(Duration::ZERO, config.backoff(work.vain));
+            let after = context.random().duration(Duration::ZERO, config.backoff(work.failed));
             context.set_timer(Timer::Retry, after);
         }
     }

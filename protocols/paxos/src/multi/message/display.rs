@@ -24,8 +24,8 @@ impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Prepare { ballot, from, handover } => {
-                let wish = if handover.is_some() { ", as the leader wishes" } else { "" };
-                write!(f, "Prepare {ballot} from {from}{wish}")
+                let suffix = if handover.is_some() { ", as the leader wishes" } else { "" };
+                write!(f, "Prepare {ballot} from {from}{suffix}")
             }
             Self::Promise { ballot, from, accepted, next, chosen } => {
                 write!(f, "Promise {ballot} from {from}:")?;

@@ -145,12 +145,12 @@ impl Candidate {
             let (ballot, handover) = (self.ballot, self.handover);
             context.send_now(node, Message::Prepare { ballot, from, handover });
         }
-        self.go_on(state, context)
+        self.advance(state, context)
     }
 
     /// Takes the next step of phase 1: promises its own ballot, learns chosen values, or becomes
     /// leader.
-    pub(crate) fn go_on<R: Rules>(
+    pub(crate) fn advance<R: Rules>(
         &mut self,
         state: &mut State<R>,
         context: &mut Context<'_, R>,
@@ -165,9 +165,10 @@ impl Candidate {
             self.has_promised = true;
             self.promise_itself(state, context);
         }
-        let has_told = |node| self.reports.get(&node).is_some_and(|report| report.next.is_none());
-        let is_told = state.quorum().is_quorum(has_told) || !rules.majority_promises();
-        if is_told && has_told(state.me()) && self.known(state).is_none() {
+        let has_reported =
+            |node| self.reports.get(&node).is_some_and(|report| report.next.is_none());
+        let is_complete = state.quorum().is_quorum(has_reported) || !rules.majority_promises();
+        if is_complete && has_reported(state.me()) && self.known(state).is_none() {
             return Becomes::Leader;
         }
         self.learn(state, context);
@@ -213,7 +214,7 @@ impl Candidate {
         if state.members.since() >= self.from {
             self.ask(state, context);
         }
-        self.go_on(state, context)
+        self.advance(state, context)
     }
 }
 

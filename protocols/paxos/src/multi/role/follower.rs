@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use synod_consensus::{Batch, Event, Index, Membership, Refusal, Snapshot};
 use synod_engine::{Instant, NodeId, Token};
-use synod_log::{Forwards, Questions, Transfer};
+use synod_log::{FollowerReads, Forwards, Transfer};
 
 use crate::multi::state::{Context, State};
 use crate::multi::{Message, Rules, Timer};
@@ -21,7 +21,7 @@ use crate::multi::{Message, Rules, Timer};
 pub(crate) struct Follower {
     pub(crate) leader: Option<NodeId>,
     /// Time of the last message from the leader.
-    heard: Option<Instant>,
+    last_contact: Option<Instant>,
     /// This node has all values up to here: accepted in the leader's ballot, or known to be chosen.
     prefix: Index,
     /// Bytes of values accepted after a gap.
@@ -33,7 +33,7 @@ pub(crate) struct Follower {
     learning: Learning,
     /// A transfer that this node started as leader, pending until the next leader is known.
     pub(crate) transfer: Option<Transfer>,
-    questions: Questions,
+    reads: FollowerReads,
     forwards: Forwards,
 }
 
@@ -58,14 +58,14 @@ impl Follower {
     pub(crate) fn idle() -> Self {
         Self {
             leader: None,
-            heard: None,
+            last_contact: None,
             prefix: Index::ZERO,
             gapped_bytes: 0,
             acknowledges: false,
             beyond: Vec::new(),
             learning: Learning::default(),
             transfer: None,
-            questions: Questions::default(),
+            reads: FollowerReads::default(),
             forwards: Forwards::default(),
         }
     }
@@ -79,20 +79,25 @@ impl Follower {
         context.cancel_timer(Timer::Heartbeat);
         context.cancel_timer(Timer::Transfer);
         let mut follower = Self { leader, prefix: state.commit, ..Self::idle() };
-        follower.go_on(state);
+        follower.advance_prefix(state);
         follower
     }
 
     /// Whether a message from the leader arrived within the shortest election timeout.
-    pub(crate) fn hears_leader<R: Rules>(&self, state: &State<R>, now: Instant) -> bool {
-        self.content_for(state, now).is_some_and(|left| !left.is_zero())
+    pub(crate) fn has_live_leader<R: Rules>(&self, state: &State<R>, now: Instant) -> bool {
+        self.contact_valid_for(state, now).is_some_and(|left| !left.is_zero())
     }
 
     /// The remaining time for which the leader counts as live. `None` if no message from it arrived
     /// since it became leader, or since its link broke.
-    pub(crate) fn content_for<R: Rules>(&self, state: &State<R>, now: Instant) -> Option<Duration> {
-        let (heard, patience) = (self.heard?, state.config.timing.election_timeout_min());
-        Some(patience.saturating_sub(now.since(heard)))
+    pub(crate) fn contact_valid_for<R: Rules>(
+        &self,
+        state: &State<R>,
+        now: Instant,
+    ) -> Option<Duration> {
+        let (last_contact, timeout) =
+            (self.last_contact?, state.config.timing.election_timeout_min());
+        Some(timeout.saturating_sub(now.since(last_contact)))
     }
 
     /// Resets the election timer. On expiry, a node that may not lead forgets its leader and asks a
@@ -108,8 +113,12 @@ impl Follower {
     }
 
     /// Records a message from the leader and resets the election timer.
-    pub(crate) fn hear<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
-        self.heard = Some(context.now());
+    pub(crate) fn record_contact<R: Rules>(
+        &mut self,
+        state: &State<R>,
+        context: &mut Context<'_, R>,
+    ) {
+        self.last_contact = Some(context.now());
         self.wait(state, context);
     }
 
@@ -122,10 +131,10 @@ impl Follower {
         peer: NodeId,
     ) {
         if self.leader == Some(peer) {
-            context.emit_all_now(self.questions.refuse(None));
+            context.emit_all_now(self.reads.refuse(None));
             context.emit_all_now(self.forwards.lose());
         }
-        if self.leader == Some(peer) && self.heard.take().is_some() && state.may_lead() {
+        if self.leader == Some(peer) && self.last_contact.take().is_some() && state.may_lead() {
             let soon = state.config.timing.election_timeout_min() / 2;
             let timeout = context.random().duration(soon / 8, soon);
             context.set_timer(Timer::Election, timeout);
@@ -136,7 +145,7 @@ impl Follower {
     pub(crate) fn cancel<R: Rules>(&mut self, context: &mut Context<'_, R>, token: Token) {
         if let Some(transfer) = self.transfer.take_if(|transfer| transfer.is_for(token)) {
             context.emit_all_now(transfer.cancel());
-        } else if self.questions.cancel(token) || self.forwards.cancel(token) {
+        } else if self.reads.cancel(token) || self.forwards.cancel(token) {
             context.emit_now(Event::Refused { token, refusal: Refusal::Cancelled });
         }
     }
@@ -158,7 +167,7 @@ impl Follower {
         }
         state.accept(context, batch);
         if follows {
-            self.go_on(state);
+            self.advance_prefix(state);
         } else {
             self.gapped_bytes += batch.size_bytes();
             match self.beyond.last_mut() {
@@ -172,7 +181,7 @@ impl Follower {
 
     /// Handles a heartbeat's chosen index. A regular heartbeat also carries the leader's last
     /// instance, which reveals missing values.
-    pub(crate) fn beat<R: Rules>(
+    pub(crate) fn heartbeat<R: Rules>(
         &mut self,
         state: &mut State<R>,
         context: &mut Context<'_, R>,
@@ -217,7 +226,7 @@ impl Follower {
         }
         let known = state.learn(context, values);
         self.commit(state, context, known);
-        self.go_on(state);
+        self.advance_prefix(state);
         self.acknowledges = true;
         self.learn_chosen(state, context, chosen);
     }
@@ -233,7 +242,7 @@ impl Follower {
         if snapshot.index > state.commit {
             state.install(context, snapshot, members);
             context.emit_all_now(self.forwards.passed(state.commit));
-            self.go_on(state);
+            self.advance_prefix(state);
             self.learn_chosen(state, context, self.learning.chosen);
             self.wait(state, context);
         }
@@ -286,7 +295,7 @@ impl Follower {
     }
 
     /// Advances `prefix` as far as the stored values allow.
-    fn go_on<R: Rules>(&mut self, state: &State<R>) {
+    fn advance_prefix<R: Rules>(&mut self, state: &State<R>) {
         let within = state.rules().chosen_in_own_ballot_only().then(|| state.promised.epoch());
         self.prefix = state.slots.contiguous(self.prefix.max(state.commit), within);
         if self.prefix == state.slots.last() {
@@ -310,7 +319,7 @@ impl Follower {
         let members = state.members.since();
         let forwards = &mut self.forwards;
         state.commit_to(context, to, |last| forwards.committed(last));
-        context.emit_all_now(self.questions.ready(state.commit));
+        context.emit_all_now(self.reads.ready(state.commit));
         if state.members.since() > members {
             self.acknowledges = true;
             self.wait(state, context);
@@ -324,10 +333,10 @@ impl Follower {
         context: &mut Context<'_, R>,
         leader: Option<NodeId>,
     ) -> Option<Transfer> {
-        if self.questions.is_timed() {
+        if self.reads.is_timed() {
             context.cancel_timer(Timer::Read);
         }
-        context.emit_all_now(self.questions.refuse(leader));
+        context.emit_all_now(self.reads.refuse(leader));
         if self.forwards.is_timed() {
             context.cancel_timer(Timer::Forward);
         }
@@ -339,10 +348,18 @@ impl Follower {
 /// Omits the time of the leader's last message: the node's fingerprint hashes its age instead.
 impl Hash for Follower {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        let Self { leader, heard: _, prefix, gapped_bytes, acknowledges, beyond, learning, .. } =
-            self;
+        let Self {
+            leader,
+            last_contact: _,
+            prefix,
+            gapped_bytes,
+            acknowledges,
+            beyond,
+            learning,
+            ..
+        } = self;
         (leader, prefix, gapped_bytes, acknowledges, beyond, learning).hash(hasher);
-        let Self { transfer, questions, forwards, .. } = self;
-        (transfer, questions, forwards).hash(hasher);
+        let Self { transfer, reads, forwards, .. } = self;
+        (transfer, reads, forwards).hash(hasher);
     }
 }

@@ -152,19 +152,19 @@ impl Leader {
         }
         let becomes = self.settle_members(state, context);
         self.read_by_lease(state, context);
-        let asks = self.open_round(state, context);
-        let (ballot, chosen) = (state.promised, self.told_chosen(state));
+        let read_round = self.open_round(state, context);
+        let (ballot, chosen) = (state.promised, self.announced_chosen(state));
         for (peer, progress) in &mut self.followers {
             replication::send_values(state, context, *peer, progress, (chosen, self.last));
-            if asks.is_some() || progress.told_chosen < chosen {
+            if read_round.is_some() || progress.announced_chosen < chosen {
                 let (prefix, last) = (progress.prefix, None);
-                let beat = Message::Heartbeat { ballot, chosen, prefix, last, round: asks };
+                let beat = Message::Heartbeat { ballot, chosen, prefix, last, round: read_round };
                 context.send_now(*peer, beat);
-                progress.told_chosen = chosen;
+                progress.announced_chosen = chosen;
             }
         }
         self.call_successor(state, context);
-        if asks.is_some() {
+        if read_round.is_some() {
             self.answer_reads(state, context);
         }
         becomes
@@ -239,8 +239,9 @@ impl Leader {
     fn commit<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
         let chosen = self.chosen(state);
         self.is_closed_chosen = self.closed.is_some_and(|closed| chosen >= closed);
-        let told = self.closed.filter(|_| self.is_closed_chosen && !self.is_change_known(state));
-        let to = told.map_or(chosen, |closed| Index(closed.0 - 1));
+        let withheld =
+            self.closed.filter(|_| self.is_closed_chosen && !self.is_change_known(state));
+        let to = withheld.map_or(chosen, |closed| Index(closed.0 - 1));
         let proposals = &mut self.proposals;
         let members = state.members.since();
         state.commit_to(context, to, |last| proposals.committed(last));
@@ -283,7 +284,7 @@ impl Leader {
 
     /// The chosen index to send to followers. It includes a chosen membership change that this node
     /// has not committed yet.
-    fn told_chosen<R: Rules>(&self, state: &State<R>) -> Index {
+    fn announced_chosen<R: Rules>(&self, state: &State<R>) -> Index {
         let closed = self.closed.filter(|_| self.is_closed_chosen);
         closed.unwrap_or_default().max(state.commit)
     }

@@ -22,7 +22,7 @@ impl Follower {
         token: Token,
     ) {
         let taken = match self.leader {
-            Some(_) => self.questions.ask(token, state.config.bounds.max_pending_reads),
+            Some(_) => self.reads.ask(token, state.config.bounds.max_pending_reads),
             None => Err(Refusal::NotLeader { leader: None }),
         };
         if let Err(refusal) = taken {
@@ -37,7 +37,7 @@ impl Follower {
         context: &mut Context<'_, R>,
     ) {
         if let Some(leader) = self.leader
-            && let Some(id) = self.questions.next(&mut state.read_ids, context.random())
+            && let Some(id) = self.reads.next(&mut state.read_ids, context.random())
         {
             context.send_now(leader, Message::ReadIndex { term: state.term(), id });
             self.time_reads(state, context);
@@ -55,8 +55,8 @@ impl Follower {
     ) {
         if self.leader == Some(from) {
             let is_fresh = state.rules().read_answer_is_fresh();
-            context.emit_all_now(self.questions.answered(id, result, is_fresh));
-            context.emit_all_now(self.questions.ready(state.commit));
+            context.emit_all_now(self.reads.answered(id, result, is_fresh));
+            context.emit_all_now(self.reads.ready(state.commit));
         }
     }
 
@@ -68,13 +68,14 @@ impl Follower {
         context: &mut Context<'_, R>,
     ) {
         let config = &state.config;
-        let patience = config.timing.election_timeout_max_ms.div_ceil(config.timing.heartbeat_ms);
-        context.emit_all_now(self.questions.heartbeat_passed(patience, self.leader));
+        let timeout_heartbeats =
+            config.timing.election_timeout_max_ms.div_ceil(config.timing.heartbeat_ms);
+        context.emit_all_now(self.reads.heartbeat_passed(timeout_heartbeats, self.leader));
         self.time_reads(state, context);
     }
 
     fn time_reads<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
-        if self.questions.starts_timer() {
+        if self.reads.starts_timer() {
             context.set_timer(Timer::Read, state.config.timing.heartbeat());
         }
     }

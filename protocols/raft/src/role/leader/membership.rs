@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use synod_consensus::{Batch, Change, Event, Membership, Payload, Peer, Refusal, Seat};
+use synod_consensus::{Batch, Change, Event, MemberRole, Membership, Payload, Peer, Refusal};
 use synod_engine::{NodeId, Token};
 use synod_log::{Presence, Successor};
 
@@ -22,9 +22,9 @@ impl Leader {
         state: &mut State<R>,
         context: &mut Context<'_, R>,
         token: Token,
-        wishes: &[Change],
+        changes: &[Change],
     ) {
-        match self.next_members(state, wishes) {
+        match self.next_members(state, changes) {
             Ok(members) => {
                 self.append_gathered(state, context);
                 self.proposals.appended(state.log.last().index.next(), token);
@@ -34,12 +34,12 @@ impl Leader {
         }
     }
 
-    /// Computes the membership after the changes in `wishes`. A change must be allowed now, new
+    /// Computes the membership after the changes in `changes`. A change must be allowed now, new
     /// voters must have caught up (thesis §4.2.1), and enough voters must respond to commit it.
     pub(super) fn next_members<R: Rules>(
         &self,
         state: &State<R>,
-        wishes: &[Change],
+        changes: &[Change],
     ) -> Result<Membership, Refusal> {
         let (members, rules) = (&state.members, state.rules());
         let is_current = state.commit >= self.noop || !rules.noop_before_change();
@@ -48,7 +48,7 @@ impl Leader {
         if !is_due || self.transfer.is_some() {
             return Err(Refusal::ChangePending);
         }
-        members.changed(wishes, (state.me(), state.log.last().index), |node| self.standing(node))
+        members.changed(changes, (state.me(), state.log.last().index), |node| self.standing(node))
     }
 
     /// Appends a membership entry and starts replicating to its members.
@@ -72,15 +72,15 @@ impl Leader {
         for member in members.iter().filter(|member| member.node != state.me()) {
             if !self.followers.get(&member.node).is_some_and(|known| known.presence.is(member)) {
                 let presence = Presence::of(member);
-                let progress = match member.seat == Seat::Arbiter {
+                let progress = match member.seat == MemberRole::Arbiter {
                     true => Progress::arbiter(presence),
                     false => Progress::new(next, presence),
                 };
                 self.followers.insert(member.node, progress);
             }
         }
-        let strangers = self.followers.iter_mut().filter(|(node, _)| !members.contains(**node));
-        strangers.for_each(|(_, progress)| progress.presence.leave(state.members.since()));
+        let removed = self.followers.iter_mut().filter(|(node, _)| !members.contains(**node));
+        removed.for_each(|(_, progress)| progress.presence.leave(state.members.since()));
     }
 
     /// Leaves a joint membership once it is committed (§6). Once this node's own removal is
@@ -117,7 +117,7 @@ impl Leader {
             node: *node,
             matched: progress.matched,
             installs: matches!(progress.mode, Mode::Install { .. }),
-            heard: progress.presence.is_heard(),
+            heard: progress.presence.is_responsive(),
         };
         peers.map(peer).collect()
     }

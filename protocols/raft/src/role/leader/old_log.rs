@@ -24,7 +24,9 @@ impl Leader {
         batches: &[Batch],
     ) {
         let waits = |progress: &Progress| progress.reading.is_some_and(|(id, _)| id == task);
-        let Some((peer, progress)) = self.followers.iter_mut().find(|(_, it)| waits(it)) else {
+        let Some((peer, progress)) =
+            self.followers.iter_mut().find(|(_, progress)| waits(progress))
+        else {
             return;
         };
         let asked = progress.reading.take().map(|(_, next)| next);
@@ -48,7 +50,8 @@ impl Leader {
 
     /// Aborts all disk reads in progress.
     pub(super) fn abort_reads<R: Rules>(&self, context: &mut Context<'_, R>) {
-        let reading: Vec<_> = self.followers.values().filter_map(|it| it.reading).collect();
+        let reading: Vec<_> =
+            self.followers.values().filter_map(|progress| progress.reading).collect();
         reading.into_iter().for_each(|(task, _)| context.abort_task(task));
     }
 }

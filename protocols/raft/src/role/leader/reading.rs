@@ -54,7 +54,7 @@ impl Leader {
         if let Some(progress) = self.followers.get_mut(&from)
             && round <= self.reads.newest_round()
         {
-            progress.presence.hear();
+            progress.presence.record_response();
             progress.round = progress.round.max(round);
             self.answer_reads(state, context);
         }

@@ -12,7 +12,7 @@ use crate::{AppendResult, EntryId, Message, Rules, Timer};
 
 /// Heartbeats after which a snapshot that was not acknowledged is sent again; a driver that is still
 /// streaming it ignores the second one.
-const INSTALL_PATIENCE_HEARTBEATS: u32 = 20;
+const INSTALL_TIMEOUT_HEARTBEATS: u32 = 20;
 
 impl Leader {
     /// Handles an `AppendReply` from a follower, or from this node for its own disk.
@@ -30,7 +30,7 @@ impl Leader {
             return;
         }
         let Some(progress) = self.followers.get_mut(&from) else { return };
-        progress.presence.hear();
+        progress.presence.record_response();
         if progress.is_arbiter() {
             return;
         }
@@ -74,14 +74,14 @@ impl Leader {
         let last = state.log.last().index;
         let last_before = core::mem::replace(&mut self.last_at_heartbeat, last);
         for (peer, progress) in &mut self.followers {
-            progress.pursuit.heartbeat(progress.matched, last_before, last);
+            progress.catch_up.heartbeat(progress.matched, last_before, last);
             progress.is_unread = false;
             let matched = progress.matched;
             context.send_now(*peer, Message::Heartbeat { term, commit, matched, round });
-            progress.told_commit = commit;
+            progress.sent_commit = commit;
             match &mut progress.mode {
                 Mode::Probe { asked } => *asked = false,
-                Mode::Install { age, .. } if *age >= INSTALL_PATIENCE_HEARTBEATS => {
+                Mode::Install { age, .. } if *age >= INSTALL_TIMEOUT_HEARTBEATS => {
                     progress.probe(progress.matched.next());
                 }
                 Mode::Install { age, .. } => *age += 1,
@@ -98,7 +98,7 @@ impl Leader {
     /// Whether a responsive follower is installing a snapshot.
     pub(crate) fn installs(&self) -> bool {
         self.followers.values().any(|progress| {
-            progress.presence.is_heard() && matches!(progress.mode, Mode::Install { .. })
+            progress.presence.is_responsive() && matches!(progress.mode, Mode::Install { .. })
         })
     }
 
@@ -109,11 +109,14 @@ impl Leader {
         context: &mut Context<'_, R>,
     ) -> Becomes {
         context.set_timer(Timer::Election, state.config.timing.election_timeout_min());
-        let heard = |node| {
+        let responded = |node| {
             node == state.me()
-                || self.followers.get(&node).is_some_and(|it| it.presence.was_heard())
+                || self
+                    .followers
+                    .get(&node)
+                    .is_some_and(|progress| progress.presence.responded_since_check())
         };
-        if !state.quorum().is_quorum(heard) {
+        if !state.quorum().is_quorum(responded) {
             return Becomes::Follower { leader: None };
         }
         self.followers.values_mut().for_each(|progress| progress.presence.checked());
@@ -179,7 +182,7 @@ pub(super) fn send_append<R: Rules>(
         .map_or((previous.index, 0), |entries| (entries.last(), entries.size_bytes()));
     let (term, commit) = (state.term(), state.commit);
     context.send_now(peer, Message::Append { term, previous, entries, commit });
-    progress.told_commit = commit;
+    progress.sent_commit = commit;
     progress.sent(end, size_bytes);
 }
 

@@ -42,13 +42,13 @@ impl Leader {
         context: &mut Context<'_, R>,
         last_before: Index,
     ) {
-        let Some(patience) = state.config.hibernate_after_heartbeats else { return };
+        let Some(idle_limit) = state.config.hibernate_after_heartbeats else { return };
         let was_read = core::mem::replace(&mut self.rest.round, self.reads.newest_round());
         let is_idle = last_before == state.log.last().index
             && was_read == self.rest.round
             && self.has_nothing_to_do(state);
         self.rest.idle = if is_idle { self.rest.idle + 1 } else { 0 };
-        if self.rest.idle >= patience {
+        if self.rest.idle >= idle_limit {
             self.rest.asleep = true;
             let (term, last) = (state.term(), state.log.last());
             for peer in self.followers.keys() {
@@ -71,14 +71,18 @@ impl Leader {
     fn has_nothing_to_do<R: Rules>(&self, state: &State<R>) -> bool {
         let last = state.log.last().index;
         let waits = self.reads.count() > 0 || self.proposals.gathered_bytes() > 0;
-        let has_heir = state.config.priority_takeover_ms.is_some() && self.heir(state).is_some();
-        let moves = self.transfer.is_some() || !state.is_voter() || has_heir;
+        let has_takeover_target =
+            state.config.priority_takeover_ms.is_some() && self.takeover_target(state).is_some();
+        let moves = self.transfer.is_some() || !state.is_voter() || has_takeover_target;
         let is_done = state.commit == last && self.stored >= last;
         let mut followers = self.followers.values();
         is_done
             && !waits
             && !moves
-            && followers
-                .all(|it| it.presence.is_heard() && !it.presence.is_leaving() && it.matched == last)
+            && followers.all(|progress| {
+                progress.presence.is_responsive()
+                    && !progress.presence.is_leaving()
+                    && progress.matched == last
+            })
     }
 }

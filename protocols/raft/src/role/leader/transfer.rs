@@ -14,7 +14,7 @@
 
 use synod_consensus::Event;
 use synod_engine::{NodeId, Token};
-use synod_log::{Heir, Standing, Successor, Transfer};
+use synod_log::{Standing, Successor, TakeoverTarget, Transfer};
 
 use crate::progress::Progress;
 use crate::role::Leader;
@@ -108,15 +108,15 @@ impl Leader {
     ) {
         let Some(wait_ms) = state.config.priority_takeover_ms else { return };
         let wait = wait_ms.div_ceil(state.config.timing.heartbeat_ms);
-        let heir = self.heir(state);
-        if let Some(heir) = self.takeover.heartbeat(heir, wait, self.transfer.as_ref()) {
-            self.begin_transfer(state, context, heir, None);
+        let target = self.takeover_target(state);
+        if let Some(target) = self.takeover.heartbeat(target, wait, self.transfer.as_ref()) {
+            self.begin_transfer(state, context, target, None);
         }
     }
 
     /// The best voter of higher priority.
-    pub(super) fn heir<R: Rules>(&self, state: &State<R>) -> Option<Heir> {
-        Heir::among(self.successors(state), state.members.priority(state.me()))
+    pub(super) fn takeover_target<R: Rules>(&self, state: &State<R>) -> Option<TakeoverTarget> {
+        TakeoverTarget::among(self.successors(state), state.members.priority(state.me()))
     }
 
     /// The members that are eligible to succeed this leader.

@@ -36,7 +36,7 @@ fn progress_vector_unsorted() {
         for _ in 0..30 {
             let peer = random.between(2, 5);
             let index = random.between(0, last);
-            leader.hear(peer, matches(1, index));
+            leader.receive(peer, matches(1, index));
             let known = &mut matched[peer as usize - 1];
             *known = (*known).max(index);
             let commit = leader.view().commit.0;
@@ -54,8 +54,8 @@ fn stale_acks_after_log_revert() {
     cluster.elect(1);
     cluster.settle();
     (0..3).for_each(|token| cluster.at(1, |node| node.propose(token, "reverted")));
-    while let Some(place) = cluster.network.iter().position(|envelope| envelope.to == 3) {
-        cluster.deliver(place);
+    while let Some(position) = cluster.network.iter().position(|envelope| envelope.to == 3) {
+        cluster.deliver(position);
     }
     let is_ack = |envelope: &Envelope| envelope.message == matches(1, 4);
     let late: Vec<_> = cluster.network.drain(..).filter(is_ack).collect();
@@ -105,17 +105,17 @@ fn out_of_order_io_completion() {
 fn stale_conflict() {
     let mut leader = Node::with_log(1, 3, 5, &[1, 1, 4, 4, 5, 5]);
     leader.win(&[2]);
-    leader.hear(3, conflict(6, 6, 6, entry(5, 3)));
-    leader.hear(3, matches(6, 4));
+    leader.receive(3, conflict(6, 6, 6, entry(5, 3)));
+    leader.receive(3, matches(6, 4));
     leader.sent.clear();
     for stale in [conflict(6, 6, 0, entry(0, 0)), conflict(6, 4, 0, entry(0, 0))] {
-        leader.hear(3, stale);
-        assert_eq!(leader.said_to(3), [], "the search is over");
+        leader.receive(3, stale);
+        assert_eq!(leader.sent_to(3), [], "the search is over");
     }
-    leader.hear(3, matches(6, 7));
+    leader.receive(3, matches(6, 7));
     leader.sent.clear();
     leader.propose(1, "x");
-    let Message::Append { previous, .. } = &leader.said_to(3)[0] else { panic!("an append") };
+    let Message::Append { previous, .. } = &leader.sent_to(3)[0] else { panic!("an append") };
     assert_eq!(*previous, entry(7, 6), "it goes on where it was");
 }
 
@@ -126,10 +126,10 @@ fn an_append_before_the_purged_part_deletes_nothing() {
     let mut node = Node::with_log(1, 3, 3, &[]);
     let taken = crate::driver::snapshot(7, 2);
     let members = crate::driver::founders(1..=3);
-    node.hear(2, Message::Install { term: Epoch(3), snapshot: taken, members });
-    node.hear(2, append(3, entry(7, 2), &[3, 3], 9));
+    node.receive(2, Message::Install { term: Epoch(3), snapshot: taken, members });
+    node.receive(2, append(3, entry(7, 2), &[3, 3], 9));
     let (view, records) = (node.view(), node.records.len());
-    node.hear(2, append(3, entry(4, 2), &[2], 0));
+    node.receive(2, append(3, entry(4, 2), &[2], 0));
     assert_eq!((node.view(), node.records.len()), (view, records));
 }
 
@@ -202,18 +202,18 @@ fn storage_error_must_stop_replication() {
     config.bounds.max_cached_log_bytes = 0;
     let mut node = Node::recover(config, crate::driver::lived(3, 2, None, &[1, 1, 2, 2]));
     node.win(&[2]);
-    node.hear(2, matches(3, 5));
+    node.receive(2, matches(3, 5));
     node.input(Input::Applied(5));
     node.input(Input::Flush);
     node.old_log = OldLog::Waits;
-    node.hear(3, conflict(3, 4, 1, entry(1, 1)));
-    node.hear(3, matches(3, 1));
+    node.receive(3, conflict(3, 4, 1, entry(1, 1)));
+    node.receive(3, matches(3, 1));
     node.sent.clear();
     for output in [Output::LogFailed, Output::Log(Vec::new()), Output::LogFailed] {
         let (id, _) = node.tasks.pop().expect("a read");
         node.input(Input::TaskDone { id, output });
         node.input(Input::Flush);
-        assert_eq!((node.said_to(3), node.tasks.len()), (vec![], 0), "nothing is made up");
+        assert_eq!((node.sent_to(3), node.tasks.len()), (vec![], 0), "nothing is made up");
         node.fire(Timer::Heartbeat);
         node.sent.clear();
     }
@@ -222,7 +222,7 @@ fn storage_error_must_stop_replication() {
     node.input(Input::TaskDone { id, output });
     node.input(Input::Flush);
     let mut next = 2;
-    for message in node.said_to(3) {
+    for message in node.sent_to(3) {
         if let Message::Append { previous, entries: Some(entries), .. } = message {
             assert_eq!((previous.index.next(), entries.first()), (Index(next), Index(next)));
             next = entries.last().0 + 1;

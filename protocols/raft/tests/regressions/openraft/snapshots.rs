@@ -29,9 +29,9 @@ fn purged_membership_on_snapshot_install() {
     let payload = Payload::Members(Arc::new(five));
     let stale = Batch::new(Index(4), Epoch(2), vec![payload]);
     let (previous, commit) = (entry(3, 1), Index(0));
-    node.hear(2, Message::Append { term: Epoch(2), previous, entries: Some(stale), commit });
+    node.receive(2, Message::Append { term: Epoch(2), previous, entries: Some(stale), commit });
     assert_eq!(node.engine.status().members.iter().count(), 5, "it counts from its entry on");
-    node.hear(3, install(3, 6, 3));
+    node.receive(3, install(3, 6, 3));
     let after = |node: &Node| {
         let status = node.engine.status();
         (status.members.iter().count(), status.members_settled, status.last)
@@ -46,10 +46,10 @@ fn purged_membership_on_snapshot_install() {
 #[test]
 fn snapshot_conflicting_at_committed_index() {
     let mut node = Node::with_log(1, 3, 3, &[1, 1, 2, 2]);
-    node.hear(2, append(3, entry(4, 2), &[], 3));
+    node.receive(2, append(3, entry(4, 2), &[], 3));
     let (view, records) = (node.view(), node.records.len());
     for (index, term) in [(3, 3), (3, 1), (2, 3), (9, 1)] {
-        node.hear(2, install(3, index, term));
+        node.receive(2, install(3, index, term));
         assert_eq!((node.view(), node.records.len()), (view.clone(), records), "{index}@{term}");
     }
     assert!(!node.events.iter().any(|event| matches!(event, Event::Install(_))));
@@ -86,7 +86,7 @@ fn lost_snapshot_trigger() {
     let mut config = config(1, 3);
     (config.bounds.snapshot_every, config.bounds.keep_log_bytes) = (4, 0);
     let mut node = Node::recover(config, []);
-    node.hear(2, append(1, entry(0, 0), &[1; 12], 12));
+    node.receive(2, append(1, entry(0, 0), &[1; 12], 12));
     node.input(Input::Applied(4));
     let (id, _) = node.tasks.pop().expect("due");
     node.input(Input::Applied(12));
@@ -107,13 +107,13 @@ fn purge_strands_client_responder() {
     node.disk = Disk::Manual;
     (0..3).for_each(|token| node.propose(token, "x"));
     assert_eq!(node.view().last, entry(4, 1));
-    node.hear(2, install(2, 9, 2));
+    node.receive(2, install(2, 9, 2));
     node.sync();
     assert_eq!(node.view().role, Role::Follower);
     for token in 0..3 {
         assert_eq!(endings(&node, token), 1);
     }
-    node.hear(2, append(2, entry(9, 2), &[2, 2], 11));
+    node.receive(2, append(2, entry(9, 2), &[2, 2], 11));
     node.input(Input::Applied(11));
     node.sync();
     assert_eq!((node.view().commit, node.view().applied), (Index(11), Index(11)));
@@ -131,19 +131,19 @@ fn leader_purges_on_while_a_follower_installs() {
     let write = |node: &mut Node, token: u64| {
         node.propose(token, "x");
         let last = node.view().last.index.0;
-        node.hear(2, matches(1, last));
+        node.receive(2, matches(1, last));
         node.input(Input::Applied(last));
     };
     (0..4).for_each(|token| write(&mut node, token));
     node.compact(5);
-    node.hear(3, Message::HeartbeatReply { term: Epoch(1), round: 0, promise_ms: 0 });
+    node.receive(3, Message::HeartbeatReply { term: Epoch(1), round: 0, promise_ms: 0 });
     node.input(Input::Link { peer: NodeId(3), state: LinkState::Closed });
     node.input(Input::Flush);
-    assert!(matches!(node.said_to(3).last(), Some(Message::Install { .. })));
+    assert!(matches!(node.sent_to(3).last(), Some(Message::Install { .. })));
     (4..13).for_each(|token| write(&mut node, token));
     assert_eq!(node.tasks.len(), 0, "the newer waits for the one that is under way");
-    node.hear(3, matches(1, 5));
-    let sent = node.said_to(3);
+    node.receive(3, matches(1, 5));
+    let sent = node.sent_to(3);
     assert!(matches!(sent.last(), Some(Message::Append { .. })), "it goes on by the log: {sent:?}");
     write(&mut node, 13);
     assert_eq!(node.tasks.len(), 1, "and then its time has come");

@@ -26,12 +26,12 @@ impl Follower {
             return self.resync.lacks();
         }
         let end = entries.last();
-        if let Some(news) = news(state, entries) {
-            let before = news.first().previous().and_then(|index| state.log.epoch_at(index));
-            if news.first() <= state.commit || before > Some(news.epoch()) {
+        if let Some(new_entries) = new_entries(state, entries) {
+            let before = new_entries.first().previous().and_then(|index| state.log.epoch_at(index));
+            if new_entries.first() <= state.commit || before > Some(new_entries.epoch()) {
                 return;
             }
-            state.store(context, news);
+            state.store(context, new_entries);
             self.resync.took_in();
         }
         self.shared = self.shared.max(end);
@@ -69,12 +69,12 @@ impl Follower {
         let known = if state.rules().commit_in_order() { self.shared } else { last };
         let forwards = &mut self.forwards;
         state.commit_to(context, commit.min(known).min(last), |last| forwards.committed(last));
-        context.emit_all_now(self.questions.ready(state.commit));
+        context.emit_all_now(self.reads.ready(state.commit));
     }
 }
 
 /// The part of `entries` that the history lacks, from the first difference on.
-fn news<R: Rules>(state: &State<R>, entries: &Batch) -> Option<Batch> {
+fn new_entries<R: Rules>(state: &State<R>, entries: &Batch) -> Option<Batch> {
     let mut first = entries.first().max(state.log.base().index.next());
     if !state.rules().trunc_before_diff() {
         first = first.max(state.log.last().index.next());

@@ -23,7 +23,7 @@ impl Follower {
         token: Token,
     ) {
         let taken = if self.serves() {
-            self.questions.ask(token, state.config.bounds.max_pending_reads)
+            self.reads.ask(token, state.config.bounds.max_pending_reads)
         } else {
             Err(Refusal::NotLeader { leader: self.known_leader() })
         };
@@ -38,7 +38,7 @@ impl Follower {
         state: &mut State<R>,
         context: &mut Context<'_, R>,
     ) {
-        if let Some(id) = self.questions.next(&mut state.read_ids, context.random()) {
+        if let Some(id) = self.reads.next(&mut state.read_ids, context.random()) {
             context.send_now(self.leader, Message::Sync { epoch: state.epoch(), id });
             self.time_reads(state, context);
         }
@@ -53,8 +53,8 @@ impl Follower {
         result: ReadResult,
     ) {
         let is_fresh = state.rules().read_answer_is_fresh();
-        context.emit_all_now(self.questions.answered(id, result, is_fresh));
-        context.emit_all_now(self.questions.ready(state.commit));
+        context.emit_all_now(self.reads.answered(id, result, is_fresh));
+        context.emit_all_now(self.reads.ready(state.commit));
     }
 
     /// Marks unanswered read-index requests for resending at the next flush. Runs once per
@@ -65,13 +65,13 @@ impl Follower {
         context: &mut Context<'_, R>,
     ) {
         let config = &state.config;
-        let patience = config.sync_limit_ms.div_ceil(config.heartbeat_ms);
-        context.emit_all_now(self.questions.heartbeat_passed(patience, self.known_leader()));
+        let timeout_heartbeats = config.sync_limit_ms.div_ceil(config.heartbeat_ms);
+        context.emit_all_now(self.reads.heartbeat_passed(timeout_heartbeats, self.known_leader()));
         self.time_reads(state, context);
     }
 
     fn time_reads<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
-        if self.questions.starts_timer() {
+        if self.reads.starts_timer() {
             context.set_timer(Timer::Read, state.config.heartbeat());
         }
     }

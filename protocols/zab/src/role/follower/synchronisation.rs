@@ -128,7 +128,7 @@ impl Follower {
             }
             state.install(context, (snapshot, began), members);
             context.emit_all_now(self.forwards.passed(state.commit));
-            context.emit_all_now(self.questions.ready(state.commit));
+            context.emit_all_now(self.reads.ready(state.commit));
         }
         self.resync.asked();
         self.ack_epoch(state, context);

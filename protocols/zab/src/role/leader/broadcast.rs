@@ -24,7 +24,7 @@ impl Leader {
             self.stored = self.stored.max(index);
             self.acknowledged = true;
         } else if let Some(progress) = self.followers.get_mut(&from) {
-            progress.presence.hear();
+            progress.presence.record_response();
             self.acknowledged |= progress.matches(index);
         }
     }
@@ -63,7 +63,7 @@ impl Leader {
         for (peer, progress) in &mut self.followers {
             let votes = state.quorum().contains(*peer);
             let end = if votes { last } else { last.min(commit) };
-            progress.pursuit.heartbeat(progress.matched, last_before.min(end), end);
+            progress.catch_up.heartbeat(progress.matched, last_before.min(end), end);
             progress.is_unread = false;
             context.send_now(*peer, ping.clone());
             if progress.is_stuck() {
@@ -80,11 +80,14 @@ impl Leader {
         context: &mut Context<'_, R>,
     ) -> Becomes {
         context.set_timer(Timer::Limit, state.config.sync_limit());
-        let heard = |node| {
+        let responded = |node| {
             node == state.me()
-                || self.followers.get(&node).is_some_and(|it| it.presence.was_heard())
+                || self
+                    .followers
+                    .get(&node)
+                    .is_some_and(|progress| progress.presence.responded_since_check())
         };
-        if !state.quorum().is_quorum(heard) {
+        if !state.quorum().is_quorum(responded) {
             return Becomes::Looking;
         }
         self.followers.values_mut().for_each(|progress| progress.presence.checked());
@@ -147,8 +150,8 @@ pub(super) fn send_run<R: Rules>(
     let entries = run.head(state.config.bounds.max_append_bytes);
     let (epoch, commit) = (state.epoch(), state.commit);
     progress.sent(entries.last(), entries.size_bytes());
-    if let Some(told) = &mut progress.told {
-        *told = commit;
+    if let Some(sent_commit) = &mut progress.sent_commit {
+        *sent_commit = commit;
     }
     let message = if state.quorum().contains(peer) {
         Message::Propose { epoch, previous, entries, commit }
@@ -165,13 +168,13 @@ pub(super) fn send_commit<R: Rules>(
     peer: NodeId,
     progress: &mut Progress,
 ) {
-    if progress.stage != Stage::Follows || progress.told == Some(state.commit) {
+    if progress.stage != Stage::Follows || progress.sent_commit == Some(state.commit) {
         return;
     }
     let (epoch, commit) = (state.epoch(), state.commit);
     context.send_now(
         peer,
-        match progress.told.replace(commit) {
+        match progress.sent_commit.replace(commit) {
             None => Message::UpToDate { epoch, commit },
             Some(_) => Message::Commit { epoch, index: commit },
         },

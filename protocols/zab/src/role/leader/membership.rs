@@ -27,9 +27,9 @@ impl Leader {
         state: &mut State<R>,
         context: &mut Context<'_, R>,
         token: Token,
-        wishes: &[Change],
+        changes: &[Change],
     ) {
-        match self.next_members(state, wishes) {
+        match self.next_members(state, changes) {
             Ok(members) => {
                 self.append_gathered(state, context);
                 self.proposals.appended(state.log.last().index.next(), token);
@@ -39,27 +39,30 @@ impl Leader {
         }
     }
 
-    /// Computes the membership after the changes in `wishes`. A change must be allowed now, new
+    /// Computes the membership after the changes in `changes`. A change must be allowed now, new
     /// voters must have caught up, and enough voters must respond to commit it.
     pub(super) fn next_members<R: Rules>(
         &self,
         state: &State<R>,
-        wishes: &[Change],
+        changes: &[Change],
     ) -> Result<Membership, Refusal> {
         // ZAB has no arbiters: a node that joins an epoch acknowledges the leader's whole history
         // (phase 2).
-        if wishes.iter().any(Change::adds_arbiter) {
+        if changes.iter().any(Change::adds_arbiter) {
             return Err(Refusal::BadChange(BadChange::NoArbiters));
         }
         let (members, rules) = (&state.members, state.rules());
         let is_current = self.established || !rules.established_before_change();
         let is_settled = members.since() <= state.commit && !members.current().is_joint();
         let is_due = is_current && (is_settled || !rules.one_change_at_a_time());
-        let moves = self.transfer.as_ref().is_some_and(|it| !self.is_caretaker || it.is_asked());
+        let moves = self
+            .transfer
+            .as_ref()
+            .is_some_and(|transfer| !self.is_caretaker || transfer.is_asked());
         if !is_due || moves {
             return Err(Refusal::ChangePending);
         }
-        members.changed(wishes, (state.me(), state.log.last().index), |node| self.standing(node))
+        members.changed(changes, (state.me(), state.log.last().index), |node| self.standing(node))
     }
 
     /// Appends a membership entry and starts replicating to its members.
@@ -86,8 +89,8 @@ impl Leader {
             }
         }
         self.is_caretaker = state.is_voter() && state.members.priority(state.me()) == 0;
-        let strangers = self.followers.iter_mut().filter(|(node, _)| !members.contains(**node));
-        strangers.for_each(|(_, progress)| progress.presence.leave(state.members.since()));
+        let removed = self.followers.iter_mut().filter(|(node, _)| !members.contains(**node));
+        removed.for_each(|(_, progress)| progress.presence.leave(state.members.since()));
     }
 
     /// Leaves a joint membership once it is committed. Once this node's own removal is committed,
@@ -127,7 +130,7 @@ impl Leader {
             node: *node,
             matched: progress.matched,
             installs: progress.installs(),
-            heard: progress.presence.is_heard(),
+            heard: progress.presence.is_responsive(),
         };
         peers.map(peer).collect()
     }

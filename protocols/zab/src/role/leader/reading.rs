@@ -1,13 +1,34 @@
 //! A leader confirms its leadership with a round of pings before it answers reads from its local
 //! user or from followers. ZooKeeper's own `sync` has no such round, so it may be stale.
 
-use synod_consensus::{Event, Refusal};
+use synod_consensus::{Epoch, Event, Refusal};
 use synod_engine::{NodeId, Token};
-use synod_log::{ReadAnswer, ReadId};
+use synod_log::{ReadAnswer, ReadId, ReadResult};
 
-use crate::role::Leader;
+use crate::role::{Becomes, Leader, Role};
 use crate::state::{Context, State};
-use crate::{Message, Rules};
+use crate::{Message, Rules, Zab};
+
+impl<R: Rules> Zab<R> {
+    /// Handles a follower's read-index request.
+    pub(crate) fn read_asked(
+        &mut self,
+        context: &mut Context<'_, R>,
+        from: NodeId,
+        epoch: Epoch,
+        id: ReadId,
+    ) -> Becomes {
+        match &mut self.role {
+            Role::Leader(leader) if epoch == self.state.epoch() => {
+                leader.read_asked(&self.state, context, from, id);
+            }
+            Role::Leader(_) | Role::Looking(_) | Role::Discovery(_) | Role::Follower(_) => {
+                context.send(from, Message::SyncReply { epoch, id, result: ReadResult::NotLeader });
+            }
+        }
+        Becomes::Same
+    }
+}
 
 impl Leader {
     /// Queues a linearizable read for the round that the next flush opens.
@@ -53,7 +74,7 @@ impl Leader {
         if let Some(progress) = self.followers.get_mut(&from)
             && round <= self.reads.newest_round()
         {
-            progress.presence.hear();
+            progress.presence.record_response();
             progress.round = progress.round.max(round);
             self.answer_reads(state, context);
         }

@@ -42,7 +42,7 @@ impl Leader {
     /// the acknowledged index is stale and ignored.
     pub(crate) fn epoch_acked(&mut self, from: NodeId, summary: Summary) {
         if let Some(progress) = self.followers.get_mut(&from) {
-            progress.presence.hear();
+            progress.presence.record_response();
             if summary.last().index >= progress.matched {
                 progress.enter(Stage::Waits(summary));
             }
@@ -61,7 +61,7 @@ impl Leader {
             (self.synced, self.stored) = (true, self.stored.max(last));
             self.acknowledged = true;
         } else if let Some(progress) = self.followers.get_mut(&from) {
-            progress.presence.hear();
+            progress.presence.record_response();
             self.acknowledged |= progress.syncs(last);
         }
     }
@@ -88,7 +88,9 @@ impl Leader {
 
     /// Whether a responsive follower is installing a snapshot.
     pub(crate) fn installs(&self) -> bool {
-        self.followers.values().any(|progress| progress.presence.is_heard() && progress.installs())
+        self.followers
+            .values()
+            .any(|progress| progress.presence.is_responsive() && progress.installs())
     }
 }
 

@@ -15,7 +15,7 @@
 
 use synod_consensus::{Event, Refusal};
 use synod_engine::{NodeId, Token};
-use synod_log::{Heir, Standing, Successor, Transfer};
+use synod_log::{Standing, Successor, TakeoverTarget, Transfer};
 
 use crate::progress::Progress;
 use crate::role::{Becomes, Leader};
@@ -70,7 +70,9 @@ impl Leader {
         let successor = transfer.successor();
         let last = state.log.last();
         let has_all = self.followers.get(&successor).is_some_and(|progress| {
-            progress.synced && progress.told == Some(last.index) && progress.matched == last.index
+            progress.synced
+                && progress.sent_commit == Some(last.index)
+                && progress.matched == last.index
         });
         if !has_all || state.commit != last.index {
             return Becomes::Same;
@@ -111,9 +113,10 @@ impl Leader {
     ) {
         let Some(wait_ms) = state.config.priority_takeover_ms else { return };
         let wait = wait_ms.div_ceil(state.config.heartbeat_ms);
-        let heir = Heir::among(self.successors(state), state.members.priority(state.me()));
-        if let Some(heir) = self.takeover.heartbeat(heir, wait, self.transfer.as_ref()) {
-            self.begin_transfer(state, context, heir, None);
+        let target =
+            TakeoverTarget::among(self.successors(state), state.members.priority(state.me()));
+        if let Some(target) = self.takeover.heartbeat(target, wait, self.transfer.as_ref()) {
+            self.begin_transfer(state, context, target, None);
         }
     }
 

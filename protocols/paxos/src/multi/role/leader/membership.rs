@@ -45,9 +45,9 @@ impl Leader {
         state: &mut State<R>,
         context: &mut Context<'_, R>,
         token: Token,
-        wishes: &[Change],
+        changes: &[Change],
     ) {
-        match self.next_members(state, wishes) {
+        match self.next_members(state, changes) {
             Ok(members) => {
                 self.propose_gathered(state, context);
                 self.next = Some((members, Some(token)));
@@ -56,15 +56,15 @@ impl Leader {
         }
     }
 
-    /// Computes the membership after the changes in `wishes`. A change must be allowed now, new
+    /// Computes the membership after the changes in `changes`. A change must be allowed now, new
     /// voters must have caught up, and enough voters must respond to complete it.
     fn next_members<R: Rules>(
         &self,
         state: &State<R>,
-        wishes: &[Change],
+        changes: &[Change],
     ) -> Result<Membership, Refusal> {
         // An acceptor without values would promise that nothing was chosen.
-        if wishes.iter().any(Change::adds_arbiter) {
+        if changes.iter().any(Change::adds_arbiter) {
             return Err(Refusal::BadChange(BadChange::NoArbiters));
         }
         let (members, rules) = (&state.members, state.rules());
@@ -74,7 +74,7 @@ impl Leader {
         if !is_due || self.transfer.is_some() || self.has_resigned {
             return Err(Refusal::ChangePending);
         }
-        members.changed(wishes, (state.me(), self.last), |node| self.standing(node))
+        members.changed(changes, (state.me(), self.last), |node| self.standing(node))
     }
 
     /// Proposes the next membership, once everything before it is chosen.
@@ -187,8 +187,8 @@ impl Leader {
                 state.serving.forget(member.node);
             }
         }
-        let strangers = self.followers.iter_mut().filter(|(node, _)| !members.contains(**node));
-        strangers.for_each(|(_, progress)| progress.presence.leave(state.members.since()));
+        let removed = self.followers.iter_mut().filter(|(node, _)| !members.contains(**node));
+        removed.for_each(|(_, progress)| progress.presence.leave(state.members.since()));
     }
 
     /// Whether a majority of the members durably knows the current membership.
@@ -207,7 +207,7 @@ impl Leader {
             node: *node,
             matched: progress.prefix,
             installs: state.serving.installs(*node),
-            heard: progress.presence.is_heard(),
+            heard: progress.presence.is_responsive(),
         };
         peers.map(peer).collect()
     }

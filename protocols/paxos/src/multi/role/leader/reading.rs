@@ -49,7 +49,7 @@ impl Leader {
         if let Some(progress) = self.followers.get_mut(&from)
             && round <= self.reads.newest_round()
         {
-            progress.hear();
+            progress.record_response();
             progress.round = progress.round.max(round);
             self.answer_reads(state, context);
         }

@@ -31,7 +31,7 @@ impl Leader {
             return;
         }
         let Some(progress) = self.followers.get_mut(&from) else { return };
-        progress.hear();
+        progress.record_response();
         let beyond = beyond.filter(|(_, end)| *end <= last);
         self.acknowledged |= progress.accepted(prefix.min(last), beyond);
         if chosen > progress.chosen {
@@ -52,7 +52,7 @@ impl Leader {
         from: Index,
     ) {
         let Some(progress) = self.followers.get_mut(&node) else { return };
-        progress.hear();
+        progress.record_response();
         if from > state.commit {
             progress.lacks(from);
         }
@@ -79,7 +79,7 @@ impl Leader {
         context: &mut Context<'_, R>,
     ) {
         context.set_timer(Timer::Heartbeat, state.config.timing.heartbeat());
-        let (ballot, chosen) = (state.promised, self.told_chosen(state));
+        let (ballot, chosen) = (state.promised, self.announced_chosen(state));
         let round = Some(self.heartbeat_round(context));
         let serving = &mut state.serving;
         self.followers.retain(|node, progress| {
@@ -93,12 +93,12 @@ impl Leader {
         let last_before = core::mem::replace(&mut self.last_at_heartbeat, last);
         let awaited = self.since.max(chosen.min(self.closed.unwrap_or_default()));
         for (peer, progress) in &mut self.followers {
-            progress.pursuit.heartbeat(progress.prefix, last_before, last);
+            progress.catch_up.heartbeat(progress.prefix, last_before, last);
             let is_awaited = progress.chosen < awaited;
             let prefix = if is_awaited { Index::ZERO } else { progress.prefix };
             let last = Some(last);
             context.send_now(*peer, Message::Heartbeat { ballot, chosen, prefix, last, round });
-            progress.told_chosen = chosen;
+            progress.announced_chosen = chosen;
         }
         self.call_again();
         self.yield_to_priority(state, context);
@@ -106,8 +106,9 @@ impl Leader {
 
     /// Whether a responsive follower is installing a snapshot.
     pub(crate) fn installs<R: Rules>(&self, state: &State<R>) -> bool {
-        let mut heard = self.followers.iter().filter(|(_, progress)| progress.presence.is_heard());
-        heard.any(|(node, _)| state.serving.installs(*node))
+        let mut responsive =
+            self.followers.iter().filter(|(_, progress)| progress.presence.is_responsive());
+        responsive.any(|(node, _)| state.serving.installs(*node))
     }
 
     /// Steps down unless a majority responded since the last check.
@@ -117,11 +118,14 @@ impl Leader {
         context: &mut Context<'_, R>,
     ) -> Becomes {
         context.set_timer(Timer::Election, state.config.timing.election_timeout_min());
-        let heard = |node| {
+        let responded = |node| {
             node == state.me()
-                || self.followers.get(&node).is_some_and(|it| it.presence.was_heard())
+                || self
+                    .followers
+                    .get(&node)
+                    .is_some_and(|progress| progress.presence.responded_since_check())
         };
-        if !state.quorum().is_quorum(heard) {
+        if !state.quorum().is_quorum(responded) {
             return Becomes::Follower { leader: None };
         }
         self.followers.values_mut().for_each(|progress| progress.presence.checked());
@@ -151,7 +155,7 @@ pub(super) fn send_values<R: Rules>(
         }
         let batch: Batch = run.proposed_in(state.promised.epoch());
         context.send_now(peer, Message::Accept { batch, chosen });
-        progress.told_chosen = chosen;
+        progress.announced_chosen = chosen;
         progress.sent(end, size_bytes);
     }
 }

@@ -14,7 +14,7 @@
 
 use synod_consensus::Event;
 use synod_engine::{NodeId, Token};
-use synod_log::{Heir, Standing, Successor, Transfer};
+use synod_log::{Standing, Successor, TakeoverTarget, Transfer};
 
 use crate::multi::progress::Progress;
 use crate::multi::role::Leader;
@@ -108,9 +108,10 @@ impl Leader {
     ) {
         let Some(wait_ms) = state.config.priority_takeover_ms else { return };
         let wait = wait_ms.div_ceil(state.config.timing.heartbeat_ms);
-        let heir = Heir::among(self.successors(state), state.members.priority(state.me()));
-        if let Some(heir) = self.takeover.heartbeat(heir, wait, self.transfer.as_ref()) {
-            self.begin_transfer(state, context, heir, None);
+        let target =
+            TakeoverTarget::among(self.successors(state), state.members.priority(state.me()));
+        if let Some(target) = self.takeover.heartbeat(target, wait, self.transfer.as_ref()) {
+            self.begin_transfer(state, context, target, None);
         }
     }
 

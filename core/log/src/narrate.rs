@@ -1,7 +1,7 @@
 //! Describes in sentences the steps that all replicated logs share: entries stored and replaced,
 //! commits and their quorums, and events for users.
 //!
-//! Each protocol's own `tell.rs` describes its elections, rejections and follower catch-up.
+//! Each protocol's own `narrate.rs` describes its elections, rejections and follower catch-up.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -10,10 +10,10 @@ use alloc::vec::Vec;
 use synod_consensus::{
     Batch, Epoch, Event, Index, LogRecord, Output, Payload, Refusal, Role, Scripted, Status,
 };
-use synod_engine::{Effect, Input, NodeId, Scene, Span, Tale, all};
+use synod_engine::{Effect, Input, Narrative, NodeId, Scene, Span, all};
 
 /// Maximum length of a command that is printed, in bytes.
-const MOST_SPELLED: usize = 20;
+const MAX_PRINTED_BYTES: usize = 20;
 
 /// A protocol's vocabulary for the shared steps.
 #[derive(Clone, Copy, Debug)]
@@ -37,16 +37,21 @@ pub struct Words {
 
 /// Describes the protocol-independent effects of a step. `stored` is the last index that is durable
 /// on the leader.
-pub fn tell<E: Scripted>(scene: &Scene<'_, E>, tale: &mut Tale, words: &Words, stored: Index) {
+pub fn narrate<E: Scripted>(
+    scene: &Scene<'_, E>,
+    narrative: &mut Narrative,
+    words: &Words,
+    stored: Index,
+) {
     let (node, status) = (scene.node, scene.after.status());
     let leads = status.role == Role::Leader;
     for effect in scene.effects {
         match effect {
             Effect::Persist(record) => {
                 if let Some(batch) = record.entries() {
-                    replaced(scene, tale, words, batch);
+                    replaced(scene, narrative, words, batch);
                     let did = if leads { words.appended } else { words.stored };
-                    tale.detail(node, did, span::<E>(batch), "");
+                    narrative.detail(node, did, span::<E>(batch), "");
                 }
             }
             Effect::Emit { event: Event::Committed { batch, .. }, .. } if leads => {
@@ -57,19 +62,19 @@ pub fn tell<E: Scripted>(scene: &Scene<'_, E>, tale: &mut Tale, words: &Words, s
                 } else {
                     String::new()
                 };
-                tale.goes_on(node, words.committed, span::<E>(batch), why);
+                narrative.repeated(node, words.committed, span::<E>(batch), why);
             }
             Effect::Emit { event: Event::Committed { batch, .. }, .. } => {
-                tale.detail(node, words.learned, span::<E>(batch), "");
+                narrative.detail(node, words.learned, span::<E>(batch), "");
             }
             Effect::Emit { event, .. } if !matches!(scene.input, Input::Start) => {
-                user_told(node, event, tale);
+                narrate_event(node, event, narrative);
             }
             _ => {}
         }
     }
     if let Input::TaskDone { output: Output::Snapshot { index, .. }, .. } = scene.input {
-        tale.news(node, format!("wrote a snapshot, in place of the entries up to {index}"));
+        narrative.action(node, format!("wrote a snapshot, in place of the entries up to {index}"));
     }
 }
 
@@ -85,19 +90,24 @@ pub fn holders(status: &Status, stored: Index, index: Index) -> Vec<NodeId> {
 
 /// Describes the entries that `batch` replaces with different ones. They were never reported as
 /// committed.
-fn replaced<E: Scripted>(scene: &Scene<'_, E>, tale: &mut Tale, words: &Words, batch: &Batch) {
+fn replaced<E: Scripted>(
+    scene: &Scene<'_, E>,
+    narrative: &mut Narrative,
+    words: &Words,
+    batch: &Batch,
+) {
     let new = |index: Index| {
-        let place = index.0.checked_sub(batch.first().0)? as usize;
-        batch.payloads().get(place).map(|payload| (batch.epoch(), payload))
+        let offset = index.0.checked_sub(batch.first().0)? as usize;
+        batch.payloads().get(offset).map(|payload| (batch.epoch(), payload))
     };
-    cut(scene, tale, words, batch.first(), new);
+    cut(scene, narrative, words, batch.first(), new);
 }
 
 /// Describes the removal of the entries from `first` on, except those that `new` replaces with the
 /// same entry.
 pub fn cut<'a, E: Scripted>(
     scene: &Scene<'_, E>,
-    tale: &mut Tale,
+    narrative: &mut Narrative,
     words: &Words,
     first: Index,
     new: impl Fn(Index) -> Option<(Epoch, &'a Payload)>,
@@ -117,20 +127,21 @@ pub fn cut<'a, E: Scripted>(
         gone.extend(old.iter().filter(is_gone).map(spell));
     }
     if let (Some(first), Some(last)) = (gone.first(), gone.last()) {
-        tale.goes_on(scene.node, "threw away", (first.clone(), last.clone()), words.never);
+        narrative.repeated(scene.node, "threw away", (first.clone(), last.clone()), words.never);
     }
 }
 
-fn user_told(node: NodeId, event: &Event, tale: &mut Tale) {
+fn narrate_event(node: NodeId, event: &Event, narrative: &mut Narrative) {
     match event {
         Event::Install(snapshot) => {
             let index = snapshot.index;
-            tale.news(node, format!("took a snapshot in place of the entries up to {index}"));
+            narrative
+                .action(node, format!("took a snapshot in place of the entries up to {index}"));
         }
         Event::ReadReady { index, tokens } => {
             if let (Some(first), Some(last)) = (tokens.first(), tokens.last()) {
                 let why = format!(", with everything up to {index}");
-                tale.detail(node, "answered read", (first.to_string(), last.to_string()), why);
+                narrative.detail(node, "answered read", (first.to_string(), last.to_string()), why);
             }
         }
         Event::Refused { token, refusal: Refusal::NotLeader { leader } } => {
@@ -138,20 +149,20 @@ fn user_told(node: NodeId, event: &Event, tale: &mut Tale) {
                 Some(leader) => format!(": {leader} leads"),
                 None => ": it knows no leader".into(),
             };
-            tale.detail(node, "refused request", (token.to_string(), token.to_string()), why);
+            narrative.detail(node, "refused request", (token.to_string(), token.to_string()), why);
         }
         Event::Refused { token, refusal } => {
             let why = format!(": {refusal}");
-            tale.detail(node, "refused request", (token.to_string(), token.to_string()), why);
+            narrative.detail(node, "refused request", (token.to_string(), token.to_string()), why);
         }
         Event::Unknown { token } => {
             let span = (token.to_string(), token.to_string());
             let why = ": it may still take effect, or never";
-            tale.detail(node, "could not promise request", span, why);
+            narrative.detail(node, "could not promise request", span, why);
         }
         Event::Members(members) => {
             let span = (members.to_string(), members.to_string());
-            tale.detail(node, "counted as the members", span, " from here on");
+            narrative.detail(node, "counted as the members", span, " from here on");
         }
         Event::Committed { .. } | Event::Transferred { .. } | Event::Leadership { .. } => {}
     }
@@ -173,7 +184,9 @@ fn one<E: Scripted>(index: Index, epoch: Epoch, payload: &Payload) -> String {
         Payload::Members(members) => format!("{id} (members {members})"),
         Payload::Command(command) => match core::str::from_utf8(command) {
             Ok(text) if text == id => id,
-            Ok(text) if text.len() <= MOST_SPELLED && text.chars().all(|it| !it.is_control()) => {
+            Ok(text)
+                if text.len() <= MAX_PRINTED_BYTES && text.chars().all(|c| !c.is_control()) =>
+            {
                 format!("{id} ({text})")
             }
             _ => id,

@@ -44,7 +44,8 @@ impl Message {
     /// Builds the payload: the token, followed by filler bytes.
     pub(super) fn payload(self, length: usize) -> Bytes {
         let mut payload = self.token().0.to_le_bytes().to_vec();
-        payload.extend((HEAD_BYTES..length).map(|place| (self.number as usize + place) as u8));
+        payload
+            .extend((HEAD_BYTES..length).map(|position| (self.number as usize + position) as u8));
         payload.into()
     }
 
@@ -61,12 +62,12 @@ impl Message {
 
 /// The recorded events of all members.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Judge {
+pub(super) struct Checker {
     bounded: Bounded,
     promise: Promise,
     ledger: Ledger,
     /// The process id of each node's current incarnation.
-    lives: BTreeMap<NodeId, u64>,
+    incarnations: BTreeMap<NodeId, u64>,
     count: u64,
     /// The events of each process in each view, in order.
     stays: Vec<Stay>,
@@ -102,12 +103,12 @@ enum Did {
     Delivered { message: Message, is_last: bool },
 }
 
-impl Judge {
+impl Checker {
     pub(super) fn of(bounded: Bounded, promise: Promise) -> Self {
         Self { bounded, promise, ..Self::default() }
     }
 
-    fn heard(
+    fn record(
         &mut self,
         process: u64,
         node: NodeId,
@@ -218,10 +219,11 @@ impl Judge {
         self.stays.iter().for_each(|stay| views.entry(stay.view).or_default().push(stay));
         for (view, stays) in views {
             let ends: BTreeSet<_> = stays.iter().map(|stay| stay.end).collect();
-            let judge =
-                |end: End| Order::ALL.into_iter().try_for_each(|order| judge(&stays, end, order));
+            let check_order = |end: End| {
+                Order::ALL.into_iter().try_for_each(|order| check_order(&stays, end, order))
+            };
             let mut together = ends.into_iter().filter(|end| *end != End::Crashed);
-            together.try_for_each(judge).map_err(|broken| (view, broken))?;
+            together.try_for_each(check_order).map_err(|broken| (view, broken))?;
         }
         Ok(())
     }
@@ -236,7 +238,7 @@ fn delivered(process: u64, message: Message) -> Judged {
 }
 
 /// Judges the messages of one order in a view, for those who left it in this way.
-fn judge(stays: &[&Stay], end: End, order: Order) -> Result<(), Broken> {
+fn check_order(stays: &[&Stay], end: End, order: Order) -> Result<(), Broken> {
     let is_used = |did: &Did| match did {
         Did::Sent(message) | Did::Delivered { message, .. } => message.order == order,
     };
@@ -285,24 +287,26 @@ fn judge(stays: &[&Stay], end: End, order: Order) -> Result<(), Broken> {
     multicast::check(&by_then, &[&[Rule::Uniform], one_order].concat())
 }
 
-impl<R: Rules> Invariants<Multicast<R>> for Judge {
+impl<R: Rules> Invariants<Multicast<R>> for Checker {
     fn stepped(
         &mut self,
         step: &Stepped<'_, Multicast<R>>,
         sometimes: &mut Sometimes,
     ) -> Result<(), Violation> {
         self.bounded.stepped(step, sometimes)?;
-        let events = step.effects.iter().enumerate().filter_map(|(place, effect)| match effect {
-            Effect::Emit { event, .. } => Some((place, event)),
-            _ => None,
-        });
+        let events =
+            step.effects.iter().enumerate().filter_map(|(position, effect)| match effect {
+                Effect::Emit { event, .. } => Some((position, event)),
+                _ => None,
+            });
         let begins = events.clone().filter(|(_, event)| matches!(event, Event::View { .. }));
-        let last = begins.map(|(place, _)| place).max().unwrap_or(0);
-        let process = self.lives.get(&step.node).copied().unwrap_or(0);
-        for (place, event) in events {
-            let point = self.heard(process, step.node, event, place < last).map_err(|detail| {
-                Violation { invariant: "Integrity", detail: format!("{}: {detail}", step.node) }
-            })?;
+        let last = begins.map(|(position, _)| position).max().unwrap_or(0);
+        let process = self.incarnations.get(&step.node).copied().unwrap_or(0);
+        for (position, event) in events {
+            let point =
+                self.record(process, step.node, event, position < last).map_err(|detail| {
+                    Violation { invariant: "Integrity", detail: format!("{}: {detail}", step.node) }
+                })?;
             sometimes.reached(point);
         }
         Ok(())
@@ -310,7 +314,7 @@ impl<R: Rules> Invariants<Multicast<R>> for Judge {
 
     fn recovered(&mut self, node: NodeId, _engine: &Multicast<R>) -> Result<(), Violation> {
         self.count += 1;
-        if let Some(dead) = self.lives.insert(node, self.count) {
+        if let Some(dead) = self.incarnations.insert(node, self.count) {
             self.gone(dead);
         }
         Ok(())
@@ -341,7 +345,7 @@ impl<R: Rules> Invariants<Multicast<R>> for Judge {
         })?;
         self.continuity().map_err(|detail| Violation { invariant: "Continuity", detail })?;
         let survivors = nodes.filter(|(_, engine)| !engine.has_left()).map(|(node, engine)| {
-            let process = self.lives.get(&node).copied().unwrap_or(0);
+            let process = self.incarnations.get(&node).copied().unwrap_or(0);
             let has_restarted =
                 self.stays.iter().any(|stay| stay.node == node && stay.process != process);
             Survivor { node, process, has_restarted, missed: engine.missed() }

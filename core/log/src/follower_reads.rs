@@ -53,7 +53,7 @@ impl ReadIds {
 
 /// The pending reads of a follower's local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Questions {
+pub struct FollowerReads {
     /// Reads that wait for the next flush.
     waiting: Vec<Token>,
     /// Requests that were sent, in id order.
@@ -77,7 +77,7 @@ struct Question {
     is_old: bool,
 }
 
-impl Questions {
+impl FollowerReads {
     /// Queues a read.
     ///
     /// # Errors
@@ -116,8 +116,8 @@ impl Questions {
             ReadResult::NotLeader => Refusal::NotLeader { leader: None },
         };
         self.silence = 0;
-        let place = self.asked.iter().position(|question| question.id == id);
-        let question = place.and_then(|place| self.asked.remove(place));
+        let position = self.asked.iter().position(|question| question.id == id);
+        let question = position.and_then(|position| self.asked.remove(position));
         let tokens = question.map_or_else(Vec::new, |question| question.tokens);
         self.len -= tokens.len();
         tokens.into_iter().map(|token| Event::Refused { token, refusal }).collect()
@@ -164,18 +164,18 @@ impl Questions {
     }
 
     /// Handles the retry timer, which fires after one heartbeat interval. If a request was pending
-    /// for the whole interval, the next flush resends. After `patience` heartbeats without any
+    /// for the whole interval, the next flush resends. After `timeout_heartbeats` heartbeats without any
     /// answer, all reads are refused.
     pub fn heartbeat_passed(
         &mut self,
-        patience: u64,
+        timeout_heartbeats: u64,
         leader: Option<NodeId>,
     ) -> impl Iterator<Item = Event> + use<> {
         self.is_timed = false;
         self.silence = if self.asked.is_empty() { 0 } else { self.silence + 1 };
         self.asks_again = self.asked.front().is_some_and(|question| question.is_old);
         self.asked.iter_mut().for_each(|question| question.is_old = true);
-        let gives_up = self.silence >= patience;
+        let gives_up = self.silence >= timeout_heartbeats;
         gives_up.then(|| self.refuse(leader)).into_iter().flatten()
     }
 
@@ -184,8 +184,8 @@ impl Questions {
         let asked = self.asked.iter_mut().map(|question| &mut question.tokens);
         let answered = self.answered.iter_mut().map(|(_, tokens)| tokens);
         let found = asked.chain(answered).chain([&mut self.waiting]).any(|tokens| {
-            let place = tokens.iter().position(|waiting| *waiting == token);
-            place.map(|place| tokens.remove(place)).is_some()
+            let position = tokens.iter().position(|waiting| *waiting == token);
+            position.map(|position| tokens.remove(position)).is_some()
         });
         if found {
             self.len -= 1;
@@ -229,14 +229,14 @@ mod tests {
     }
 
     /// Sends a request for the waiting reads.
-    fn ask(questions: &mut Questions, number: u64) {
+    fn ask(questions: &mut FollowerReads, number: u64) {
         let mut ids = ReadIds { newest: Some(id(number - 1)) };
         assert_eq!(questions.next(&mut ids, &mut Random::new(1)), Some(id(number)));
     }
 
     /// Sends one request for each token.
-    fn asked(tokens: impl IntoIterator<Item = u64>) -> Questions {
-        let mut questions = Questions::default();
+    fn asked(tokens: impl IntoIterator<Item = u64>) -> FollowerReads {
+        let mut questions = FollowerReads::default();
         for token in tokens {
             questions.ask(Token(token), 10).unwrap();
             ask(&mut questions, token);
@@ -244,7 +244,7 @@ mod tests {
         questions
     }
 
-    fn ready(questions: &mut Questions, commit: u64) -> Vec<Event> {
+    fn ready(questions: &mut FollowerReads, commit: u64) -> Vec<Event> {
         questions.ready(Index(commit)).collect()
     }
 
@@ -266,7 +266,7 @@ mod tests {
     fn names_are_of_one_life_and_count() {
         let (mut ids, mut random) = (ReadIds::default(), Random::new(1));
         let mut next = || {
-            let mut questions = Questions::default();
+            let mut questions = FollowerReads::default();
             assert_eq!(questions.next(&mut ids, &mut random), None, "nothing waits");
             questions.ask(Token(1), 1).unwrap();
             questions.next(&mut ids, &mut random).unwrap()
@@ -289,7 +289,7 @@ mod tests {
 
     /// Lets one heartbeat interval pass, in which no read ends. Returns the request sent next, if
     /// any.
-    fn pass(questions: &mut Questions) -> Option<ReadId> {
+    fn pass(questions: &mut FollowerReads) -> Option<ReadId> {
         assert!(questions.starts_timer() && !questions.starts_timer());
         assert_eq!(questions.heartbeat_passed(9, None).collect::<Vec<_>>(), []);
         questions.next(&mut ReadIds { newest: Some(id(6)) }, &mut Random::new(1))
@@ -325,7 +325,7 @@ mod tests {
     #[test]
     fn reads_end_after_so_many_heartbeats_without_any_answer() {
         let mut questions = asked([1]);
-        let pass = |questions: &mut Questions| {
+        let pass = |questions: &mut FollowerReads| {
             questions.heartbeat_passed(3, Some(NodeId(2))).collect::<Vec<_>>()
         };
         assert_eq!((pass(&mut questions), pass(&mut questions)), (vec![], vec![]));

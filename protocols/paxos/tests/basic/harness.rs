@@ -8,12 +8,12 @@ use synod_paxos::basic::{
     Config, Event, Message, Paxos, Proposal, Record, Request, Timer, Value, View,
 };
 
-pub(crate) struct Hand {
+pub(crate) struct Harness {
     engine: Paxos,
     random: Random,
 }
 
-impl Hand {
+impl Harness {
     pub(crate) fn new(config: Config) -> Self {
         config.check().expect("a test's configuration fits");
         Self { engine: Paxos::new(config), random: Random::new(1) }
@@ -21,30 +21,30 @@ impl Hand {
 
     /// A node that restarts with these durable records.
     pub(crate) fn restarted(config: Config, records: impl IntoIterator<Item = Record>) -> Self {
-        let mut hand = Self::new(config);
+        let mut harness = Self::new(config);
         records
             .into_iter()
-            .for_each(|record| hand.engine.replay(record).expect("a test's records fit"));
-        hand
+            .for_each(|record| harness.engine.replay(record).expect("a test's records fit"));
+        harness
     }
 
-    pub(crate) fn step(&mut self, input: Input<Paxos>) -> Did {
+    pub(crate) fn step(&mut self, input: Input<Paxos>) -> Outputs {
         let mut effects = Vec::new();
         let mut context = Context::new(Instant::START, &mut self.random, &mut effects);
         self.engine.step(&mut context, input);
-        Did(effects)
+        Outputs(effects)
     }
 
-    pub(crate) fn hears(&mut self, from: u64, message: Message) -> Did {
+    pub(crate) fn receive(&mut self, from: u64, message: Message) -> Outputs {
         self.step(Input::Message { from: NodeId(from), message })
     }
 
-    pub(crate) fn asked(&mut self, token: u64, value: &'static str) -> Did {
+    pub(crate) fn asked(&mut self, token: u64, value: &'static str) -> Outputs {
         let request = Request::Propose(value.into());
         self.step(Input::Request { token: Token(token), request })
     }
 
-    pub(crate) fn fires(&mut self, timer: Timer) -> Did {
+    pub(crate) fn fires(&mut self, timer: Timer) -> Outputs {
         self.step(Input::Timer(timer))
     }
 
@@ -61,9 +61,9 @@ impl Hand {
 }
 
 /// The effects of one step, in order.
-pub(crate) struct Did(Vec<Effect<Paxos>>);
+pub(crate) struct Outputs(Vec<Effect<Paxos>>);
 
-impl Did {
+impl Outputs {
     /// The sent messages, each with its receiver and whether it was held.
     pub(crate) fn sent(&self) -> Vec<(u64, Message, When)> {
         let sent = self.0.iter().filter_map(|effect| match effect {

@@ -5,12 +5,12 @@ use std::time::Duration;
 use synod_election::{Elects, Request};
 use synod_engine::{Context, Effect, Engine, Input, Instant, NodeId, Random, To, Token, When};
 
-pub(crate) struct Hand<E: Engine> {
+pub(crate) struct Harness<E: Engine> {
     pub(crate) engine: E,
     random: Random,
 }
 
-impl<E: Elects> Hand<E> {
+impl<E: Elects> Harness<E> {
     /// A node that has replayed `records` but not yet started.
     pub(crate) fn new(config: E::Config, records: impl IntoIterator<Item = E::Record>) -> Self {
         let mut engine = E::new(config);
@@ -25,21 +25,21 @@ impl<E: Elects> Hand<E> {
         Self { random: Random::new(seed), ..self }
     }
 
-    pub(crate) fn step(&mut self, input: Input<E>) -> Did<E> {
+    pub(crate) fn step(&mut self, input: Input<E>) -> Outputs<E> {
         let mut effects = Vec::new();
         self.engine.step(&mut Context::new(Instant::START, &mut self.random, &mut effects), input);
-        Did(effects)
+        Outputs(effects)
     }
 
-    pub(crate) fn hears(&mut self, from: u64, message: E::Message) -> Did<E> {
+    pub(crate) fn receive(&mut self, from: u64, message: E::Message) -> Outputs<E> {
         self.step(Input::Message { from: NodeId(from), message })
     }
 
-    pub(crate) fn asks(&mut self, request: E::Request) -> Did<E> {
+    pub(crate) fn asks(&mut self, request: E::Request) -> Outputs<E> {
         self.step(Input::Request { token: Token(0), request })
     }
 
-    pub(crate) fn elects(&mut self) -> Did<E>
+    pub(crate) fn elects(&mut self) -> Outputs<E>
     where
         E: Engine<Request = Request>,
     {
@@ -48,14 +48,14 @@ impl<E: Elects> Hand<E> {
 
     /// The node's leader and epoch.
     pub(crate) fn is_led(&self) -> Option<(u64, u64)> {
-        self.engine.reign().map(|reign| (reign.leader.0, reign.epoch.0))
+        self.engine.reign().map(|leadership| (leadership.leader.0, leadership.epoch.0))
     }
 }
 
 /// The effects of one step, in order.
-pub(crate) struct Did<E: Engine>(Vec<Effect<E>>);
+pub(crate) struct Outputs<E: Engine>(Vec<Effect<E>>);
 
-impl<E: Elects> Did<E> {
+impl<E: Elects> Outputs<E> {
     /// The sent messages and their receivers. All must be held, because an epoch is a promise.
     pub(crate) fn sent(&self) -> Vec<(u64, E::Message)> {
         let sent = self.0.iter().filter_map(|effect| match effect {

@@ -1,4 +1,4 @@
-//! A test cluster, `Table`. Every message has the same latency, unless a test drops, delays or
+//! A test cluster, `Cluster`. Every message has the same latency, unless a test drops, delays or
 //! injects it.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -22,8 +22,8 @@ pub(crate) enum Fate {
 
 type Network = Box<dyn FnMut(NodeId, NodeId, &Message) -> Fate>;
 
-pub(crate) struct Table {
-    seats: Vec<Seat>,
+pub(crate) struct Cluster {
+    processes: Vec<Process>,
     now: Instant,
     flying: VecDeque<(Instant, NodeId, NodeId, Message)>,
     network: Network,
@@ -32,7 +32,7 @@ pub(crate) struct Table {
     tokens: u64,
 }
 
-struct Seat {
+struct Process {
     engine: Multicast,
     random: Random,
     timers: BTreeMap<Timer, Instant>,
@@ -43,24 +43,24 @@ struct Seat {
     paused: Instant,
 }
 
-impl Table {
+impl Cluster {
     /// Starts `count` members, numbered from 1, and runs until they share a view.
     pub(crate) fn new(count: u64, adjust: impl Fn(&mut Config)) -> Self {
-        let mut table = Self::empty(count, adjust);
-        (1..=count).for_each(|id| table.start(id));
-        table.run(400);
-        let size = table.engine(1).members().len() as u64;
+        let mut cluster = Self::empty(count, adjust);
+        (1..=count).for_each(|id| cluster.start(id));
+        cluster.run(400);
+        let size = cluster.engine(1).members().len() as u64;
         assert_eq!(size, count, "they found each other");
-        table
+        cluster
     }
 
     /// Creates `count` members without starting them.
     pub(crate) fn empty(count: u64, adjust: impl Fn(&mut Config)) -> Self {
-        let seats = (1..=count).map(|id| {
+        let processes = (1..=count).map(|id| {
             let mut config = Config::new(NodeId(id), (1..=count).map(NodeId));
             adjust(&mut config);
             config.check().expect("a configuration that fits");
-            Seat {
+            Process {
                 engine: Multicast::new(config),
                 random: Random::new(id),
                 timers: BTreeMap::new(),
@@ -71,7 +71,7 @@ impl Table {
             }
         });
         Self {
-            seats: seats.collect(),
+            processes: processes.collect(),
             now: Instant::from_nanos(1_000_000_000),
             flying: VecDeque::new(),
             network: Box::new(|_, _, _| Fate::Arrives),
@@ -81,25 +81,25 @@ impl Table {
     }
 
     pub(crate) fn start(&mut self, id: u64) {
-        self.seat(id).is_up = true;
+        self.process(id).is_up = true;
         self.input(id, [Input::Start]);
     }
 
     /// Pauses a member for `millis`. It then handles all pending inputs in one batch.
     pub(crate) fn pause(&mut self, id: u64, millis: u64) {
-        self.seat(id).paused = self.now + Duration::from_millis(millis);
+        self.process(id).paused = self.now + Duration::from_millis(millis);
     }
 
     /// Crashes a member and restarts it with no state.
     pub(crate) fn restart(&mut self, id: u64, adjust: impl Fn(&mut Config)) {
-        let mut fresh = Self::empty(self.seats.len() as u64, adjust);
+        let mut fresh = Self::empty(self.processes.len() as u64, adjust);
         let random = Random::new(1000 + id + self.now.as_nanos());
-        *self.seat(id) = Seat { random, ..fresh.seats.remove(id as usize - 1) };
+        *self.process(id) = Process { random, ..fresh.processes.remove(id as usize - 1) };
         self.start(id);
     }
 
     pub(crate) fn kill(&mut self, id: u64) {
-        self.seat(id).is_up = false;
+        self.process(id).is_up = false;
     }
 
     /// Sets the function that drops or delays messages from now on.
@@ -111,12 +111,12 @@ impl Table {
         self.network(|_, _, _| Fate::Arrives);
     }
 
-    fn seat(&mut self, id: u64) -> &mut Seat {
-        &mut self.seats[id as usize - 1]
+    fn process(&mut self, id: u64) -> &mut Process {
+        &mut self.processes[id as usize - 1]
     }
 
     pub(crate) fn engine(&self, id: u64) -> &Multicast {
-        &self.seats[id as usize - 1].engine
+        &self.processes[id as usize - 1].engine
     }
 
     /// Multicasts each text, in one batch.
@@ -142,7 +142,7 @@ impl Table {
     }
 
     /// Injects messages into member `id` as if `from` had sent them.
-    pub(crate) fn hear(&mut self, id: u64, from: u64, messages: Vec<Message>) {
+    pub(crate) fn receive(&mut self, id: u64, from: u64, messages: Vec<Message>) {
         let from = NodeId(from);
         self.input(id, messages.into_iter().map(|message| Input::Message { from, message }));
     }
@@ -156,49 +156,49 @@ impl Table {
     }
 
     /// Gives a member incoming messages and a cast request in one batch.
-    pub(crate) fn hear_and_cast(
+    pub(crate) fn receive_and_cast(
         &mut self,
         id: u64,
-        heard: Vec<(NodeId, Message)>,
+        received: Vec<(NodeId, Message)>,
         order: Order,
         text: &'static str,
     ) {
-        let heard = heard.into_iter().map(|(from, message)| Input::Message { from, message });
+        let received = received.into_iter().map(|(from, message)| Input::Message { from, message });
         let payload = Bytes::from_static(text.as_bytes());
         let request = Request::Cast { order, uniform: false, payload };
         let cast = Input::Request { token: Token(u64::MAX), request };
-        self.input(id, heard.chain([cast]).collect::<Vec<_>>());
+        self.input(id, received.chain([cast]).collect::<Vec<_>>());
     }
 
     /// Runs one batch of inputs and carries out its effects.
     fn input(&mut self, id: u64, inputs: impl IntoIterator<Item = Input<Multicast>>) {
         let now = self.now;
-        let seat = &mut self.seats[id as usize - 1];
+        let process = &mut self.processes[id as usize - 1];
         let mut effects = Vec::new();
         for input in inputs.into_iter().chain([Input::Flush]) {
-            seat.engine.step(&mut Context::new(now, &mut seat.random, &mut effects), input);
+            process.engine.step(&mut Context::new(now, &mut process.random, &mut effects), input);
         }
         for effect in effects {
-            let seat = &mut self.seats[id as usize - 1];
+            let process = &mut self.processes[id as usize - 1];
             match effect {
                 Effect::Send { to: To::Node(to), message, .. } => self.send(id, to, message),
                 Effect::Send { to: To::Others, message, .. } => {
-                    for to in seat.others.clone() {
+                    for to in process.others.clone() {
                         self.send(id, to, message.clone());
                     }
                 }
                 Effect::SetTimer { timer, after } => {
-                    seat.timers.insert(timer, now + after);
+                    process.timers.insert(timer, now + after);
                 }
                 Effect::CancelTimer(timer) => {
-                    seat.timers.remove(&timer);
+                    process.timers.remove(&timer);
                 }
                 Effect::Emit { event, .. } => {
                     if let Event::View { members, .. } = &event {
                         let others = members.iter().map(|member| member.node);
-                        seat.others = others.filter(|node| *node != NodeId(id)).collect();
+                        process.others = others.filter(|node| *node != NodeId(id)).collect();
                     }
-                    seat.events.push(event);
+                    process.events.push(event);
                 }
                 Effect::Persist(_) | Effect::StartTask { .. } | Effect::AbortTask(_) => {}
             }
@@ -212,8 +212,8 @@ impl Table {
             Fate::Arrives => self.now + HOP,
             Fate::Late(by) => self.now + HOP + by,
         };
-        let place = self.flying.partition_point(|(other, ..)| *other <= at);
-        self.flying.insert(place, (at, NodeId(from), to, message));
+        let index = self.flying.partition_point(|(other, ..)| *other <= at);
+        self.flying.insert(index, (at, NodeId(from), to, message));
     }
 
     /// Advances time by `millis`.
@@ -221,13 +221,15 @@ impl Table {
         let end = self.now + Duration::from_millis(millis);
         loop {
             let now = self.now;
-            let up = self.seats.iter().filter(|seat| seat.is_up);
-            let timers = up.flat_map(|seat| seat.timers.values().map(|at| seat.paused.max(*at)));
-            let is_awake = |to: &NodeId| self.seats[to.0 as usize - 1].paused <= now;
-            let flying = self.flying.iter().find(|(_, _, to, _)| is_awake(to)).map(|it| it.0);
+            let up = self.processes.iter().filter(|process| process.is_up);
+            let timers =
+                up.flat_map(|process| process.timers.values().map(|at| process.paused.max(*at)));
+            let is_awake = |to: &NodeId| self.processes[to.0 as usize - 1].paused <= now;
+            let flying =
+                self.flying.iter().find(|(_, _, to, _)| is_awake(to)).map(|flight| flight.0);
             let Some(next) = timers.chain(flying).min().filter(|at| *at <= end) else { break };
             self.now = next.max(now);
-            for id in 1..=self.seats.len() as u64 {
+            for id in 1..=self.processes.len() as u64 {
                 self.turn(id);
             }
         }
@@ -237,23 +239,23 @@ impl Table {
     /// Gives a member its due messages and timers.
     fn turn(&mut self, id: u64) {
         let now = self.now;
-        if self.seat(id).paused > now {
+        if self.process(id).paused > now {
             return;
         }
         let mut inputs = Vec::new();
         let is_due = |at: Instant, to: NodeId| at <= now && to == NodeId(id);
-        while let Some(place) = self.flying.iter().position(|(at, _, to, _)| is_due(*at, *to)) {
-            let (_, from, _, message) = self.flying.remove(place).expect("it was found");
+        while let Some(index) = self.flying.iter().position(|(at, _, to, _)| is_due(*at, *to)) {
+            let (_, from, _, message) = self.flying.remove(index).expect("it was found");
             inputs.push(Input::Message { from, message });
         }
-        let seat = self.seat(id);
-        if !seat.is_up {
+        let process = self.process(id);
+        if !process.is_up {
             return;
         }
         let due: Vec<_> =
-            seat.timers.iter().filter(|(_, at)| **at <= now).map(|it| *it.0).collect();
+            process.timers.iter().filter(|(_, at)| **at <= now).map(|(timer, _)| *timer).collect();
         for timer in due {
-            seat.timers.remove(&timer);
+            process.timers.remove(&timer);
             inputs.push(Input::Timer(timer));
         }
         if !inputs.is_empty() {
@@ -263,11 +265,11 @@ impl Table {
 
     /// Takes a member's events since the last call.
     pub(crate) fn events(&mut self, id: u64) -> Vec<Event> {
-        std::mem::take(&mut self.seat(id).events)
+        std::mem::take(&mut self.process(id).events)
     }
 
     /// Takes the messages delivered to a member since the last call, as "sender: text".
-    pub(crate) fn heard(&mut self, id: u64) -> Vec<String> {
+    pub(crate) fn delivered(&mut self, id: u64) -> Vec<String> {
         let events = self.events(id).into_iter();
         let texts = events.filter_map(|event| match event {
             Event::Delivered { sender, payload, .. } => {

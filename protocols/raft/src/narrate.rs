@@ -1,14 +1,14 @@
 //! Describes Raft's steps in sentences: campaigns and votes, rejected appends and the leader's
 //! backtracking, and the holders of committed entries.
 //!
-//! Core's [`synod_log::tell()`] describes the steps that all replicated logs share.
+//! Core's [`synod_log::narrate()`] describes the steps that all replicated logs share.
 
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use synod_consensus::{Index, ReplicatedLog};
-use synod_engine::{Effect, Input, NodeId, Scene, Tale, Tells, To, all};
+use synod_engine::{Effect, Input, Narrate, Narrative, NodeId, Scene, To, all};
 use synod_log::Words;
 
 use crate::role::{Follower, Role};
@@ -24,18 +24,18 @@ const WORDS: Words = Words {
     stands_alone: false,
 };
 
-impl<R: Rules> Tells for Raft<R> {
-    fn tell(scene: &Scene<'_, Self>, tale: &mut Tale) {
+impl<R: Rules> Narrate for Raft<R> {
+    fn tell(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
         match scene.input {
-            Input::Start => started(scene, tale),
-            Input::Message { from, message } => heard(scene, tale, *from, message),
-            Input::Timer(Timer::Heartbeat) => tale.beats(),
+            Input::Start => started(scene, narrative),
+            Input::Message { from, message } => received(scene, narrative, *from, message),
+            Input::Timer(Timer::Heartbeat) => narrative.heartbeat(),
             _ => {}
         }
-        role_changed(scene, tale);
-        campaigned(scene, tale);
-        synod_log::tell(scene, tale, &WORDS, stored(scene.after));
-        helped(scene, tale);
+        role_changed(scene, narrative);
+        campaigned(scene, narrative);
+        synod_log::narrate(scene, narrative, &WORDS, stored(scene.after));
+        helped(scene, narrative);
     }
 }
 
@@ -47,18 +47,23 @@ fn stored<R: Rules>(raft: &Raft<R>) -> Index {
     }
 }
 
-fn started<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale) {
+fn started<R: Rules>(scene: &Scene<'_, Raft<R>>, narrative: &mut Narrative) {
     let state = &scene.before.state;
     if !state.has_no_record() {
         let (hard, last) = (state.hard, state.log.last());
         let vote = hard.vote.map_or_else(String::new, |vote| format!(", a vote for {vote}"));
         let what = format!("started with term {}{vote} and a log to {last}", hard.term);
-        tale.news(scene.node, what);
+        narrative.action(scene.node, what);
     }
 }
 
 /// Describes the node's answer to a message, and the reason.
-fn heard<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale, from: NodeId, message: &Message) {
+fn received<R: Rules>(
+    scene: &Scene<'_, Raft<R>>,
+    narrative: &mut Narrative,
+    from: NodeId,
+    message: &Message,
+) {
     let Scene { node, before, after, .. } = scene;
     let mut answers = scene.effects.iter().filter_map(|effect| match effect {
         Effect::Send { to: To::Node(to), message, .. } if *to == from => Some(message),
@@ -66,19 +71,20 @@ fn heard<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale, from: NodeId, me
     });
     match message {
         Message::PreVote { term, last } => {
-            let says_yes =
+            let is_granted =
                 matches!(answers.next(), Some(Message::PreVoteReply { granted: true, .. }));
             let why = refusal(after, (from, *term), after.state.term() >= *term, *last);
             let yes = format!("would vote for {from}");
             let no = format!("would not vote for {from}, {why}");
-            tale.news(*node, if says_yes { yes } else { no });
+            narrative.action(*node, if is_granted { yes } else { no });
         }
         Message::Vote { term, last, .. } => {
-            let says_yes = matches!(answers.next(), Some(Message::VoteReply { granted: true, .. }));
+            let is_granted =
+                matches!(answers.next(), Some(Message::VoteReply { granted: true, .. }));
             let why = refusal(after, (from, *term), after.state.term() > *term, *last);
             let yes = format!("voted for {from} in term {term}");
             let no = format!("refused {from} a vote in term {term}, {why}");
-            tale.news(*node, if says_yes { yes } else { no });
+            narrative.action(*node, if is_granted { yes } else { no });
         }
         Message::Append { previous, .. } => {
             if let Some(Message::AppendReply { result: AppendResult::Conflict { .. }, .. }) =
@@ -90,7 +96,7 @@ fn heard<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale, from: NodeId, me
                     None => format!(": the log ends with {}", log.last()),
                 };
                 let span = (previous.to_string(), previous.to_string());
-                tale.detail(*node, "refused what follows", span, why);
+                narrative.detail(*node, "refused what follows", span, why);
             }
         }
         Message::AppendReply { .. } => {
@@ -102,9 +108,9 @@ fn heard<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale, from: NodeId, me
                 && is < was
             {
                 let span = (is.to_string(), is.to_string());
-                tale.detail(*node, "went back to entry", span, format!(" for {from}"));
+                narrative.detail(*node, "went back to entry", span, format!(" for {from}"));
             }
-            waits_for_own_term(scene, tale);
+            waits_for_own_term(scene, narrative);
         }
         _ => {}
     }
@@ -134,7 +140,7 @@ fn refusal<R: Rules>(
 }
 
 /// An entry of an earlier term on a majority is not committed by counting (§5.4.2).
-fn waits_for_own_term<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale) {
+fn waits_for_own_term<R: Rules>(scene: &Scene<'_, Raft<R>>, narrative: &mut Narrative) {
     let reached = |raft: &Raft<R>| match &raft.role {
         Role::Leader(leader) => leader.reached(&raft.state),
         Role::Follower(_) | Role::Candidate(_) => None,
@@ -151,11 +157,11 @@ fn waits_for_own_term<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale) {
             "knew {index}@{epoch} on {holders}, a majority, and did not commit it: it is of an earlier \
              term, so a later leader may still replace it"
         );
-        tale.news(scene.node, what);
+        narrative.action(scene.node, what);
     }
 }
 
-fn role_changed<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale) {
+fn role_changed<R: Rules>(scene: &Scene<'_, Raft<R>>, narrative: &mut Narrative) {
     let Scene { node, before, input, after, .. } = scene;
     let (was, is) = (before.state.term(), after.state.term());
     let from = if let Input::Message { from, .. } = input { Some(*from) } else { None };
@@ -166,25 +172,28 @@ fn role_changed<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale) {
                 (_, Input::Timer(_)) => "heard no majority for an election timeout".into(),
                 _ => "handed over".into(),
             };
-            tale.news(*node, format!("{why}, and led term {was} no more"));
+            narrative.action(*node, format!("{why}, and led term {was} no more"));
         }
         (Role::Candidate(candidate), Role::Leader(_)) => {
             let votes: Vec<NodeId> = candidate.granted(from).collect();
             let what = format!("had the votes of {}, a majority, and led term {is}", all(votes));
-            tale.news(*node, what);
+            narrative.action(*node, what);
         }
         (Role::Candidate(_), Role::Follower(follower)) => match follower.leader {
             Some(leader) => {
-                tale.news(*node, format!("heard that {leader} leads term {is}, and followed it"));
+                narrative
+                    .action(*node, format!("heard that {leader} leads term {is}, and followed it"));
             }
-            None if is > was => tale.news(*node, format!("heard of term {is}, and entered it")),
-            None => tale.news(*node, "gave up, refused by too many"),
+            None if is > was => {
+                narrative.action(*node, format!("heard of term {is}, and entered it"));
+            }
+            None => narrative.action(*node, "gave up, refused by too many"),
         },
         _ => {}
     }
 }
 
-fn campaigned<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale) {
+fn campaigned<R: Rules>(scene: &Scene<'_, Raft<R>>, narrative: &mut Narrative) {
     let mut asked = Vec::new();
     let mut what = None;
     for effect in scene.effects {
@@ -220,11 +229,11 @@ fn campaigned<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale) {
         }
         _ => return,
     };
-    tale.news(scene.node, what);
+    narrative.action(scene.node, what);
 }
 
 /// Describes snapshots, pulls and transfer requests that the node sent.
-fn helped<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale) {
+fn helped<R: Rules>(scene: &Scene<'_, Raft<R>>, narrative: &mut Narrative) {
     for effect in scene.effects {
         let Effect::Send { to: To::Node(to), message, .. } = effect else { continue };
         let what = match message {
@@ -236,6 +245,6 @@ fn helped<R: Rules>(scene: &Scene<'_, Raft<R>>, tale: &mut Tale) {
             Message::Pull { .. } => format!("asked {to}, whose log is newer, for what it lacks"),
             _ => continue,
         };
-        tale.news(scene.node, what);
+        narrative.action(scene.node, what);
     }
 }

@@ -1,7 +1,7 @@
 //! Describes ZAB's steps in sentences, phase by phase: votes, accepted epochs, the synchronisation
 //! of histories, and the acknowledgements behind each commit.
 //!
-//! Core's [`synod_log::tell()`] describes the steps that all replicated logs share.
+//! Core's [`synod_log::narrate()`] describes the steps that all replicated logs share.
 
 use alloc::format;
 use alloc::string::ToString;
@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use synod_consensus::{Index, ReplicatedLog};
 use synod_election::fle;
-use synod_engine::{Effect, Input, NodeId, Scene, Tale, Tells, To, all};
+use synod_engine::{Effect, Input, Narrate, Narrative, NodeId, Scene, To, all};
 use synod_log::{Words, cut, holders};
 
 use crate::role::{Leader, Role};
@@ -25,24 +25,24 @@ const WORDS: Words = Words {
     stands_alone: false,
 };
 
-impl<R: Rules> Tells for Zab<R> {
-    fn tell(scene: &Scene<'_, Self>, tale: &mut Tale) {
+impl<R: Rules> Narrate for Zab<R> {
+    fn tell(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
         match scene.input {
-            Input::Start => started(scene, tale),
-            Input::Timer(Timer::Ping) if leads(scene.before).is_some() => tale.beats(),
+            Input::Start => started(scene, narrative),
+            Input::Timer(Timer::Ping) if leads(scene.before).is_some() => narrative.heartbeat(),
             _ => {}
         }
-        role_changed(scene, tale);
-        voted(scene, tale);
-        discovered(scene, tale);
+        role_changed(scene, narrative);
+        voted(scene, narrative);
+        discovered(scene, narrative);
         for effect in scene.effects {
             if let Effect::Persist(Record::Truncated(last)) = effect {
-                cut(scene, tale, &WORDS, last.next(), |_| None);
+                cut(scene, narrative, &WORDS, last.next(), |_| None);
             }
         }
         let stored = leads(scene.after).map_or(Index::ZERO, |leader| leader.stored);
-        synod_log::tell(scene, tale, &WORDS, stored);
-        synchronised(scene, tale);
+        synod_log::narrate(scene, narrative, &WORDS, stored);
+        synchronised(scene, narrative);
     }
 }
 
@@ -50,7 +50,7 @@ fn leads<R: Rules>(zab: &Zab<R>) -> Option<&Leader> {
     if let Role::Leader(leader) = &zab.role { Some(leader) } else { None }
 }
 
-fn started<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
+fn started<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) {
     let state = &scene.before.state;
     if !state.has_no_record() {
         let (epochs, last) = (state.epochs, state.log.last());
@@ -58,11 +58,11 @@ fn started<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
             "started with epoch {} accepted, and a history of epoch {} to {last}",
             epochs.accepted, epochs.current
         );
-        tale.news(scene.node, what);
+        narrative.action(scene.node, what);
     }
 }
 
-fn role_changed<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
+fn role_changed<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) {
     let Scene { node, before, input, after, .. } = scene;
     let epoch = before.state.epoch();
     match (&before.role, &after.role) {
@@ -72,16 +72,16 @@ fn role_changed<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
                 Input::Message { from, .. } => format!("heard of a later epoch from {from}"),
                 _ => "handed over".into(),
             };
-            tale.news(*node, format!("{why}, and led epoch {epoch} no more"));
+            narrative.action(*node, format!("{why}, and led epoch {epoch} no more"));
         }
         (Role::Follower(follower), Role::Looking(_)) => {
-            tale.news(*node, format!("lost its leader {}", follower.leader));
+            narrative.action(*node, format!("lost its leader {}", follower.leader));
         }
         (Role::Looking(_), Role::Discovery(_)) => {
-            tale.news(*node, "was elected, and waited for a quorum of followers");
+            narrative.action(*node, "was elected, and waited for a quorum of followers");
         }
         (Role::Looking(_), Role::Follower(follower)) => {
-            tale.news(*node, format!("followed {}", follower.leader));
+            narrative.action(*node, format!("followed {}", follower.leader));
         }
         (Role::Discovery(discovery), Role::Leader(_)) => {
             let from = if let Input::Message { from, .. } = input { Some(*from) } else { None };
@@ -91,17 +91,18 @@ fn role_changed<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
                 "led epoch {epoch}, which {} accepted, a quorum, none with a newer history",
                 all(accepted)
             );
-            tale.news(*node, what);
+            narrative.action(*node, what);
         }
         (Role::Discovery(_), Role::Looking(_)) => {
-            tale.news(*node, "gave up: no quorum accepted its epoch, or one had a newer history");
+            narrative
+                .action(*node, "gave up: no quorum accepted its epoch, or one had a newer history");
         }
         _ => {}
     }
 }
 
 /// Describes phase 0: the votes of a looking node.
-fn voted<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
+fn voted<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) {
     let (before, after) = (&scene.before.election, &scene.after.election);
     let Some(vote) = after.vote().filter(|_| after.state() == fle::State::Looking) else { return };
     let looked = before.state() == fle::State::Looking;
@@ -109,19 +110,19 @@ fn voted<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
         Some(old) if old == vote => {}
         Some(old) if old.standing() < vote.standing() => {
             let what = format!("voted for {vote} instead, whose history is newer");
-            tale.news(scene.node, what);
+            narrative.action(scene.node, what);
         }
         Some(_) => {
             let what =
                 format!("voted for {vote} instead, whose history is as new and whose id is higher");
-            tale.news(scene.node, what);
+            narrative.action(scene.node, what);
         }
-        None => tale.news(scene.node, format!("looked for a leader, and voted for {vote}")),
+        None => narrative.action(scene.node, format!("looked for a leader, and voted for {vote}")),
     }
 }
 
 /// Describes phase 1: a new epoch, later than any that a quorum knows.
-fn discovered<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
+fn discovered<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) {
     let Scene { node, before, after, .. } = scene;
     let epoch = after.state.epoch();
     if epoch <= before.state.epoch() {
@@ -130,11 +131,11 @@ fn discovered<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
     match &after.role {
         Role::Discovery(_) | Role::Leader(_) => {
             let what = format!("proposed epoch {epoch}, later than all that a quorum had accepted");
-            tale.news(*node, what);
+            narrative.action(*node, what);
         }
         Role::Follower(follower) => {
             let leader = follower.leader;
-            tale.news(
+            narrative.action(
                 *node,
                 format!("accepted epoch {epoch} of {leader}, and no earlier one from then on"),
             );
@@ -144,7 +145,7 @@ fn discovered<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
 }
 
 /// Describes phase 2: the followers adopt the leader's history.
-fn synchronised<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
+fn synchronised<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) {
     let Scene { node, before, after, .. } = scene;
     for effect in scene.effects {
         match effect {
@@ -154,7 +155,12 @@ fn synchronised<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
                         if after.index < scene.after.state.log.last().index =>
                     {
                         let span = (after.to_string(), after.to_string());
-                        tale.detail(*node, "sent what follows", span, format!(" to {to} (DIFF)"));
+                        narrative.detail(
+                            *node,
+                            "sent what follows",
+                            span,
+                            format!(" to {to} (DIFF)"),
+                        );
                         continue;
                     }
                     Message::Trunc { to: end, .. } => {
@@ -168,14 +174,14 @@ fn synchronised<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
                     }
                     _ => continue,
                 };
-                tale.news(*node, what);
+                narrative.action(*node, what);
             }
             Effect::Persist(Record::Epochs(epochs))
                 if epochs.current > before.state.epochs.current && leads(after).is_none() =>
             {
                 let what =
                     format!("had the whole history of the leader of epoch {}", epochs.current);
-                tale.news(*node, what);
+                narrative.action(*node, what);
             }
             _ => {}
         }
@@ -191,6 +197,6 @@ fn synchronised<R: Rules>(scene: &Scene<'_, Zab<R>>, tale: &mut Tale) {
         let what = format!(
             "knew its history with {quorum}, a quorum, and began to broadcast in epoch {epoch}"
         );
-        tale.news(*node, what);
+        narrative.action(*node, what);
     }
 }

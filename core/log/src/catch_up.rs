@@ -12,7 +12,7 @@ const SWIFT_HEARTBEATS: u32 = 5;
 
 /// A follower's progress in catching up.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Pursuit {
+pub struct CatchUp {
     /// The leader's last index when the round began.
     goal: Index,
     /// Heartbeats since the round began, capped just above the limit.
@@ -20,14 +20,14 @@ pub struct Pursuit {
     has_caught_up: bool,
 }
 
-impl Default for Pursuit {
+impl Default for CatchUp {
     /// The state of a follower before its first round.
     fn default() -> Self {
         Self { goal: Index::ZERO, age: SWIFT_HEARTBEATS + 1, has_caught_up: false }
     }
 }
 
-impl Pursuit {
+impl CatchUp {
     /// Updates the state at a heartbeat. The follower has everything up to `matched`. The log ended
     /// at `before` at the previous heartbeat and ends at `last` now.
     pub fn heartbeat(&mut self, matched: Index, before: Index, last: Index) {
@@ -56,11 +56,11 @@ mod tests {
     /// Returns, for each heartbeat, whether a follower that lags `by` heartbeats keeps up. The log
     /// starts with 100 entries and grows by 10 per heartbeat.
     fn late(by: u64) -> Vec<bool> {
-        let mut pursuit = Pursuit::default();
+        let mut catch_up = CatchUp::default();
         let heartbeat = |now: u64| {
             let matched = Index(10 * now.saturating_sub(by));
-            pursuit.heartbeat(matched, Index(10 * (now - 1)), Index(10 * now));
-            pursuit.has_caught_up()
+            catch_up.heartbeat(matched, Index(10 * (now - 1)), Index(10 * now));
+            catch_up.has_caught_up()
         };
         (11..=40).map(heartbeat).collect()
     }
@@ -80,10 +80,10 @@ mod tests {
 
     #[test]
     fn who_stands_still_keeps_up_for_a_moment_only() {
-        let mut pursuit = Pursuit::default();
+        let mut catch_up = CatchUp::default();
         let mut keeps_up = |matched, before, last| {
-            pursuit.heartbeat(Index(matched), Index(before), Index(last));
-            pursuit.has_caught_up()
+            catch_up.heartbeat(Index(matched), Index(before), Index(last));
+            catch_up.has_caught_up()
         };
         assert!(!keeps_up(3, 9, 9), "it has a whole log to get");
         assert!(keeps_up(9, 9, 9));

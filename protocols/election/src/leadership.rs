@@ -12,7 +12,7 @@ use synod_engine::{Engine, NodeId};
 
 /// A period of leadership: a leader and its epoch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct Reign {
+pub struct Leadership {
     /// The epoch. Compared first.
     pub epoch: Epoch,
     /// The leader.
@@ -24,7 +24,7 @@ pub struct Reign {
 pub enum Event {
     /// The leader as far as this node knows, possibly the node itself. The epoch is durable here,
     /// and higher than that of any other leadership reported before.
-    Led(Reign),
+    Led(Leadership),
     /// The node knows of no leader any more. If it led itself, it no longer does.
     Leaderless,
 }
@@ -40,10 +40,10 @@ pub enum Request {
 pub trait Elects: Engine {
     /// The leader and its epoch, as far as this node knows. The node's own leadership may not be
     /// durable yet, so wait for the [event](Event::Led) before acting on it.
-    fn reign(&self) -> Option<Reign>;
+    fn reign(&self) -> Option<Leadership>;
 }
 
-impl fmt::Display for Reign {
+impl fmt::Display for Leadership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} in epoch {}", self.leader, self.epoch)
     }
@@ -52,7 +52,7 @@ impl fmt::Display for Reign {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Led(reign) => write!(f, "led by {reign}"),
+            Self::Led(leadership) => write!(f, "led by {leadership}"),
             Self::Leaderless => write!(f, "leaderless"),
         }
     }

@@ -1,14 +1,14 @@
 //! Describes the steps of Multi-Paxos in sentences: requested and granted promises, the values that
 //! a new leader proposes again, and the acceptors of chosen values.
 //!
-//! Core's [`synod_log::tell()`] describes the steps that all replicated logs share.
+//! Core's [`synod_log::narrate()`] describes the steps that all replicated logs share.
 
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use synod_consensus::{Batch, Index};
-use synod_engine::{Effect, Input, NodeId, Scene, Tale, Tells, To, all};
+use synod_engine::{Effect, Input, Narrate, Narrative, NodeId, Scene, To, all};
 use synod_log::{Words, entry};
 
 use crate::Ballot;
@@ -25,24 +25,24 @@ const WORDS: Words = Words {
     stands_alone: true,
 };
 
-impl<R: Rules> Tells for MultiPaxos<R> {
-    fn tell(scene: &Scene<'_, Self>, tale: &mut Tale) {
+impl<R: Rules> Narrate for MultiPaxos<R> {
+    fn tell(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
         match scene.input {
-            Input::Start => started(scene, tale),
-            Input::Message { from, message } => heard(scene, tale, *from, message),
-            Input::Timer(Timer::Heartbeat) if leads(scene.before) => tale.beats(),
+            Input::Start => started(scene, narrative),
+            Input::Message { from, message } => received(scene, narrative, *from, message),
+            Input::Timer(Timer::Heartbeat) if leads(scene.before) => narrative.heartbeat(),
             _ => {}
         }
-        role_changed(scene, tale);
-        prepared(scene, tale);
+        role_changed(scene, narrative);
+        prepared(scene, narrative);
         let stored = match &scene.after.role {
             Role::Leader(leader) => leader.stored,
             Role::Follower(_) | Role::Candidate(_) => Index::ZERO,
         };
         let adopts = !leads(scene.before) && leads(scene.after);
         let appended = if adopts { "proposed again" } else { WORDS.appended };
-        synod_log::tell(scene, tale, &Words { appended, ..WORDS }, stored);
-        helped(scene, tale);
+        synod_log::narrate(scene, narrative, &Words { appended, ..WORDS }, stored);
+        helped(scene, narrative);
     }
 }
 
@@ -50,19 +50,19 @@ fn leads<R: Rules>(paxos: &MultiPaxos<R>) -> bool {
     matches!(paxos.role, Role::Leader(_))
 }
 
-fn started<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, tale: &mut Tale) {
+fn started<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, narrative: &mut Narrative) {
     let state = &scene.before.state;
     if !state.has_no_record() {
         let (promised, last) = (state.promised, state.slots.last());
         let what = format!("started with a promise of ballot {promised} and values up to {last}");
-        tale.news(scene.node, what);
+        narrative.action(scene.node, what);
     }
 }
 
 /// Describes the node's answer to a message, and the reason.
-fn heard<R: Rules>(
+fn received<R: Rules>(
     scene: &Scene<'_, MultiPaxos<R>>,
-    tale: &mut Tale,
+    narrative: &mut Narrative,
     from: NodeId,
     message: &Message,
 ) {
@@ -77,21 +77,22 @@ fn heard<R: Rules>(
                 if matches!(message, Message::Prepare { .. })
                     && scene.before.state.promised != ballot =>
             {
-                let told = match (accepted.first(), accepted.last()) {
+                let reported = match (accepted.first(), accepted.last()) {
                     (Some(first), Some(last)) => {
                         format!(", and told of {} that it had accepted", span::<R>(first, last))
                     }
                     _ => String::new(),
                 };
-                tale.news(scene.node, format!("promised ballot {ballot} to {from}{told}"));
+                narrative
+                    .action(scene.node, format!("promised ballot {ballot} to {from}{reported}"));
             }
             Message::Refused { promised, .. } if *promised > ballot => {
                 let what = format!("refused ballot {ballot} of {from}, having promised {promised}");
-                tale.news(scene.node, what);
+                narrative.action(scene.node, what);
             }
             Message::Refused { .. } => {
                 let what = format!("refused ballot {ballot} of {from}, hearing another leader");
-                tale.news(scene.node, what);
+                narrative.action(scene.node, what);
             }
             _ => {}
         }
@@ -104,7 +105,7 @@ fn span<R: Rules>(first: &Batch, last: &Batch) -> String {
     if first == last { first } else { format!("{first} to {last}") }
 }
 
-fn role_changed<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, tale: &mut Tale) {
+fn role_changed<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, narrative: &mut Narrative) {
     let Scene { node, before, input, after, .. } = scene;
     let (was, is) = (before.state.promised, after.state.promised);
     match (&before.role, &after.role) {
@@ -119,14 +120,14 @@ fn role_changed<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, tale: &mut Tale) {
                 Input::Timer(_) => "heard no majority for an election timeout".into(),
                 _ => "handed over".into(),
             };
-            tale.news(*node, format!("{why}, and led ballot {was} no more"));
+            narrative.action(*node, format!("{why}, and led ballot {was} no more"));
         }
         (Role::Candidate(candidate), Role::Leader(_)) => {
             let from = if let Input::Message { from, .. } = input { Some(*from) } else { None };
             let promised: Vec<NodeId> = candidate.promised_by(from);
             let what =
                 format!("had promises of {}, a majority, and led ballot {is}", all(promised));
-            tale.news(*node, what);
+            narrative.action(*node, what);
         }
         (Role::Candidate(candidate), Role::Follower(follower)) => {
             let own = candidate.ballot;
@@ -135,14 +136,14 @@ fn role_changed<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, tale: &mut Tale) {
                 None if is > own => format!("gave up ballot {own} for {is}"),
                 None => format!("gave up ballot {own}, refused by too many"),
             };
-            tale.news(*node, what);
+            narrative.action(*node, what);
         }
         _ => {}
     }
 }
 
 /// Describes the start of phase 1.
-fn prepared<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, tale: &mut Tale) {
+fn prepared<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, narrative: &mut Narrative) {
     let ballot_of = |paxos: &MultiPaxos<R>| -> Option<Ballot> {
         if let Role::Candidate(candidate) = &paxos.role { Some(candidate.ballot) } else { None }
     };
@@ -158,15 +159,15 @@ fn prepared<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, tale: &mut Tale) {
         Input::Timer(_) => "heard no leader, and asked",
         _ => "asked",
     };
-    tale.news(scene.node, format!("{why} {} to promise ballot {ballot}", all(asked)));
+    narrative.action(scene.node, format!("{why} {} to promise ballot {ballot}", all(asked)));
 }
 
 /// Describes requests for missed values, snapshots and transfer requests that the node sent.
-fn helped<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, tale: &mut Tale) {
+fn helped<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, narrative: &mut Narrative) {
     for effect in scene.effects {
         match effect {
             Effect::Send { to: To::Node(to), message: Message::Learn { .. }, .. } => {
-                tale.news(scene.node, format!("asked {to} what was chosen meanwhile"));
+                narrative.action(scene.node, format!("asked {to} what was chosen meanwhile"));
             }
             Effect::Send {
                 to: To::Node(to), message: Message::Install { snapshot, .. }, ..
@@ -175,10 +176,10 @@ fn helped<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, tale: &mut Tale) {
                 let what = format!(
                     "sent {to} its snapshot, since it keeps no values up to {index} any more"
                 );
-                tale.news(scene.node, what);
+                narrative.action(scene.node, what);
             }
             Effect::Send { to: To::Node(to), message: Message::TakeOver { .. }, .. } => {
-                tale.news(scene.node, format!("called {to} to lead in its place"));
+                narrative.action(scene.node, format!("called {to} to lead in its place"));
             }
             _ => {}
         }

@@ -11,20 +11,20 @@ use synod_engine::{
 };
 use synod_quorum::{Quorum, Voters};
 
-pub(crate) struct Hand<R: Rules = Sound> {
+pub(crate) struct Harness<R: Rules = Sound> {
     engine: Fle<R>,
     voters: Quorum,
     random: Random,
 }
 
-impl Hand {
+impl Harness {
     /// A node in a group of `voters` voters, before it begins to look.
     pub(crate) fn new(node: u64, voters: u64) -> Self {
         Self::with(node, voters, Sound)
     }
 }
 
-impl Hand<Without> {
+impl Harness<Without> {
     /// Like `new`, but with `rule` disabled.
     pub(crate) fn without(rule: &str, node: u64, voters: u64) -> Self {
         let rules = Without::named(RULES, &[rule]).expect("a rule of the election");
@@ -32,7 +32,7 @@ impl Hand<Without> {
     }
 }
 
-impl<R: Rules> Hand<R> {
+impl<R: Rules> Harness<R> {
     fn with(node: u64, voters: u64, rules: R) -> Self {
         let voters = Quorum::of(Voters::new((1..=voters).map(NodeId)));
         let config = Config::with_rules(NodeId(node), voters.clone(), rules);
@@ -40,38 +40,38 @@ impl<R: Rules> Hand<R> {
         Self { engine: Fle::new(config), voters, random: Random::new(1) }
     }
 
-    pub(crate) fn step(&mut self, input: Input<Fle<R>>) -> Did<R> {
+    pub(crate) fn step(&mut self, input: Input<Fle<R>>) -> Outputs<R> {
         let mut effects = Vec::new();
         self.engine.step(&mut Context::new(Instant::START, &mut self.random, &mut effects), input);
-        Did(effects)
+        Outputs(effects)
     }
 
     /// Looks, with a history that ends with this write of epoch 1.
-    pub(crate) fn looks(&mut self, counter: u32) -> Did<R> {
+    pub(crate) fn looks(&mut self, counter: u32) -> Outputs<R> {
         let voters = self.voters.clone();
         self.looks_among(counter, voters)
     }
 
-    pub(crate) fn looks_among(&mut self, counter: u32, voters: Quorum) -> Did<R> {
+    pub(crate) fn looks_among(&mut self, counter: u32, voters: Quorum) -> Outputs<R> {
         self.voters = voters.clone();
         let request = Request::Look { epoch: 1, zxid: Zxid::new(1, counter), voters };
         self.step(Input::Request { token: Token(0), request })
     }
 
-    pub(crate) fn is_led(&mut self, leader: u64, epoch: u32) -> Did<R> {
+    pub(crate) fn is_led(&mut self, leader: u64, epoch: u32) -> Outputs<R> {
         let request = Request::Settle { leader: NodeId(leader), epoch };
         self.step(Input::Request { token: Token(0), request })
     }
 
-    pub(crate) fn hears(&mut self, from: u64, message: Notification) -> Did<R> {
+    pub(crate) fn receive(&mut self, from: u64, message: Notification) -> Outputs<R> {
         self.step(Input::Message { from: NodeId(from), message })
     }
 
-    pub(crate) fn fires(&mut self, timer: Timer) -> Did<R> {
+    pub(crate) fn fires(&mut self, timer: Timer) -> Outputs<R> {
         self.step(Input::Timer(timer))
     }
 
-    pub(crate) fn opens(&mut self, peer: u64) -> Did<R> {
+    pub(crate) fn opens(&mut self, peer: u64) -> Outputs<R> {
         self.step(Input::Link { peer: NodeId(peer), state: LinkState::Opened })
     }
 
@@ -95,9 +95,9 @@ impl<R: Rules> Hand<R> {
 }
 
 /// The effects of one step, in order.
-pub(crate) struct Did<R: Rules>(Vec<Effect<Fle<R>>>);
+pub(crate) struct Outputs<R: Rules>(Vec<Effect<Fle<R>>>);
 
-impl<R: Rules> Did<R> {
+impl<R: Rules> Outputs<R> {
     /// The sent messages and their receivers. Asserts that all are held.
     pub(crate) fn sent(&self) -> Vec<(u64, Notification)> {
         let sent = self.0.iter().filter_map(|effect| match effect {
@@ -124,8 +124,8 @@ impl<R: Rules> Did<R> {
     }
 
     pub(crate) fn cancelled(&self, wanted: Timer) -> bool {
-        let is_it = |effect: &Effect<_>| matches!(effect, Effect::CancelTimer(it) if *it == wanted);
-        self.0.iter().any(is_it)
+        let is_wanted = |effect: &Effect<_>| matches!(effect, Effect::CancelTimer(cancelled) if *cancelled == wanted);
+        self.0.iter().any(is_wanted)
     }
 
     /// The reported election result: state, leader and round.
