@@ -197,7 +197,7 @@ mod tests {
         ReadAnswer::User(Event::ReadReady { index: Index(index), tokens })
     }
 
-    fn other(index: u64, (life, number): (u64, u64)) -> ReadAnswer {
+    fn other(index: u64, life: u64, number: u64) -> ReadAnswer {
         let (id, result) = (ReadId { life, number }, ReadResult::Index(Index(index)));
         ReadAnswer::Node { node: NodeId(2), id, result }
     }
@@ -238,7 +238,7 @@ mod tests {
         reads.ask(Token(4), 10).unwrap();
         reads.ask_for(NodeId(2), ReadId { life: 7, number: 1 }, 10).unwrap();
         let answers: Vec<_> = reads.without_round(Index(6)).collect();
-        assert_eq!(answers, [own(6, &[4]), other(6, (7, 1))]);
+        assert_eq!(answers, [own(6, &[4]), other(6, 7, 1)]);
         assert_eq!((reads.count(), reads.has_waiting()), (3, false), "those in the round");
     }
 
@@ -250,7 +250,7 @@ mod tests {
         }
         assert_eq!(reads.count(), 2);
         assert_eq!(reads.open_round(Index(5)), Some(1));
-        assert_eq!(confirmed(&mut reads, 1), [other(5, (7, 3)), other(5, (8, 1))]);
+        assert_eq!(confirmed(&mut reads, 1), [other(5, 7, 3), other(5, 8, 1)]);
         assert_eq!(reads.count(), 0);
     }
 

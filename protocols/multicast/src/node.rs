@@ -17,7 +17,7 @@ use crate::detector::Detector;
 use crate::group::Group;
 use crate::parity::Loss;
 use crate::past::Past;
-use crate::repair::{RoundTrip, Source};
+use crate::repair::{RepairRequest, RoundTrip, Source};
 use crate::stream::Stream;
 use crate::{Config, Counts, Event, Member, Message, Refusal, Request, Rules, Timer, View, ViewId};
 
@@ -237,7 +237,7 @@ impl<R: Rules> Multicast<R> {
             Message::Status { view, sent, stable, have, loss_percent, leaves } => {
                 if let Some(index) = self.sender_index(context, from, view) {
                     self.group.loss_percent[index] = loss_percent;
-                    self.status_received(context, index, (sent, stable), &have);
+                    self.status_received(context, index, sent, stable, &have);
                     if leaves {
                         self.detector.left(self.group.members[index]);
                         self.review(context);
@@ -246,8 +246,9 @@ impl<R: Rules> Multicast<R> {
             }
             Message::Nack { view, of, asks, missing, stamp_us, round_trip_us } => {
                 if let Some(index) = self.sender_index(context, from, view) {
-                    let asker = (index as u8, stamp_us, round_trip_us);
-                    self.asked(context, asker, (usize::from(of), usize::from(asks)), &missing);
+                    let (asker, of, asks) = (index as u8, usize::from(of), usize::from(asks));
+                    let request = RepairRequest { asker, stamp_us, round_trip_us, of, asks };
+                    self.asked(context, request, &missing);
                 }
             }
             Message::Hello(hello) => self.greeted(context, from, &hello),

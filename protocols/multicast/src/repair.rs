@@ -32,6 +32,21 @@ pub(crate) enum Source {
     Parity,
 }
 
+/// The header of a received NACK. Members are named by their index in the view.
+#[derive(Clone, Copy)]
+pub(crate) struct RepairRequest {
+    /// The member that lacks packets.
+    pub(crate) asker: u8,
+    /// The asker's timestamp, which the answer echoes.
+    pub(crate) stamp_us: u32,
+    /// The asker's estimate of the round-trip time.
+    pub(crate) round_trip_us: u32,
+    /// The member whose packets are missing.
+    pub(crate) of: usize,
+    /// The member that is asked to retransmit them.
+    pub(crate) asks: usize,
+}
+
 /// The smoothed round-trip time.
 #[derive(Clone, Copy, Default, Hash, Debug)]
 pub(crate) struct RoundTrip(Option<Duration>);
@@ -183,10 +198,10 @@ impl<R: Rules> Multicast<R> {
     pub(crate) fn asked(
         &mut self,
         context: &mut Context<'_, Self>,
-        (asker, stamp_us, round_trip_us): (u8, u32, u32),
-        (of, asks): (usize, usize),
+        request: RepairRequest,
         missing: &Runs,
     ) {
+        let RepairRequest { asker, stamp_us, round_trip_us, of, asks } = request;
         let (now, own, view) = (context.now(), self.group.own, self.group.id);
         let takes_turns = self.takes_turns();
         let Some(stream) = self.group.streams.get_mut(of) else { return };
@@ -197,7 +212,7 @@ impl<R: Rules> Multicast<R> {
         let only_once = !self.config.rules.asked_again_answered_again();
         let round_trip = Duration::from_micros(round_trip_us.into()).min(LONGEST);
         for number in missing.iter().take(self.config.window_packets as usize) {
-            let Some(packet) = stream.again(number, to, (now, round_trip), only_once) else {
+            let Some(packet) = stream.again(number, to, now, round_trip, only_once) else {
                 continue;
             };
             self.counts.repairs += 1;

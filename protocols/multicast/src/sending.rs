@@ -144,7 +144,8 @@ impl<R: Rules> Multicast<R> {
         &mut self,
         context: &Context<'_, Self>,
         from: usize,
-        (sent, stable): (u64, u64),
+        sent: u64,
+        stable: u64,
         have: &[u64],
     ) {
         let count = self.group.members.len();

@@ -261,7 +261,8 @@ impl Stream {
         &mut self,
         number: u64,
         to: Again,
-        (now, round_trip): (Instant, Duration),
+        now: Instant,
+        round_trip: Duration,
         only_once: bool,
     ) -> Option<Arc<Packet>> {
         let Some(Slot::Here { packet, at, to: answered }) = self.slot_mut(number) else {

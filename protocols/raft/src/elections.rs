@@ -88,7 +88,8 @@ impl<R: Rules> Raft<R> {
         &mut self,
         context: &mut Context<'_, Self>,
         phase: Phase,
-        (from, granted): (NodeId, bool),
+        from: NodeId,
+        granted: bool,
         better: Option<EntryId>,
     ) {
         if let Role::Candidate(candidate) = &mut self.role

@@ -73,7 +73,7 @@ fn received<R: Rules>(
         Message::PreVote { term, last } => {
             let is_granted =
                 matches!(answers.next(), Some(Message::PreVoteReply { granted: true, .. }));
-            let why = refusal(after, (from, *term), after.state.term() >= *term, *last);
+            let why = refusal(after, from, *term, after.state.term() >= *term, *last);
             let yes = format!("would vote for {from}");
             let no = format!("would not vote for {from}, {why}");
             narrative.action(*node, if is_granted { yes } else { no });
@@ -81,7 +81,7 @@ fn received<R: Rules>(
         Message::Vote { term, last, .. } => {
             let is_granted =
                 matches!(answers.next(), Some(Message::VoteReply { granted: true, .. }));
-            let why = refusal(after, (from, *term), after.state.term() > *term, *last);
+            let why = refusal(after, from, *term, after.state.term() > *term, *last);
             let yes = format!("voted for {from} in term {term}");
             let no = format!("refused {from} a vote in term {term}, {why}");
             narrative.action(*node, if is_granted { yes } else { no });
@@ -120,7 +120,8 @@ fn received<R: Rules>(
 /// high.
 fn refusal<R: Rules>(
     voter: &Raft<R>,
-    (candidate, term): (NodeId, Term),
+    candidate: NodeId,
+    term: Term,
     is_late: bool,
     last: EntryId,
 ) -> String {

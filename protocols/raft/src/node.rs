@@ -260,12 +260,12 @@ impl<R: Rules> Raft<R> {
             Message::PreVote { .. } => {}
             Message::PreVoteReply { term, granted, better } => {
                 if term == self.state.term().next() || !granted {
-                    self.vote_answered(context, Phase::PreVotes, (from, granted), better);
+                    self.vote_answered(context, Phase::PreVotes, from, granted, better);
                 }
             }
             Message::Vote { last, transfer, .. } => self.vote_asked(context, from, last, transfer),
             Message::VoteReply { granted, .. } => {
-                self.vote_answered(context, Phase::Votes, (from, granted), None);
+                self.vote_answered(context, Phase::Votes, from, granted, None);
             }
             Message::Pull { last, shared, .. } => self.pull_asked(context, from, last, shared),
             Message::Pulled { previous, entries, last, .. } => {
@@ -307,12 +307,11 @@ impl<R: Rules> Raft<R> {
                 }
             }
             Message::Forward { lane, first, commands, .. } => {
-                self.forwarded(context, from, (lane, first), commands);
+                self.forwarded(context, from, lane, first, commands);
             }
             Message::Forwarded { lane, first, answers, .. } => {
                 if let Role::Follower(follower) = &mut self.role {
-                    let which = (lane, first);
-                    follower.forwards_answered(&self.state, context, from, which, answers);
+                    follower.forwards_answered(&self.state, context, from, lane, first, answers);
                 }
             }
             Message::ReadIndex { id, .. } => self.read_asked(context, from, id),

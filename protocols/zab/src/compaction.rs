@@ -73,7 +73,8 @@ impl<R: Rules> State<R> {
     pub(crate) fn install(
         &mut self,
         context: &mut Context<'_, R>,
-        (snapshot, began): (Snapshot, Index),
+        snapshot: Snapshot,
+        began: Index,
         members: Arc<Membership>,
     ) {
         let id = EntryId { index: snapshot.index, epoch: snapshot.epoch };

@@ -90,7 +90,8 @@ impl<R: Rules> Zab<R> {
         from: NodeId,
         epoch: Epoch,
         established: bool,
-        (commit, round): (Index, u64),
+        commit: Index,
+        round: u64,
     ) -> Becomes {
         let accepted = self.state.epoch();
         let follow = Becomes::Follower { leader: from };
@@ -173,7 +174,8 @@ impl<R: Rules> Zab<R> {
         context: &mut Context<'_, Self>,
         from: NodeId,
         epoch: Epoch,
-        (id, result): (ReadId, ReadResult),
+        id: ReadId,
+        result: ReadResult,
     ) -> Becomes {
         let Role::Follower(follower) = &mut self.role else { return Becomes::Same };
         if follower.leader != from || epoch != self.state.epoch() || !follower.takes_part() {

@@ -216,7 +216,7 @@ impl<R: Rules> Zab<R> {
                 self.epoch_acked(context, from, epoch, counts, summary)
             }
             Message::Ping { epoch, established, commit, round } => {
-                self.pinged(context, from, epoch, established, (commit, round))
+                self.pinged(context, from, epoch, established, commit, round)
             }
             Message::HandOver { epoch, successor, last } => {
                 self.hand_over_received(from, epoch, successor, last)
@@ -234,7 +234,7 @@ impl<R: Rules> Zab<R> {
             }
             Message::Snap { epoch, snapshot, began, members } => {
                 self.led(context, from, epoch, |follower, state, context| {
-                    follower.snap(state, context, (snapshot, began), members);
+                    follower.snap(state, context, snapshot, began, members);
                 })
             }
             Message::NewLeader { epoch, last, began } => {
@@ -260,11 +260,11 @@ impl<R: Rules> Zab<R> {
             }
             Message::Requested { epoch, lane, first, answers } => {
                 self.led(context, from, epoch, |follower, state, context| {
-                    follower.forwards_answered(state, context, (lane, first), answers);
+                    follower.forwards_answered(state, context, lane, first, answers);
                 })
             }
             Message::SyncReply { epoch, id, result } => {
-                self.sync_answered(context, from, epoch, (id, result))
+                self.sync_answered(context, from, epoch, id, result)
             }
             Message::AckNewLeader { epoch, last } => {
                 self.leads(epoch, |leader, state| leader.new_leader_acked(state, from, last))
@@ -274,7 +274,7 @@ impl<R: Rules> Zab<R> {
             }
             Message::Pong { epoch, round } => self.ponged(context, from, epoch, round),
             Message::Request { epoch, lane, first, commands } => {
-                self.forwarded(context, (from, epoch), (lane, first), commands)
+                self.forwarded(context, from, epoch, lane, first, commands)
             }
             Message::Sync { epoch, id } => self.read_asked(context, from, epoch, id),
         };

@@ -53,11 +53,12 @@ impl Downtimes {
     /// Measures `crashes` leader crashes.
     #[must_use]
     pub fn measure(voting: Voting, range_ms: (u64, u64), crashes: u64) -> Self {
+        let (min_ms, max_ms) = range_ms;
         let downtime = match voting {
             Voting::Paper => downtime::<Plain>,
             Voting::Synod => downtime::<Raft>,
         };
-        let mut sorted: Vec<_> = (0..crashes).map(|seed| downtime(range_ms, seed)).collect();
+        let mut sorted: Vec<_> = (0..crashes).map(|seed| downtime(min_ms, max_ms, seed)).collect();
         sorted.sort_by_key(|time| time.unwrap_or(Duration::MAX));
         Self { sorted }
     }
@@ -105,7 +106,7 @@ impl Votes for Plain {
     }
 }
 
-fn downtime<E: Votes>((min_ms, max_ms): (u64, u64), seed: u64) -> Option<Duration> {
+fn downtime<E: Votes>(min_ms: u64, max_ms: u64, seed: u64) -> Option<Duration> {
     let min = SLOWED * Duration::from_millis(min_ms);
     let config = |node| {
         let mut config = Config::new(node, NODES);

@@ -230,7 +230,7 @@ impl<R: Rules> MultiPaxos<R> {
             }
             Message::Accepted { ballot, prefix, beyond, chosen } => {
                 if let Some((leader, state)) = self.leading(ballot) {
-                    leader.accepted(state, node, (prefix, beyond), chosen);
+                    leader.accepted(state, node, prefix, beyond, chosen);
                 }
             }
             Message::Heartbeat { ballot, chosen, prefix, last, round } => {
@@ -270,13 +270,13 @@ impl<R: Rules> MultiPaxos<R> {
                 }
             }
             Message::Forward { ballot, lane, first, commands } => {
-                self.forwarded(context, node, ballot, (lane, first), commands);
+                self.forwarded(context, node, ballot, lane, first, commands);
             }
             Message::Forwarded { ballot, lane, first, answers } => {
                 if let Role::Follower(follower) = &mut self.role
                     && ballot == self.state.promised
                 {
-                    follower.forwards_answered(&self.state, context, node, (lane, first), answers);
+                    follower.forwards_answered(&self.state, context, node, lane, first, answers);
                 }
             }
         }

@@ -185,7 +185,8 @@ impl Follower {
         &mut self,
         state: &mut State<R>,
         context: &mut Context<'_, R>,
-        (chosen, prefix): (Index, Index),
+        chosen: Index,
+        prefix: Index,
         last: Option<Index>,
     ) {
         self.learn_chosen(state, context, chosen);

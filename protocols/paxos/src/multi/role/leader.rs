@@ -155,7 +155,7 @@ impl Leader {
         let read_round = self.open_round(state, context);
         let (ballot, chosen) = (state.promised, self.announced_chosen(state));
         for (peer, progress) in &mut self.followers {
-            replication::send_values(state, context, *peer, progress, (chosen, self.last));
+            replication::send_values(state, context, *peer, progress, chosen, self.last);
             if read_round.is_some() || progress.announced_chosen < chosen {
                 let (prefix, last) = (progress.prefix, None);
                 let beat = Message::Heartbeat { ballot, chosen, prefix, last, round: read_round };

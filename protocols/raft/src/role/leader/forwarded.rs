@@ -21,11 +21,12 @@ impl<R: Rules> Raft<R> {
         &mut self,
         context: &mut Context<'_, R>,
         from: NodeId,
-        (lane, first): (u64, u64),
+        lane: u64,
+        first: u64,
         commands: Vec<Bytes>,
     ) {
         if let Role::Leader(leader) = &mut self.role {
-            leader.forwarded(&self.state, from, (lane, first), commands);
+            leader.forwarded(&self.state, from, lane, first, commands);
         } else if self.state.hard.vote != Some(self.state.me()) {
             let refusal = Refusal::NotLeader { leader: self.status().leader };
             let (term, answers) = (self.state.term(), vec![Err(refusal); commands.len()]);
@@ -40,7 +41,8 @@ impl Leader {
         &mut self,
         state: &State<R>,
         from: NodeId,
-        (lane, first): (u64, u64),
+        lane: u64,
+        first: u64,
         commands: Vec<Bytes>,
     ) {
         let Some(follower) = self.followers.get(&from) else { return };

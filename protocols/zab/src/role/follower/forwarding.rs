@@ -54,7 +54,8 @@ impl Follower {
         &mut self,
         state: &State<R>,
         context: &mut Context<'_, R>,
-        (lane, first): (u64, u64),
+        lane: u64,
+        first: u64,
         answers: Vec<Answer>,
     ) {
         context.emit_all_now(self.forwards.answered(lane, first, answers, state.commit));

@@ -119,14 +119,15 @@ impl Follower {
         &mut self,
         state: &mut State<R>,
         context: &mut Context<'_, R>,
-        (snapshot, began): (Snapshot, Index),
+        snapshot: Snapshot,
+        began: Index,
         members: Arc<Membership>,
     ) {
         if snapshot.index > state.commit {
             if Some(snapshot.epoch) < state.log.epoch_at(state.commit) {
                 return;
             }
-            state.install(context, (snapshot, began), members);
+            state.install(context, snapshot, began, members);
             context.emit_all_now(self.forwards.passed(state.commit));
             context.emit_all_now(self.reads.ready(state.commit));
         }

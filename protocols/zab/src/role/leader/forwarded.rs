@@ -20,15 +20,17 @@ impl<R: Rules> Zab<R> {
     pub(crate) fn forwarded(
         &mut self,
         context: &mut Context<'_, R>,
-        (from, epoch): (NodeId, Epoch),
-        (lane, first): (u64, u64),
+        from: NodeId,
+        epoch: Epoch,
+        lane: u64,
+        first: u64,
         commands: Vec<Bytes>,
     ) -> Becomes {
         let state = &self.state;
         let may_have_led = epoch < state.epoch() || state.epochs.leader == Some(state.me());
         match &mut self.role {
             Role::Leader(leader) if epoch == state.epoch() => {
-                leader.forwarded(state, from, (lane, first), commands);
+                leader.forwarded(state, from, lane, first, commands);
             }
             Role::Leader(_) | Role::Looking(_) | Role::Discovery(_) | Role::Follower(_)
                 if may_have_led => {}
@@ -48,7 +50,8 @@ impl Leader {
         &mut self,
         state: &State<R>,
         from: NodeId,
-        (lane, first): (u64, u64),
+        lane: u64,
+        first: u64,
         commands: Vec<Bytes>,
     ) {
         if !self.followers.contains_key(&from) {

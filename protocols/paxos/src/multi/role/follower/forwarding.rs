@@ -56,7 +56,8 @@ impl Follower {
         state: &State<R>,
         context: &mut Context<'_, R>,
         from: NodeId,
-        (lane, first): (u64, u64),
+        lane: u64,
+        first: u64,
         answers: Vec<Answer>,
     ) {
         if self.leader == Some(from) {

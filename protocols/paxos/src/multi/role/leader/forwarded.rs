@@ -23,14 +23,15 @@ impl<R: Rules> MultiPaxos<R> {
         context: &mut Context<'_, R>,
         from: NodeId,
         ballot: Ballot,
-        (lane, first): (u64, u64),
+        lane: u64,
+        first: u64,
         commands: Vec<Bytes>,
     ) {
         let is_current = ballot == self.state.promised;
         if let Role::Leader(leader) = &mut self.role
             && is_current
         {
-            leader.forwarded(&self.state, from, (lane, first), commands);
+            leader.forwarded(&self.state, from, lane, first, commands);
         } else if ballot.proposer != self.state.me() {
             let refusal = Refusal::NotLeader { leader: self.status().leader };
             let answers = vec![Err(refusal); commands.len()];
@@ -45,7 +46,8 @@ impl Leader {
         &mut self,
         state: &State<R>,
         from: NodeId,
-        (lane, first): (u64, u64),
+        lane: u64,
+        first: u64,
         commands: Vec<Bytes>,
     ) {
         if !self.followers.contains_key(&from) {

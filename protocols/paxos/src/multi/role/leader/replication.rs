@@ -20,7 +20,8 @@ impl Leader {
         &mut self,
         state: &mut State<R>,
         from: NodeId,
-        (prefix, beyond): (Index, Option<(Index, Index)>),
+        prefix: Index,
+        beyond: Option<(Index, Index)>,
         chosen: Index,
     ) {
         let last = self.last;
@@ -139,7 +140,8 @@ pub(super) fn send_values<R: Rules>(
     context: &mut Context<'_, R>,
     peer: NodeId,
     progress: &mut Progress,
-    (chosen, last): (Index, Index),
+    chosen: Index,
+    last: Index,
 ) {
     let config = &state.config;
     progress.next = progress.next.max(state.slots.evicted().next());
