@@ -100,7 +100,12 @@ impl Proposals {
     }
 
     /// Records that the request `token` created the entry at `index`.
+    ///
+    /// # Panics
+    /// If `index` is not above those of all uncommitted local proposals.
     pub fn appended(&mut self, index: Index, token: Token) {
+        let follows = self.appended.back().is_none_or(|(last, _)| *last < index);
+        assert!(follows, "proposals are appended in the order of the log");
         self.appended.push_back((index, token));
     }
 

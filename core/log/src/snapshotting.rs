@@ -169,7 +169,11 @@ impl Snapshotting {
     }
 
     /// Records that `task` is building a snapshot.
+    ///
+    /// # Panics
+    /// If another snapshot is in progress.
     pub fn begin(&mut self, task: TaskId) {
+        assert!(self.running.is_none(), "at most one snapshot is built at a time");
         self.running = Some(task);
     }
 

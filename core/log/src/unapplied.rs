@@ -16,7 +16,12 @@ pub struct Unapplied {
 
 impl Unapplied {
     /// Records a batch that was reported to the user as committed.
+    ///
+    /// # Panics
+    /// If the batch does not come after all unapplied entries.
     pub fn committed(&mut self, batch: &Batch) {
+        let follows = self.batches.back().is_none_or(|(last, _)| *last < batch.first());
+        assert!(follows, "entries are committed once, in the order of the log");
         self.batches.push_back((batch.last(), batch.size_bytes()));
         self.size_bytes += batch.size_bytes();
     }
@@ -56,6 +61,15 @@ mod tests {
             unapplied.size_bytes
         });
         assert_eq!(left, [6 * noop, 3 * noop, 3 * noop, 0, 0]);
+    }
+
+    #[test]
+    #[should_panic(expected = "entries are committed once")]
+    fn committing_an_entry_twice_panics() {
+        let mut unapplied = Unapplied::default();
+        for first in [1, 3] {
+            unapplied.committed(&Batch::new(Index(first), Epoch(1), vec![Payload::Noop; 3]));
+        }
     }
 
     #[test]

@@ -65,6 +65,7 @@ struct Range {
 impl Group {
     /// Begins a view. `last` is the previous view, if there is one.
     pub(crate) fn new(id: ViewId, members: Arc<[Member]>, own: usize, last: Option<&Self>) -> Self {
+        assert!(own < members.len(), "a node installs only a view that contains it");
         let delivered = |member: &Member| {
             let last = last?;
             let index = last.members.binary_search(member).ok()?;

@@ -428,7 +428,10 @@ impl<R: Rules> Raft<R> {
                 let next = candidate.count(state, None);
                 (Role::Candidate(candidate), next)
             }
-            Becomes::Leader => (Role::Leader(Leader::new(state, context)), Becomes::Same),
+            Becomes::Leader => {
+                assert!(matches!(self.role, Role::Candidate(_)), "only a candidate becomes leader");
+                (Role::Leader(Leader::new(state, context)), Becomes::Same)
+            }
         };
         let (waited, transfer) = match core::mem::replace(&mut self.role, role) {
             Role::Follower(follower) => {

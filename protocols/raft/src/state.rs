@@ -225,6 +225,7 @@ impl<R: Rules> State<R> {
 
     /// Enters a term, or votes in it.
     pub(crate) fn set_hard(&mut self, context: &mut Context<'_, R>, hard: HardState) {
+        assert!(hard.term >= self.hard.term, "the current term never decreases");
         self.hard = hard;
         self.persist(context, Record::HardState(hard));
     }
@@ -232,6 +233,8 @@ impl<R: Rules> State<R> {
     /// Writes a batch to the log, replacing the entries from its first index on. A membership in
     /// the batch takes effect at once, and a replaced one is reverted.
     pub(crate) fn store(&mut self, context: &mut Context<'_, R>, batch: Batch) {
+        let committed = self.commit.min(self.log.last().index);
+        assert!(batch.first() > committed, "committed entries are never replaced");
         self.log.truncate(batch.first());
         let changed = self.members.replaced_by(&batch);
         self.fresh_bytes += batch.size_bytes();
@@ -264,6 +267,7 @@ impl<R: Rules> State<R> {
         if to <= self.commit {
             return;
         }
+        assert!(to <= self.log.last().index, "only entries of the log are committed");
         for batch in self.log.range(self.commit.next(), to) {
             let own = own(batch.last());
             self.unapplied.committed(&batch);
@@ -297,6 +301,7 @@ impl<R: Rules> State<R> {
 
     /// Evicts applied entries up to `to` while the cache exceeds its limit.
     pub(crate) fn evict(&mut self, to: Index) {
+        assert!(to <= self.commit, "only committed entries are evicted from memory");
         self.log.evict(to, self.config.bounds.max_cached_log_bytes);
     }
 

@@ -35,6 +35,7 @@ impl<R: Rules> Raft<R> {
 
     /// Enters a later term, with no vote cast.
     pub(crate) fn enter(&mut self, context: &mut Context<'_, Self>, term: Term) {
+        assert!(term > self.state.term(), "a node enters only a later term");
         let hard = HardState { term, vote: None };
         if self.state.rules().vote_is_durable() {
             self.state.set_hard(context, hard);

@@ -266,6 +266,7 @@ impl<R: Rules> State<R> {
 
     /// Accepts `epoch` from `leader`.
     pub(crate) fn accept(&mut self, context: &mut Context<'_, R>, epoch: Epoch, leader: NodeId) {
+        assert!(epoch > self.epochs.accepted, "a node accepts only a later epoch");
         (self.epochs.accepted, self.epochs.leader) = (epoch, Some(leader));
         if self.rules().accepted_epoch_is_durable() {
             self.persist(context, Record::Epochs(self.epochs));
@@ -285,6 +286,8 @@ impl<R: Rules> State<R> {
     /// Writes a batch to the log, replacing the entries from its first index on. A membership in
     /// the batch takes effect at once, and a replaced one is reverted.
     pub(crate) fn store(&mut self, context: &mut Context<'_, R>, batch: Batch) {
+        let committed = self.commit.min(self.log.last().index);
+        assert!(batch.first() > committed, "committed entries are never replaced");
         self.log.truncate(batch.first());
         let changed = self.members.replaced_by(&batch);
         self.fresh_bytes += batch.size_bytes();
@@ -297,6 +300,7 @@ impl<R: Rules> State<R> {
 
     /// Durably truncates the log after `last`.
     pub(crate) fn truncate(&mut self, context: &mut Context<'_, R>, last: Index) {
+        assert!(last >= self.commit, "committed entries are never truncated");
         if last >= self.log.last().index {
             return;
         }
@@ -336,6 +340,7 @@ impl<R: Rules> State<R> {
         if to <= self.commit {
             return;
         }
+        assert!(to <= self.log.last().index, "only entries of the log are committed");
         for batch in self.log.range(self.commit.next(), to) {
             let own = own(batch.last());
             self.unapplied.committed(&batch);
@@ -369,6 +374,7 @@ impl<R: Rules> State<R> {
 
     /// Evicts applied entries up to `to` while the cache exceeds its limit.
     pub(crate) fn evict(&mut self, to: Index) {
+        assert!(to <= self.commit, "only committed entries are evicted from memory");
         self.log.evict(to, self.config.bounds.max_cached_log_bytes);
     }
 

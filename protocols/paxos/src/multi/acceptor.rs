@@ -17,6 +17,10 @@ use crate::multi::{Message, Rules};
 impl<R: Rules> State<R> {
     /// Promises to accept nothing below `ballot`.
     pub(crate) fn promise(&mut self, context: &mut Context<'_, R>, ballot: Ballot) {
+        assert!(
+            ballot >= self.promised || !self.rules().promises_are_kept(),
+            "the promised ballot never decreases"
+        );
         self.promised = ballot;
         let is_own = ballot.proposer == self.me();
         let (unique, durable) =
@@ -57,6 +61,11 @@ impl<R: Rules> State<R> {
     /// Accepts the values of `batch` that are not yet accepted in the promised ballot. Values known
     /// to be chosen are left unchanged.
     pub(crate) fn accept(&mut self, context: &mut Context<'_, R>, batch: &Batch) {
+        assert_eq!(
+            batch.epoch(),
+            self.promised.epoch(),
+            "values are accepted in the promised ballot"
+        );
         let mut from = batch.first().max(self.commit.next());
         while let Some(part) = self.slots.lacking(batch, from) {
             from = part.last().next();

@@ -38,6 +38,7 @@ impl<R: Rules> State<R> {
     /// Starts a snapshot, or drops the entries that the newest snapshot covers, if `cause` requires
     /// it.
     pub(crate) fn snapshot_for(&mut self, context: &mut Context<'_, R>, cause: Cause) {
+        assert!(self.applied <= self.commit, "only committed entries are applied");
         let is_member = !self.members.at(self.applied).is_empty();
         match self.snapshots.wanted(cause, self.behind(), is_member) {
             Wanted::Nothing => {}
@@ -83,6 +84,7 @@ impl<R: Rules> State<R> {
         snapshot: Snapshot,
         members: Arc<Membership>,
     ) {
+        assert!(snapshot.index > self.commit, "an installed snapshot is beyond the commit index");
         self.members.rebase(snapshot.index, members);
         self.slots.compact(snapshot.index);
         self.snapshot = Some(snapshot);

@@ -316,6 +316,7 @@ impl<R: Rules> State<R> {
         if to <= self.commit {
             return;
         }
+        assert!(to <= self.slots.last(), "only accepted values are chosen");
         let mut changed = None;
         for batch in self.slots.range(self.commit.next(), to) {
             let own = own(batch.last());
@@ -360,6 +361,7 @@ impl<R: Rules> State<R> {
 
     /// Evicts applied values up to `to` while the cache exceeds its limit.
     pub(crate) fn evict(&mut self, to: Index) {
+        assert!(to <= self.commit, "only committed entries are evicted from memory");
         self.slots.evict(to, self.config.bounds.max_cached_log_bytes);
     }
 

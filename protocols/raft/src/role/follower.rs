@@ -157,6 +157,7 @@ impl Follower {
         entries: Option<Batch>,
         commit: Index,
     ) {
+        assert_eq!(self.leader, Some(leader), "a follower answers only its own leader");
         if state.applying_lags() {
             return;
         }
@@ -198,6 +199,7 @@ impl Follower {
         leader: NodeId,
         round: u64,
     ) {
+        assert_eq!(self.leader, Some(leader), "a follower answers only its own leader");
         let (term, promise_ms) = (state.term(), state.promise(context.now()));
         context.send_now(leader, Message::HeartbeatReply { term, round, promise_ms });
     }

@@ -55,6 +55,10 @@ impl Leader {
     /// Becomes leader and appends a no-op of the new term (§8), since entries of earlier terms are
     /// not committed by counting.
     pub(crate) fn new<R: Rules>(state: &mut State<R>, context: &mut Context<'_, R>) -> Self {
+        assert!(
+            state.hard.vote == Some(state.me()) || !state.rules().one_vote_per_term(),
+            "a leader has voted for itself in its term"
+        );
         context.set_timer(Timer::Election, state.config.timing.election_timeout_min());
         context.set_timer(Timer::Heartbeat, state.config.timing.heartbeat());
         state.backoff.reset(state.term());
@@ -187,6 +191,8 @@ impl Leader {
         context: &mut Context<'_, R>,
         batch: Batch,
     ) {
+        assert_eq!(batch.first(), state.log.last().index.next(), "a leader only appends");
+        assert_eq!(batch.epoch(), state.term(), "a leader appends entries of its own term");
         let last = batch.last();
         self.open_bytes += batch.size_bytes();
         state.store(context, batch);

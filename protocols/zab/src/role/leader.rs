@@ -62,6 +62,7 @@ impl Leader {
         context: &mut Context<'_, R>,
         answers: impl Iterator<Item = (NodeId, Summary)>,
     ) -> Self {
+        assert_eq!(state.epochs.leader, Some(state.me()), "a leader has accepted its own epoch");
         context.set_timer(Timer::Limit, state.config.sync_limit());
         let began = state.log.last().index;
         state.enter(context, began);
@@ -241,6 +242,8 @@ impl Leader {
         context: &mut Context<'_, R>,
         batch: Batch,
     ) {
+        assert_eq!(batch.first(), state.log.last().index.next(), "a leader only appends");
+        assert_eq!(batch.epoch(), state.epoch(), "a leader appends entries of its own epoch");
         let last = batch.last();
         self.open_bytes += batch.size_bytes();
         state.store(context, batch);

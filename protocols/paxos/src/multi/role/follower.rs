@@ -210,6 +210,7 @@ impl Follower {
         leader: NodeId,
         round: u64,
     ) {
+        assert_eq!(self.leader, Some(leader), "a follower answers only its own leader");
         let (ballot, promise_ms) = (state.promised, state.bind(context.now()));
         context.send_now(leader, Message::HeartbeatReply { ballot, round, promise_ms });
     }

@@ -72,6 +72,7 @@ impl Leader {
         context: &mut Context<'_, R>,
         gathered: Slots,
     ) -> Self {
+        assert_eq!(state.promised.proposer, state.me(), "a leader has promised its own ballot");
         state.led();
         context.set_timer(Timer::Election, state.config.timing.election_timeout_min());
         let mut leader = Self {
@@ -221,6 +222,7 @@ impl Leader {
         context: &mut Context<'_, R>,
         batch: &Batch,
     ) {
+        assert_eq!(batch.first(), self.last.next(), "a leader proposes instances in order");
         let prefix = batch.last();
         self.last = prefix;
         self.open_bytes += batch.size_bytes();
