@@ -1,9 +1,7 @@
 //! Scenarios of the elections, written by hand in `scripts/*.txt`; the vocabulary is in `testkit/script`.
 
-mod keeper;
-
 synod_script::scripts! {
-    keeper::Keeper:
+    crate::keeper::Keeper:
     fle_start_up
     fle_leader_crash
     fle_all_at_once

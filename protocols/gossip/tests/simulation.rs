@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_engine::{Engine, NodeId, Sometimes, Sound, Token, Without};
-use synod_gossip::{Config, Gossip, RULES, Request, Rules, Sanity};
+use synod_engine::{Engine, NodeId, Sometimes, Token, Without};
+use synod_gossip::{Config, Gossip, RULES, Request, Sanity};
 use synod_sim::{Mix, Plan, Report, Sim, Transport, Verdict};
-use synod_trials::gossip;
+use synod_trials::Trial;
 
-fn run<R: Rules>(seed: u64, mix: Mix, rules: R) -> Report {
+fn run(seed: u64, mix: Mix, rules: Without) -> Report {
     let plan = Plan { seed, mix, transport: Transport::Datagrams, ..Plan::default() };
-    gossip::run(plan, rules).report
+    Trial::named("gossip").expect("the trial exists").run_without(rules, plan).report
 }
 
 #[test]
@@ -19,7 +19,7 @@ fn every_invariant_holds_whatever_the_faults() {
     let mut sometimes = Sometimes::default();
     for mix in [Mix::CALM, Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY] {
         for seed in 0..100 {
-            let report = run(seed, mix.clone(), Sound);
+            let report = run(seed, mix.clone(), Without::default());
             assert!(report.verdict.is_sound(), "{}: {report}", mix.name);
             sometimes.merge(&report.sometimes);
         }
@@ -48,7 +48,10 @@ fn each_rule_taken_out_is_missed() {
 #[test]
 fn equal_seeds_give_equal_runs() {
     for seed in 0..20 {
-        assert_eq!(run(seed, Mix::LOSSY, Sound), run(seed, Mix::LOSSY, Sound));
+        assert_eq!(
+            run(seed, Mix::LOSSY, Without::default()),
+            run(seed, Mix::LOSSY, Without::default())
+        );
     }
 }
 

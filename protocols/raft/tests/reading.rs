@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::{Index, Outcome, Refusal, RestoreError, StateMachine};
-use synod_engine::{NodeId, Sometimes, Sound, Violation, Without};
-use synod_raft::{Config, Invariants, Lease, RULES, Raft, Rules};
+use synod_engine::{NodeId, Sometimes, Violation, Without};
+use synod_raft::{Config, Invariants, Lease, RULES, Raft};
 use synod_sim::replicated::{Answer, Call, Replica, Replicated};
 use synod_sim::{ClientId, Mix, Outside, Plan, Report, Sim, Transport, Workload};
 
@@ -64,16 +64,16 @@ impl Load {
     }
 }
 
-type World<'a, R> = Outside<'a, Raft<R>, Replica<LastWrite>>;
+type World<'a> = Outside<'a, Raft<Without>, Replica<LastWrite>>;
 
-impl<R: Rules> Workload<Raft<R>, Replica<LastWrite>> for Load {
-    fn begin(&mut self, world: &mut World<'_, R>) {
+impl Workload<Raft<Without>, Replica<LastWrite>> for Load {
+    fn begin(&mut self, world: &mut World<'_>) {
         for client in 0..self.targets.len() as u32 {
             world.wake(ClientId(client), Duration::from_millis(u64::from(client)));
         }
     }
 
-    fn woken(&mut self, world: &mut World<'_, R>, client: ClientId) {
+    fn woken(&mut self, world: &mut World<'_>, client: ClientId) {
         let nodes = world.nodes().to_vec();
         if world.dice().chance(600_000) {
             let node = nodes[world.dice().below(nodes.len() as u64) as usize];
@@ -90,7 +90,7 @@ impl<R: Rules> Workload<Raft<R>, Replica<LastWrite>> for Load {
 
     fn answered(
         &mut self,
-        world: &mut World<'_, R>,
+        world: &mut World<'_>,
         client: ClientId,
         call: u64,
         answer: Answer<Index, Index>,
@@ -128,16 +128,16 @@ impl<R: Rules> Workload<Raft<R>, Replica<LastWrite>> for Load {
 
 /// The parameters of a run: lease setting, rules, faults and transport.
 #[derive(Clone)]
-struct Run<R> {
+struct Run {
     lease: Option<Lease>,
-    rules: R,
+    rules: Without,
     mix: Mix,
     transport: Transport,
 }
 
 const TENTH: Option<Lease> = Some(Lease { max_drift_percent: 10 });
 
-fn run<R: Rules>(seed: u64, run: Run<R>) -> Report {
+fn run(seed: u64, run: Run) -> Report {
     let Run { lease, rules, mix, transport } = run;
     let voters = [3, 5][(seed % 2) as usize];
     let ids = (1..=voters).map(NodeId);
@@ -151,13 +151,13 @@ fn run<R: Rules>(seed: u64, run: Run<R>) -> Report {
     let lag = Duration::from_millis(seed % 3 * 20);
     let app = Replicated { lag, cancel_ppm: 20_000, ..Replicated::new(LastWrite::default()) };
     let (invariants, load) = (Invariants::default(), Load::new(4));
-    Sim::<Raft<R>, Replica<LastWrite>, _, _>::new(plan, engines, app, invariants, load).run()
+    Sim::<Raft<Without>, Replica<LastWrite>, _, _>::new(plan, engines, app, invariants, load).run()
 }
 
 /// Runs all seeds; every one must be sound.
 fn holds(lease: Option<Lease>, mix: Mix, transport: Transport, seeds: Range<u64>) {
     let mut all = Sometimes::default();
-    let sound = Run { lease, rules: Sound, mix, transport };
+    let sound = Run { lease, rules: Without::default(), mix, transport };
     for seed in seeds {
         let report = run(seed, sound.clone());
         assert!(report.verdict.is_sound(), "{report}");
@@ -197,7 +197,7 @@ fn reads_by_lease_are_fresh_while_clocks_keep_their_bound() {
 }
 
 /// The first of these runs in which a stale read is found.
-fn found<R: Rules>(planted: &Run<R>, seeds: Range<u64>) -> Option<String> {
+fn found(planted: &Run, seeds: Range<u64>) -> Option<String> {
     seeds.into_iter().find_map(|seed| {
         let report = run(seed, planted.clone());
         (!report.verdict.is_sound()).then(|| report.to_string())
@@ -222,6 +222,6 @@ fn a_stale_read_is_found_when_a_rule_about_reads_is_taken_out() {
 #[test]
 fn a_stale_read_by_lease_is_found_when_clocks_break_their_bound() {
     let (mix, transport) = (Mix::BAD_CLOCKS, Transport::Sessions);
-    let found = found(&Run { lease: TENTH, rules: Sound, mix, transport }, 0..400);
+    let found = found(&Run { lease: TENTH, rules: Without::default(), mix, transport }, 0..400);
     assert!(found.expect("nothing is found").contains("Lease Safety"));
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_engine::{NodeId, Random, Token};
+use synod_engine::{NodeId, Random, Token, Without};
 use synod_gossip::Direction;
 use synod_gossip::anti_entropy::{
     Compare, Config, MEANINGS, Partner, RULES, Replica, Request, Rules, Sanity,
@@ -22,7 +22,7 @@ pub const TRIAL: Trial = Trial {
     mixes: &[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY],
     transports: &[Transport::Datagrams],
     points: &["an entry was learned", "a certificate expired", "duplicate delivered", "partition"],
-    sound: run,
+    sound: |plan, _| run(plan, Without::default()),
     without: run,
 };
 

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_engine::{Engine, NodeId, Random, Token};
+use synod_engine::{Engine, NodeId, Random, Token, Without};
 use synod_paxos::basic::{Config, Learning, MEANINGS, Paxos, RULES, Request, Rules, Safety, Value};
 use synod_sim::{Mix, Odds, Often, Plan, Run, Sim, Span, Transport};
 
@@ -30,7 +30,7 @@ pub(crate) const TRIAL: Trial = Trial {
         "duplicate delivered",
         "partition",
     ],
-    sound: run,
+    sound: |plan, _| run(plan, Without::default()),
     without: run,
 };
 

@@ -2,7 +2,7 @@
 //! the highest node must lead.
 
 use synod_election::bully::{Bully, Config, MEANINGS, RULES, Rules, Safety};
-use synod_engine::{NodeId, Random};
+use synod_engine::{NodeId, Random, Without};
 use synod_sim::{Mix, Plan, Run, Sim, Transport};
 
 use crate::fle::{CRASHES, CROSSED};
@@ -23,7 +23,7 @@ pub(crate) const TRIAL: Trial = Trial {
         "duplicate delivered",
         "partition",
     ],
-    sound: run,
+    sound: |plan, _| run(plan, Without::default()),
     without: run,
 };
 

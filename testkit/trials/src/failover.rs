@@ -8,7 +8,7 @@ use synod_election::Elects;
 use synod_election::failover::{
     Config, Failover, MEANINGS, Progress, RULES, Request, Role, Rules, Safety, Shard, View,
 };
-use synod_engine::{Engine, NodeId, Random, Token};
+use synod_engine::{Engine, NodeId, Random, Token, Without};
 use synod_sim::{Mix, Plan, Run, Sim, Transport};
 
 use crate::Trial;
@@ -36,7 +36,7 @@ pub(crate) const TRIAL: Trial = Trial {
         "duplicate delivered",
         "partition",
     ],
-    sound: run,
+    sound: |plan, _| run(plan, Without::default()),
     without: run,
 };
 

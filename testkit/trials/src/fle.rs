@@ -8,7 +8,7 @@ use std::time::Duration;
 use synod_election::fle::{
     Config, Event, Fle, MEANINGS, RULES, Request, Rules, Safety, State, Zxid,
 };
-use synod_engine::{Input, NodeId, Random, TaskId, Token};
+use synod_engine::{Input, NodeId, Random, TaskId, Token, Without};
 use synod_quorum::{Quorum, Voters};
 use synod_sim::{App, Caller, Desk, Mix, Odds, Often, Plan, Run, Sim, Span, Transport};
 
@@ -32,7 +32,7 @@ pub(crate) const TRIAL: Trial = Trial {
         "duplicate delivered",
         "partition",
     ],
-    sound: run,
+    sound: |plan, _| run(plan, Without::default()),
     without: run,
 };
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_engine::{NodeId, Random, Token};
+use synod_engine::{NodeId, Random, Token, Without};
 use synod_gossip::{
     Config, Direction, Gossip, Judgement, MEANINGS, RULES, Request, Rules, Sanity, Stop,
 };
@@ -20,7 +20,7 @@ pub(crate) const TRIAL: Trial = Trial {
     mixes: &[Mix::CALM, Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY],
     transports: &[Transport::Datagrams],
     points: &["a rumor was heard", "a rumor was forgotten", "duplicate delivered", "partition"],
-    sound: run,
+    sound: |plan, _| run(plan, Without::default()),
     without: run,
 };
 

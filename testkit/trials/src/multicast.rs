@@ -10,7 +10,7 @@ mod checker;
 
 use std::time::Duration;
 
-use synod_engine::{Engine, NodeId, Random, Token};
+use synod_engine::{Engine, NodeId, Random, Token, Without};
 use synod_multicast::{Bounded, Config, MEANINGS, Multicast, Order, RULES, Request, Rules};
 use synod_sim::{Mix, Plan, Run, Sim, Transport};
 
@@ -40,7 +40,7 @@ pub(crate) const TRIAL: Trial = Trial {
         "partition",
         "a member paused in a conversation",
     ],
-    sound: run,
+    sound: |plan, _| run(plan, Without::default()),
     without: run,
 };
 

@@ -2,7 +2,7 @@
 //! end, all must follow one leader.
 
 use synod_election::ring::{Config, MEANINGS, RULES, Ring, Rules, Safety, Variant};
-use synod_engine::{NodeId, Random};
+use synod_engine::{NodeId, Random, Without};
 use synod_sim::{Mix, Plan, Run, Sim, Transport};
 
 use crate::fle::{CRASHES, CROSSED};
@@ -25,7 +25,7 @@ pub(crate) const TRIAL: Trial = Trial {
         "duplicate delivered",
         "partition",
     ],
-    sound: run,
+    sound: |plan, _| run(plan, Without::default()),
     without: run,
 };
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use synod_detector::{Config, Health, MEANINGS, Member, RULES, Request, Rules, Sanity, Swim};
-use synod_engine::{Engine, NodeId, Random, Token};
+use synod_engine::{Engine, NodeId, Random, Token, Without};
 use synod_sim::{Mix, Plan, Run, Sim, Transport};
 
 use crate::Trial;
@@ -25,7 +25,7 @@ pub const TRIAL: Trial = Trial {
         "a member was forgotten",
         "partition",
     ],
-    sound: run,
+    sound: |plan, _| run(plan, Without::default()),
     without: run,
 };
 

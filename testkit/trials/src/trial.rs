@@ -24,7 +24,8 @@ pub struct Trial {
     pub transports: &'static [Transport],
     /// Coverage points that a thousand runs must reach.
     pub points: &'static [&'static str],
-    /// Makes a run with all rules.
+    /// Makes a run with all rules. The trials here disable none through [`Without`], so that the
+    /// simulator is compiled once per protocol.
     pub sound: fn(Plan, Sound) -> Run,
     /// Makes a run with some rules disabled.
     pub without: fn(Plan, Without) -> Run,

@@ -7,8 +7,8 @@ use synod_consensus::Epoch;
 use synod_election::{Elects, bully, maximum, ring};
 use synod_engine::{Engine, Input, Instant, NodeId};
 
-use crate::failover::behaviour as shards;
-use crate::harness::Harness;
+use crate::elections::failover::behaviour as shards;
+use crate::elections::harness::Harness;
 
 fn print<E: Engine>(node: &Harness<E>) -> u64 {
     let mut hasher = DefaultHasher::new();

@@ -6,7 +6,7 @@ use synod_consensus::Epoch;
 use synod_election::{Begun, Candidates, Event, Leadership, bully, failover, maximum, ring};
 use synod_engine::{NodeId, Record as _};
 
-use crate::failover::behaviour as shards;
+use crate::elections::failover::behaviour as shards;
 
 #[test]
 fn what_is_decided_and_written_is_told_in_words() {

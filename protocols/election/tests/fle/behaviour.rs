@@ -7,7 +7,7 @@ use synod_election::fle::{State, Timer, Vote, Zxid};
 use synod_engine::{Input, Message, NodeId};
 use synod_quorum::{Quorum, Voters};
 
-use crate::harness::{Harness, answer, following, leading, looking, vote};
+use crate::fle::harness::{Harness, answer, following, leading, looking, vote};
 
 const LOOKING: State = State::Looking;
 const FOLLOWING: State = State::Following;

@@ -8,7 +8,7 @@ use synod_elections::fle;
 use synod_engine::Random;
 use synod_sim::{Mix, Span};
 
-use crate::harness::Harness;
+use crate::fle::harness::Harness;
 
 /// A message in flight: sender, receiver and content.
 type Flying = (u64, u64, Notification);

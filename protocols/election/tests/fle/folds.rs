@@ -7,7 +7,7 @@ use synod_election::fle::{Config, Event, Round, Rules, Safety, State, Timer};
 use synod_engine::{Engine, Instant, Invariants, NodeId, Sometimes, Stepped, Violation};
 use synod_quorum::Voters;
 
-use crate::harness::{Harness, answer, following, leading, looking, vote};
+use crate::fle::harness::{Harness, answer, following, leading, looking, vote};
 
 /// Runs the checker on this node's current state.
 fn step<R: Rules>(safety: &mut Safety, node: u64, harness: &Harness<R>) -> Result<(), Violation> {

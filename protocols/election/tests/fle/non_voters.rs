@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use synod_election::fle::{State, Timer};
 use synod_engine::Random;
 
-use crate::harness::{Harness, answer, asking, following, leading, looking, vote};
+use crate::fle::harness::{Harness, answer, asking, following, leading, looking, vote};
 
 const FOLLOWING: State = State::Following;
 const LOOKING: State = State::Looking;

@@ -1,13 +1,17 @@
 //! Simulates the election: its invariants hold under every fault, and all nodes eventually follow
 //! one leader if nodes without a working leader look again. `synod-trials` defines the runs.
 
-use synod_election::fle::{RULES, Rules};
-use synod_engine::{Sometimes, Sound, Without};
+use synod_election::fle::RULES;
+use synod_engine::{Sometimes, Without};
 use synod_sim::{Mix, Plan, Report, Transport};
-use synod_trials::fle::{self, CRASHES, CROSSED};
+use synod_trials::Trial;
+use synod_trials::fle::{CRASHES, CROSSED};
 
-fn run<R: Rules>(seed: u64, mix: Mix, transport: Transport, rules: R) -> Report {
-    fle::run(Plan { seed, mix, transport, ..Plan::default() }, rules).report
+fn run(seed: u64, mix: Mix, transport: Transport, rules: Without) -> Report {
+    Trial::named("fle")
+        .expect("the trial exists")
+        .run_without(rules, Plan { seed, mix, transport, ..Plan::default() })
+        .report
 }
 
 #[test]
@@ -16,7 +20,7 @@ fn what_it_promises_holds_and_all_agree_in_the_end_whatever_the_faults() {
     for mix in [Mix::CALM, Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, CROSSED, CRASHES] {
         for transport in [Transport::Sessions, Transport::Datagrams] {
             for seed in 0..150 {
-                let report = run(seed, mix.clone(), transport, Sound);
+                let report = run(seed, mix.clone(), transport, Without::default());
                 assert!(report.verdict.is_sound(), "{} {transport:?}: {report}", mix.name);
                 sometimes.merge(&report.sometimes);
             }
@@ -59,7 +63,7 @@ fn rules_that_are_taken_out_are_missed() {
 #[test]
 fn equal_seeds_give_equal_runs() {
     for seed in 0..10 {
-        let again = || run(seed, CRASHES, Transport::Sessions, Sound);
+        let again = || run(seed, CRASHES, Transport::Sessions, Without::default());
         assert_eq!(again(), again());
     }
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use synod_engine::NodeId;
 use synod_paxos::basic::{Config, Message};
 
-use crate::net::Net;
+use crate::basic::net::Net;
 
 const NEAR: Duration = Duration::from_millis(1);
 const FAR: Duration = Duration::from_millis(10);

@@ -6,7 +6,7 @@ use synod_engine::{
 };
 use synod_paxos::basic::{Config, Event, Message, Paxos, Record, Request, Safety, Value};
 
-use crate::harness::{accept, accepted, ballot, promise, proposal};
+use crate::basic::harness::{accept, accepted, ballot, promise, proposal};
 
 /// The invariant checker for three nodes.
 struct Fold {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use synod_engine::{NodeId, When};
 use synod_paxos::basic::{Config, Learning, Message, Record, Timer};
 
-use crate::harness::{Harness, accept, accepted, ballot, proposal};
-use crate::net::Net;
+use crate::basic::harness::{Harness, accept, accepted, ballot, proposal};
+use crate::basic::net::Net;
 
 fn five(learning: Learning) -> Config {
     Config { learning, ..Config::new(NodeId(1), (1..=5).map(NodeId)) }

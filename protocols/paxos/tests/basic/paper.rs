@@ -7,8 +7,8 @@ use std::time::Duration;
 use synod_engine::{Engine, Input, NodeId, Token, When};
 use synod_paxos::basic::{Attempt, Config, Event, Message, Paxos, Record, Refusal, Timer, Value};
 
-use crate::harness::{Harness, accept, accepted, ballot, prepare, promise, proposal};
-use crate::net::Net;
+use crate::basic::harness::{Harness, accept, accepted, ballot, prepare, promise, proposal};
+use crate::basic::net::Net;
 
 pub(crate) fn three(node: u64) -> Config {
     Config::new(NodeId(node), [1, 2, 3].map(NodeId))

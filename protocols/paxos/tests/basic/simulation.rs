@@ -4,19 +4,20 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_engine::{Engine, NodeId, Sometimes, Sound, Token, Without};
-use synod_paxos::basic::{Attempt, Config, Paxos, RULES, Request, Rules, Safety, Value};
+use synod_engine::{Engine, NodeId, Sometimes, Token, Without};
+use synod_paxos::basic::{Attempt, Config, Paxos, RULES, Request, Safety, Value};
 use synod_sim::{Mix, Plan, Report, Sim, Transport};
-use synod_trials::basic_paxos::{self, CRASHES, DUELS};
+use synod_trials::Trial;
+use synod_trials::basic_paxos::{CRASHES, DUELS};
 
-type Cluster<R> = Sim<Paxos<R>, (), Safety, ()>;
+type Cluster = Sim<Paxos, (), Safety, ()>;
 
-fn run<R: Rules>(seed: u64, mix: Mix, rules: R) -> Report {
+fn run(seed: u64, mix: Mix, rules: Without) -> Report {
     let plan = Plan { seed, mix, transport: Transport::Datagrams, ..Plan::default() };
-    basic_paxos::run(plan, rules).report
+    Trial::named("basic-paxos").expect("the trial exists").run_without(rules, plan).report
 }
 
-fn propose<R: Rules>(sim: &mut Cluster<R>, node: NodeId, number: u64) {
+fn propose(sim: &mut Cluster, node: NodeId, number: u64) {
     let value = Value(Bytes::from(format!("value {number}")));
     sim.request(node, Token(number), Request::Propose(value));
 }
@@ -54,7 +55,7 @@ fn every_invariant_holds_and_everybody_learns_whatever_the_faults() {
     let mut sometimes = Sometimes::default();
     for mix in [Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::SLOW_DISKS, DUELS, CRASHES] {
         for seed in 0..1000 {
-            let report = run(seed, mix.clone(), Sound);
+            let report = run(seed, mix.clone(), Without::default());
             assert!(report.verdict.is_sound(), "{}: {report}", mix.name);
             sometimes.merge(&report.sometimes);
         }
@@ -78,14 +79,15 @@ fn every_invariant_holds_and_everybody_learns_whatever_the_faults() {
 #[test]
 fn a_disk_that_lies_is_found_out() {
     let lying = Mix { lie: Mix::LYING_DISK.lie, ..CRASHES };
-    let found = (0..20).filter(|seed| !run(*seed, lying.clone(), Sound).verdict.is_sound());
+    let found =
+        (0..20).filter(|seed| !run(*seed, lying.clone(), Without::default()).verdict.is_sound());
     assert!(found.count() > 10);
 }
 
 #[test]
 fn equal_seeds_give_equal_runs() {
     for seed in 0..20 {
-        assert_eq!(run(seed, CRASHES, Sound), run(seed, CRASHES, Sound));
+        assert_eq!(run(seed, CRASHES, Without::default()), run(seed, CRASHES, Without::default()));
     }
 }
 
@@ -100,7 +102,7 @@ fn a_disk_that_never_syncs_leaks_no_promise_and_no_acceptance() {
     sim.never_sync(NodeId(3));
     propose(&mut sim, NodeId(1), 1);
     sim.run_for(Duration::from_secs(10));
-    let view = |sim: &Cluster<Sound>, node| sim.engine(NodeId(node)).unwrap().view();
+    let view = |sim: &Cluster, node| sim.engine(NodeId(node)).unwrap().view();
     assert!(view(&sim, 2).promised.is_some(), "it was asked");
     assert!(matches!(view(&sim, 1).attempt, Some(Attempt::Preparing(_))), "and said nothing");
     sim.calm();

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use synod_engine::{Engine as _, Message as _, NodeId, Token};
 use synod_paxos::basic::{Event, Message, Paxos, Record, Refusal};
 
-use crate::harness::{accept, accepted, ballot, prepare, promise, proposal};
-use crate::paper::{node, three};
+use crate::basic::harness::{accept, accepted, ballot, prepare, promise, proposal};
+use crate::basic::paper::{node, three};
 
 #[test]
 fn messages_read_as_what_they_say_and_what_rests_on_memory_counts() {

@@ -7,9 +7,9 @@ use synod_engine::{Input, NodeId, Sound, Token};
 use synod_paxos::Ballot;
 use synod_paxos::multi::{Config, Message, Timer};
 
-use crate::cluster::{Cluster, Envelope, Founded as _, PaxosCluster as _};
-use crate::driver::{Node, ballot, heartbeat, values};
-use crate::phases::delivered;
+use crate::multi::cluster::{Cluster, Envelope, Founded as _, PaxosCluster as _};
+use crate::multi::driver::{Node, ballot, heartbeat, values};
+use crate::multi::phases::delivered;
 
 const SECOND: Duration = Duration::from_secs(1);
 

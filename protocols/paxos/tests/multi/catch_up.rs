@@ -4,7 +4,7 @@
 use synod_consensus::{Event, Index, Role};
 use synod_paxos::multi::{Config, Message, Timer};
 
-use crate::cluster::{Cluster, Founded as _};
+use crate::multi::cluster::{Cluster, Founded as _};
 
 /// Three nodes: 1 leads, and 20 values were chosen with 2 while 3 was cut off.
 fn with_one_behind(tune: impl Fn(&mut Config)) -> Cluster {
@@ -109,7 +109,7 @@ fn a_candidate_asks_for_every_piece_until_it_has_it() {
     assert_eq!(cluster.commits(), [0, 0, 0]);
     cluster.isolate(&[1]);
     let mut count = 0;
-    let mut every_third_lost = |envelope: &crate::cluster::Envelope| {
+    let mut every_third_lost = |envelope: &crate::multi::cluster::Envelope| {
         count += u32::from(matches!(envelope.message, Message::Promise { .. }));
         matches!(envelope.message, Message::Promise { .. }) && count % 3 == 2
     };

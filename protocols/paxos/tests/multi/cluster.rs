@@ -6,7 +6,7 @@ use synod_engine::{NodeId, Sound};
 use synod_paxos::multi::{Config, Invariants, Message, MultiPaxos, Rules, Timer};
 use synod_stage::Timers;
 
-use crate::driver::Node;
+use crate::multi::driver::Node;
 
 /// A message in flight.
 pub(crate) type Envelope = synod_stage::Envelope<Message>;

@@ -1,6 +1,6 @@
 //! A harness for one Multi-Paxos node, and constructors for the messages that tests send to it.
 //!
-//! Read on: [`synod_stage::Node`], [`crate::cluster`].
+//! Read on: [`synod_stage::Node`], [`crate::multi::cluster`].
 
 use bytes::Bytes;
 use synod_consensus::{Batch, Index, Payload};

@@ -8,9 +8,9 @@ use synod_engine::{Input, LinkState, NodeId, Random, Sound, Token, Without};
 use synod_log::ReadId;
 use synod_paxos::multi::{Message, RULES, ReadResult, Rules, Timer};
 
-use crate::cluster::{Cluster, Founded as _, PaxosCluster as _};
-use crate::driver::{Node, add, ballot, founders, heartbeat, snapshot, values};
-use crate::reads::{ready, refused};
+use crate::multi::cluster::{Cluster, Founded as _, PaxosCluster as _};
+use crate::multi::driver::{Node, add, ballot, founders, heartbeat, snapshot, values};
+use crate::multi::reads::{ready, refused};
 
 /// Node 2 of three follows node 1 in its first ballot, and knows of one chosen value.
 fn follower<R: Rules>(rules: R) -> Node<R> {

@@ -6,8 +6,8 @@ use synod_consensus::{Event, Index, Payload, Refusal, Request, Role};
 use synod_engine::{Input, LinkState, NodeId, Sound, Token, Without};
 use synod_paxos::multi::{Config, Message, RULES, Rules, Timer};
 
-use crate::cluster::{Cluster, Envelope, Founded as _, PaxosCluster as _};
-use crate::driver::{Node, ballot, founders, heartbeat, snapshot, values};
+use crate::multi::cluster::{Cluster, Envelope, Founded as _, PaxosCluster as _};
+use crate::multi::driver::{Node, ballot, founders, heartbeat, snapshot, values};
 
 /// Node 1 leads three nodes that forward proposals.
 fn group<R: Rules>(rules: R, tune: impl Fn(&mut Config<R>)) -> Cluster<R> {

@@ -6,8 +6,8 @@ use synod_engine::{Blob, NodeId, Random};
 use synod_paxos::Ballot;
 use synod_paxos::multi::{Message, Timer};
 
-use crate::cluster::{Cluster, Founded as _};
-use crate::driver::{Node, values};
+use crate::multi::cluster::{Cluster, Founded as _};
+use crate::multi::driver::{Node, values};
 
 /// A follower, a candidate and a leader of three, each with values chosen and accepted.
 fn one_of_each() -> Vec<Node> {

@@ -8,7 +8,7 @@ use synod_engine::{Input, Instant, LinkState, NodeId, Sound, Token, Without};
 use synod_log::Lease;
 use synod_paxos::multi::{Message, RULES, Rules, Timer};
 
-use crate::cluster::{Cluster, Envelope, Founded as _, PaxosCluster as _};
+use crate::multi::cluster::{Cluster, Envelope, Founded as _, PaxosCluster as _};
 
 const MS: Duration = Duration::from_millis(1);
 

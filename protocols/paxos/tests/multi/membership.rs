@@ -8,8 +8,8 @@ use synod_consensus::{
 use synod_engine::{Blob, Input, NodeId, Sound, Token, Without};
 use synod_paxos::multi::{Message, RULES, Rules, Timer};
 
-use crate::cluster::{Cluster, Envelope, Founded as _, PaxosCluster as _};
-use crate::driver::add;
+use crate::multi::cluster::{Cluster, Envelope, Founded as _, PaxosCluster as _};
+use crate::multi::driver::add;
 
 fn committed<R: Rules>(cluster: &Cluster<R>, id: u64, token: u64) -> bool {
     let mut events = cluster.nodes[&id].events.iter();

@@ -5,7 +5,7 @@ use synod_engine::Without;
 use synod_paxos::multi::RULES;
 use synod_sim::{Mix, Report, Transport};
 
-use crate::simulation::{churn, run};
+use crate::multi::simulation::{churn, run};
 
 /// The kind of run that exposes a disabled rule.
 #[derive(Clone, Copy)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synod_consensus::Role;
 
-use crate::cluster::{Cluster, Envelope, Founded as _};
+use crate::multi::cluster::{Cluster, Envelope, Founded as _};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -4,8 +4,8 @@ use synod_consensus::{Batch, Event, Index, Payload, Refusal, Role};
 use synod_engine::{Input, Token};
 use synod_paxos::multi::{Message, Timer};
 
-use crate::cluster::{Cluster, Founded as _};
-use crate::driver::{Disk, Node, ballot, values};
+use crate::multi::cluster::{Cluster, Founded as _};
+use crate::multi::driver::{Disk, Node, ballot, values};
 
 /// The values that a node reported as chosen, as text. A no-op is a dash.
 pub(crate) fn delivered(cluster: &Cluster, id: u64) -> Vec<String> {
@@ -56,7 +56,7 @@ fn values_are_accepted_in_whatever_order_and_told_in_order() {
     let position =
         cluster.network.iter().rposition(|envelope| is_accept(&envelope.message)).unwrap();
     cluster.deliver(position);
-    let accepted = |envelope: &crate::cluster::Envelope| {
+    let accepted = |envelope: &crate::multi::cluster::Envelope| {
         matches!(
             envelope.message,
             Message::Accepted { prefix: Index(0), beyond: Some((Index(2), Index(2))), .. }

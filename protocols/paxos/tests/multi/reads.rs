@@ -6,8 +6,8 @@ use synod_engine::{NodeId, Sound, Token, Without};
 use synod_log::ReadId;
 use synod_paxos::multi::{Message, RULES, ReadResult, Rules, Timer};
 
-use crate::cluster::{Cluster, Founded as _, PaxosCluster as _};
-use crate::driver::{Node, ballot, heartbeat};
+use crate::multi::cluster::{Cluster, Founded as _, PaxosCluster as _};
+use crate::multi::driver::{Node, ballot, heartbeat};
 
 /// Removes and returns the reads that are ready, as index and tokens.
 pub(crate) fn ready<R: Rules>(node: &mut Node<R>) -> Vec<(u64, Vec<u64>)> {

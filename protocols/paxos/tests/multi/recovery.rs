@@ -4,8 +4,8 @@ use synod_consensus::{Index, Membership, Snapshot};
 use synod_engine::{Blob, Engine, NodeId};
 use synod_paxos::multi::{Checkpoint, Config, Message, MultiPaxos, Record};
 
-use crate::cluster::{Cluster, Founded as _};
-use crate::driver::{Disk, ballot, values};
+use crate::multi::cluster::{Cluster, Founded as _};
+use crate::multi::driver::{Disk, ballot, values};
 
 #[test]
 fn an_acceptor_comes_back_with_its_promise_and_all_that_it_accepted_gaps_included() {

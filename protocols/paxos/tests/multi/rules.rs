@@ -7,8 +7,8 @@ use synod_consensus::{Index, Role};
 use synod_engine::Without;
 use synod_paxos::multi::{Message, RULES, Timer};
 
-use crate::cluster::{Cluster, Envelope, PaxosCluster as _};
-use crate::driver::{Disk, ballot};
+use crate::multi::cluster::{Cluster, Envelope, PaxosCluster as _};
+use crate::multi::driver::{Disk, ballot};
 
 /// Runs a scenario with all rules, and without `rule`. Returns the invariant that breaks.
 fn without(rule: &str, scenario: impl Fn(&mut Cluster<Without>)) -> Option<&'static str> {

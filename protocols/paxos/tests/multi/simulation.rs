@@ -4,19 +4,21 @@
 use std::time::Duration;
 
 use synod_consensus::{ReplicatedLog, Role};
-use synod_engine::{NodeId, Sound};
+use synod_engine::{NodeId, Without};
 use synod_load::batch::{
     assert_reached, cluster, faults, holds, short_logs, short_logs_and_messages, voters,
 };
 use synod_load::{Calm, Load, NODES};
 use synod_log::Lease;
-use synod_paxos::multi::{Config, Invariants, MultiPaxos, Rules};
+use synod_paxos::multi::{Config, Invariants, MultiPaxos};
 use synod_sim::{Mix, Plan, Report, Span, Transport};
 
-pub(crate) type Cluster<R = Sound> = synod_load::Cluster<MultiPaxos<R>, Invariants>;
+/// All runs use [`Without`], with or without disabled rules, so the simulator is compiled once.
+type Engine = MultiPaxos<Without>;
+type Cluster = synod_load::Cluster<Engine, Invariants>;
 
 /// Runs a simulation of three or five nodes.
-pub(crate) fn run<R: Rules>(seed: u64, mix: Mix, transport: Transport, rules: R) -> Report {
+pub(crate) fn run(seed: u64, mix: Mix, transport: Transport, rules: Without) -> Report {
     let ids = voters(seed);
     let lease = (mix == Mix::DRIFTING).then_some(Lease { max_drift_percent: 10 });
     let engines = ids.clone().map(|id| {
@@ -34,7 +36,7 @@ pub(crate) fn run<R: Rules>(seed: u64, mix: Mix, transport: Transport, rules: R)
 }
 
 /// Seven nodes, three or five of them founding members. Members come and go.
-pub(crate) fn churn<R: Rules>(seed: u64, mix: Mix, transport: Transport, rules: R) -> Report {
+pub(crate) fn churn(seed: u64, mix: Mix, transport: Transport, rules: Without) -> Report {
     let engines = (1..=7).map(NodeId).map(|id| {
         let mut config = Config::with_rules(id, voters(seed), rules);
         config.part.initial_voters.take_if(|founders| !founders.contains(id));
@@ -46,7 +48,7 @@ pub(crate) fn churn<R: Rules>(seed: u64, mix: Mix, transport: Transport, rules: 
 }
 
 /// Runs a simulation, and checks that all members agree in the end.
-fn to_the_end<R: Rules>(mut sim: Cluster<R>) -> Report {
+fn to_the_end(mut sim: Cluster) -> Report {
     sim.run_events();
     sim.recover(Duration::from_secs(60), missing);
     sim.judge();
@@ -54,8 +56,8 @@ fn to_the_end<R: Rules>(mut sim: Cluster<R>) -> Report {
 }
 
 /// Describes a missing leader or a lagging member, if there is one.
-fn missing<R: Rules>(sim: &Cluster<R>) -> Option<String> {
-    let leads = |(_, engine): &(NodeId, &MultiPaxos<R>)| engine.status().role == Role::Leader;
+fn missing(sim: &Cluster) -> Option<String> {
+    let leads = |(_, engine): &(NodeId, &Engine)| engine.status().role == Role::Leader;
     let leaders = sim.engines().filter(leads).map(|(_, engine)| engine.status());
     let Some(leader) = leaders.max_by_key(|status| status.epoch) else {
         return Some("nobody leads".into());
@@ -76,7 +78,7 @@ fn missing<R: Rules>(sim: &Cluster<R>) -> Option<String> {
 fn members_come_and_go_under_faults() {
     let reached = holds(0..60, |seed| {
         let (mix, transport) = faults(seed);
-        churn(seed, mix, transport, Sound)
+        churn(seed, mix, transport, Without::default())
     });
     let points = [
         "members changed",
@@ -90,13 +92,15 @@ fn members_come_and_go_under_faults() {
 
 #[test]
 fn the_invariants_hold_over_ordered_links() {
-    let reached = holds(0..40, |seed| run(seed, Mix::DEFAULT, Transport::Sessions, Sound));
+    let reached =
+        holds(0..40, |seed| run(seed, Mix::DEFAULT, Transport::Sessions, Without::default()));
     assert_reached(&reached, &POINTS);
 }
 
 #[test]
 fn the_invariants_hold_over_datagrams() {
-    let reached = holds(0..100, |seed| run(seed, Mix::LOSSY, Transport::Datagrams, Sound));
+    let reached =
+        holds(0..100, |seed| run(seed, Mix::LOSSY, Transport::Datagrams, Without::default()));
     assert_reached(&reached, &POINTS);
     for point in ["chosen out of order", "gap filled with no-ops"] {
         assert!(reached.count(point) > 0, "never: {point}");
@@ -105,7 +109,8 @@ fn the_invariants_hold_over_datagrams() {
 
 #[test]
 fn reads_by_lease_are_current_although_clocks_drift() {
-    let reached = holds(0..40, |seed| run(seed, Mix::DRIFTING, Transport::Sessions, Sound));
+    let reached =
+        holds(0..40, |seed| run(seed, Mix::DRIFTING, Transport::Sessions, Without::default()));
     assert!(reached.count("read answered by lease") > 1000);
 }
 
@@ -122,8 +127,8 @@ const POINTS: [&str; 9] = [
     "read answered",
 ];
 
-fn calm() -> Calm<MultiPaxos, Invariants> {
-    Calm::new(Plan::default().seed, |node| Config::new(node, NODES))
+fn calm() -> Calm<Engine, Invariants> {
+    Calm::new(Plan::default().seed, |node| Config::with_rules(node, NODES, Without::default()))
 }
 
 #[test]
@@ -147,7 +152,8 @@ fn of_five_proposers_with_slow_disks_one_comes_to_lead() {
     let mix = Mix { sync: Span::millis(200, 250), ..Mix::CALM };
     let ids = (1..=5).map(NodeId);
     for seed in 0..20 {
-        let engines = ids.clone().map(|id| (id, Config::new(id, ids.clone())));
+        let engines =
+            ids.clone().map(|id| (id, Config::with_rules(id, ids.clone(), Without::default())));
         let plan = Plan { seed, mix: mix.clone(), ..Plan::default() };
         let mut sim: Cluster = cluster(plan, engines, Load::new(4));
         let leads =
@@ -158,7 +164,7 @@ fn of_five_proposers_with_slow_disks_one_comes_to_lead() {
 
 #[test]
 fn syncs_that_outlast_the_election_timeout_do_not_prevent_elections() {
-    Calm::<MultiPaxos, Invariants>::slow_disks_delay_but_do_not_prevent_elections(
-        |node, voters| Config::new(node, voters.iter().copied()),
-    );
+    Calm::<Engine, Invariants>::slow_disks_delay_but_do_not_prevent_elections(|node, voters| {
+        Config::with_rules(node, voters.iter().copied(), Without::default())
+    });
 }

@@ -6,7 +6,7 @@ use synod_consensus::{Change, Event, Refusal, Role};
 use synod_engine::{NodeId, Token};
 use synod_paxos::multi::{Message, Timer};
 
-use crate::cluster::{Cluster, Founded as _};
+use crate::multi::cluster::{Cluster, Founded as _};
 
 #[test]
 fn a_successor_takes_over_and_what_waited_is_refused_with_its_name() {

@@ -8,7 +8,7 @@ use synod_election::bully::{Bully, Config, Message, Timer};
 use synod_election::{Begun, Event, Leadership};
 use synod_engine::{Input, NodeId};
 
-use crate::harness::{Harness, Outputs};
+use crate::elections::harness::{Harness, Outputs};
 
 fn node(id: u64, records: &[Begun]) -> Harness<Bully> {
     let config = Config::new(NodeId(id), [1, 2, 3, 4].map(NodeId));

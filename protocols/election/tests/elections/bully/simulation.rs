@@ -8,7 +8,7 @@ use synod_election::{Elects, Leadership};
 use synod_engine::NodeId;
 use synod_sim::{Mix, Plan, Sim, Transport, Verdict};
 
-use crate::swarm;
+use crate::elections::swarm;
 
 #[test]
 fn what_it_promises_holds_and_the_highest_leads_in_the_end_whatever_the_faults() {

@@ -10,7 +10,7 @@ use synod_election::failover::{
 };
 use synod_engine::{Engine, Input, NodeId, Sound, Without};
 
-use crate::harness::{Harness, Outputs};
+use crate::elections::harness::{Harness, Outputs};
 
 pub(super) fn config<R: Rules>(node: u64, rules: R) -> Config<R> {
     let shards = [[1, 4], [2, 5], [3, 6]].map(|shard| shard.map(NodeId).to_vec());

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use synod_election::failover::{Config, Failover, Message, RULES, Request, Rules, Shard, Timer};
 use synod_engine::{Input, NodeId, Sound, Without};
 
-use crate::harness::Harness;
+use crate::elections::harness::Harness;
 
 struct Cluster<R: Rules>(BTreeMap<u64, Harness<Failover<R>>>);
 

@@ -7,7 +7,7 @@ use synod_engine::{
 };
 
 use super::behaviour::{config, heartbeat, leadership, node, wrote};
-use crate::harness::Harness;
+use crate::elections::harness::Harness;
 
 fn safety() -> Safety {
     Safety::new(&config(1, Sound))

@@ -8,7 +8,7 @@ use synod_election::failover::{Config, Failover, Role, Safety};
 use synod_engine::{Engine, NodeId};
 use synod_sim::{Mix, Plan, Sim, Transport, Verdict};
 
-use crate::swarm;
+use crate::elections::swarm;
 
 #[test]
 fn what_it_promises_holds_and_each_shard_has_a_primary_in_the_end_whatever_the_faults() {

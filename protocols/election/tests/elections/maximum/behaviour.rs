@@ -8,7 +8,7 @@ use synod_election::maximum::{Claim, Config, Direction, Maximum, Message, Timer}
 use synod_election::{Begun, Event, Leadership};
 use synod_engine::{Input, NodeId};
 
-use crate::harness::{Harness, Outputs};
+use crate::elections::harness::{Harness, Outputs};
 
 const NEW: Duration = Duration::ZERO;
 

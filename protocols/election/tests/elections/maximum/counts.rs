@@ -4,7 +4,7 @@ use synod_election::maximum::{Direction, Maximum, Timer};
 use synod_elections::maximum::{configs, know, spread};
 use synod_engine::{Input, NodeId};
 
-use crate::harness::Harness;
+use crate::elections::harness::Harness;
 
 const DIRECTIONS: [Direction; 3] = [Direction::Push, Direction::Pull, Direction::PushPull];
 

@@ -7,7 +7,7 @@ use synod_election::ring::{Config, Message, Ring, Timer, Token};
 use synod_election::{Event, Leadership};
 use synod_engine::{Engine, Input, LinkState, NodeId};
 
-use crate::harness::Harness;
+use crate::elections::harness::Harness;
 
 fn node(id: u64) -> Harness<Ring> {
     let mut node = Harness::new(Config::new(NodeId(id), [1, 2, 3, 4].map(NodeId)), []);

@@ -8,7 +8,7 @@ use synod_election::ring::{Config, Ring, Safety};
 use synod_engine::NodeId;
 use synod_sim::{Mix, Plan, Sim, Transport, Verdict};
 
-use crate::swarm;
+use crate::elections::swarm;
 
 #[test]
 fn what_they_promise_holds_and_all_follow_one_in_the_end_whatever_the_faults() {
