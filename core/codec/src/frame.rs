@@ -64,7 +64,8 @@ pub fn begin(kind: u8, group: u32, out: &mut Vec<u8>) -> usize {
 /// # Panics
 /// If the payload exceeds 4 GiB: writers bound what they write.
 pub fn end(start: usize, out: &mut [u8]) {
-    let length = u32::try_from(out.len() - start - LENGTH_BYTES).expect("a frame is below 4 GiB");
+    let length =
+        u32::try_from(out.len() - start - LENGTH_BYTES).expect("a frame is smaller than 4 GiB");
     let checksum = hash(&out[start + LENGTH_BYTES + 8..]);
     out[start..start + LENGTH_BYTES].copy_from_slice(&length.to_le_bytes());
     out[start + LENGTH_BYTES..start + LENGTH_BYTES + 8].copy_from_slice(&checksum.to_le_bytes());
@@ -132,11 +133,14 @@ impl fmt::Display for FrameError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Size { length, max_payload_bytes } => {
-                write!(f, "a frame of {length} bytes where at most {max_payload_bytes} are allowed")
+                write!(
+                    f,
+                    "the frame has {length} bytes, but at most {max_payload_bytes} are allowed"
+                )
             }
-            Self::Checksum => write!(f, "a frame whose checksum does not match"),
+            Self::Checksum => write!(f, "the frame's checksum does not match"),
             Self::Format(format) => {
-                write!(f, "a frame of format {format}; this version reads format {FORMAT}")
+                write!(f, "the frame has format {format}; this version reads format {FORMAT}")
             }
         }
     }

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 /// If the type cannot be written (a sequence of unknown length): a bug of the type.
 pub fn encode<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
     postcard::serialize_with_flavor::<T, _, ()>(value, Appender(out))
-        .expect("memory takes any value of known length");
+        .expect("encoding into memory cannot fail for a value of known length");
 }
 
 /// Decodes the value in `bytes`. Allocates at most a small multiple of their length.
@@ -24,7 +24,9 @@ pub fn encode<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
     match postcard::take_from_bytes(bytes) {
         Ok((value, [])) => Ok(value),
-        Ok((_, rest)) => Err(Malformed(alloc::format!("{} bytes too many", rest.len()))),
+        Ok((_, rest)) => {
+            Err(Malformed(alloc::format!("{} unexpected bytes follow the value", rest.len())))
+        }
         Err(error) => Err(Malformed(error.to_string())),
     }
 }

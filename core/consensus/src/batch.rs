@@ -110,7 +110,7 @@ impl Batch {
         let payloads = payloads.into();
         assert!(
             !payloads.is_empty() && first > Index::ZERO,
-            "a batch has entries, from index 1 on"
+            "a batch must have entries and start at index 1 or later"
         );
         let len = payloads.len();
         let size_bytes = payloads.iter().map(Payload::size_bytes).sum();
@@ -204,7 +204,8 @@ impl Batch {
             size_bytes <= max_bytes
         });
         let count = fitting.count().max(1) as u64;
-        self.slice(self.first..=Index(self.first.0 + count - 1)).expect("a run from the front")
+        self.slice(self.first..=Index(self.first.0 + count - 1))
+            .expect("the head of a batch is not empty")
     }
 }
 
@@ -249,14 +250,16 @@ impl<'de> Deserialize<'de> for Batch {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (first, epoch, payloads) = <(Index, Epoch, Vec<Payload>)>::deserialize(deserializer)?;
         if payloads.is_empty() || first == Index::ZERO {
-            return Err(D::Error::custom("a batch has entries, from index 1 on"));
+            return Err(D::Error::custom(
+                "a batch must have entries and start at index 1 or later",
+            ));
         }
         if first.0.checked_add(payloads.len() as u64).is_none() {
-            return Err(D::Error::custom("a batch ends before the last index"));
+            return Err(D::Error::custom("a batch must end below the largest index"));
         }
         let brings_members = |payload: &Payload| matches!(payload, Payload::Members(_));
         if payloads.len() > 1 && payloads.iter().any(brings_members) {
-            return Err(D::Error::custom("a membership is alone in its batch"));
+            return Err(D::Error::custom("a membership must be the only entry of its batch"));
         }
         Ok(Self::new(first, epoch, payloads))
     }

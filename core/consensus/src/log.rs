@@ -345,14 +345,17 @@ impl fmt::Display for Refusal {
             Self::ChangePending => {
                 write!(
                     f,
-                    "a change of members or leader is under way, or the leader is new; try again"
+                    "a membership change or leadership transfer is in progress, or the leader is new; try again"
                 )
             }
             Self::NotCaughtUp { node, behind } => {
                 write!(f, "{node} still lacks {behind} entries; try again when it has caught up")
             }
             Self::TooFewVoters => {
-                write!(f, "too few of those who would vote are up; nothing could be committed")
+                write!(
+                    f,
+                    "too few of the new voters are running to commit the change; start them first"
+                )
             }
             Self::BadChange(bad) => write!(f, "{bad}"),
             Self::NoSuccessor => write!(f, "no voter could take over"),

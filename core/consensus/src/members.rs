@@ -237,7 +237,8 @@ impl<'de> Deserialize<'de> for Membership {
         if members.is_empty() {
             return Ok(Self::default());
         }
-        Self::new(members).ok_or_else(|| D::Error::custom("these are not the members of a group"))
+        Self::new(members)
+            .ok_or_else(|| D::Error::custom("the list of members is not a valid membership"))
     }
 }
 

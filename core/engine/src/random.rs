@@ -28,7 +28,7 @@ impl Random {
     /// # Panics
     /// If `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
-        assert!(bound > 0, "nothing is below 0");
+        assert!(bound > 0, "the bound of a random number must be above 0");
         ((u128::from(self.bits()) * u128::from(bound)) >> 64) as u64
     }
 
@@ -37,7 +37,7 @@ impl Random {
     /// # Panics
     /// If `low > high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
-        assert!(low <= high, "an empty range has no draw");
+        assert!(low <= high, "the range of a random number must not be empty");
         match (high - low).checked_add(1) {
             Some(bound) => low + self.below(bound),
             None => self.bits(),

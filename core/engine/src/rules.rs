@@ -46,9 +46,9 @@ impl core::error::Error for UnknownRule<'_> {}
 ///
 /// ```
 /// synod_engine::rules! {
-///     /// What elections rest on.
+///     /// The rules that the election depends on.
 ///     pub trait Rules {
-///         /// A vote is durable before it is told.
+///         /// A vote is durable before it is sent.
 ///         fn vote_is_durable;
 ///         /// One vote per term.
 ///         fn one_vote_per_term;

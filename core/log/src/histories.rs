@@ -110,7 +110,9 @@ impl Histories {
                 None => known.push((epoch, previous)),
                 Some((_, chain)) if *chain == previous => {}
                 Some(_) => {
-                    return Err(format!("{id} has another entry {index}@{epoch}, or before it"));
+                    return Err(format!(
+                        "{id} differs from another log at or before entry {index}@{epoch}"
+                    ));
                 }
             }
         }
@@ -145,12 +147,12 @@ impl Histories {
     pub fn delivered(&mut self, id: NodeId, batch: &Batch, epoch: Epoch) -> Result<(), String> {
         let node = self.nodes.entry(id).or_default();
         if batch.first() != node.delivered.next() {
-            return Err(format!("{id} was told {batch} after {}", node.delivered));
+            return Err(format!("{id} delivered {batch} after {}", node.delivered));
         }
         node.delivered = batch.last();
         for index in (batch.first().0..=batch.last().0).map(Index) {
             let Some(chain) = node.at(index) else {
-                return Err(format!("{id} was told {index}, which its log lacks"));
+                return Err(format!("{id} delivered {index}, which its log lacks"));
             };
             match self.committed.get(index.0 as usize - 1) {
                 None => self.committed.push((chain, epoch)),
@@ -158,7 +160,7 @@ impl Histories {
                 Some(_) => {
                     let entry = format!("{index}@{}", batch.epoch());
                     return Err(format!(
-                        "{id} was told {entry}, and another entry is committed there"
+                        "{id} delivered {entry}, but another entry is committed there"
                     ));
                 }
             }
@@ -209,7 +211,9 @@ impl ForwardedIndexes {
             let Ok(index) = *answer else { continue };
             let other = *self.0.entry((epoch, to, lane, number)).or_insert(index);
             if other != index {
-                return Err(format!("{number} of {to} in epoch {epoch} is at {other} and {index}"));
+                return Err(format!(
+                    "proposal {number} of {to} in epoch {epoch} was appended at both {other} and {index}"
+                ));
             }
         }
         Ok(())

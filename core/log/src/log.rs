@@ -67,7 +67,7 @@ impl Log {
         self.truncate(batch.first());
         let last = self.last();
         if last.index != before || batch.epoch() < last.epoch {
-            return Err(Corrupt(format!("entries {batch} after {last}")));
+            return Err(Corrupt(format!("entries {batch} do not follow the last entry {last}")));
         }
         self.append(batch);
         Ok(())
@@ -142,7 +142,7 @@ impl Log {
         if let Some(index) = from.previous()
             && (self.base.index..self.evicted.index).contains(&index)
         {
-            let epoch = self.epoch_at(index).expect("a place in the log");
+            let epoch = self.epoch_at(index).expect("the index is in the log");
             self.evicted = EntryId { epoch, index };
             while self.epochs.pop_back_if(|begin| begin.index > index).is_some() {}
         }

@@ -43,7 +43,7 @@ impl Part {
             ),
             (
                 voters.is_some_and(|voters| voters.len() > MAX_MEMBERS),
-                "initial_voters must be no more than a group may have members",
+                "initial_voters must not exceed the maximum number of members",
             ),
         ])
     }

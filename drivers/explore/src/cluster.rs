@@ -50,7 +50,7 @@ impl Moment {
     }
 
     fn state<E: Engine + 'static, I: 'static>(&self) -> &State<E, I> {
-        self.state.downcast_ref().expect("moments stay with their cluster")
+        self.state.downcast_ref().expect("a state is used only with the cluster that created it")
     }
 }
 

@@ -128,7 +128,7 @@ impl FromStr for Network {
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
         let named = Self::ALL.into_iter().find(|(_, known)| *known == name);
-        named.map(|(network, _)| network).ok_or("messages travel by links, lanes or datagrams")
+        named.map(|(network, _)| network).ok_or("the network must be links, lanes or datagrams")
     }
 }
 
@@ -187,7 +187,7 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
         };
         let mut turn = Turn::new(self, state, 0);
         turn.lines = lines;
-        turn.found().expect("nothing is broken before anything happened");
+        turn.found().expect("the initial state violates no invariant");
         turn.state.reprint(self, None);
         (turn.state, turn.lines)
     }

@@ -74,7 +74,7 @@ impl Model for Search {
     fn next_state(&self, moment: &Moment, step: Move) -> Option<Moment> {
         let (next, reached) = self.cluster.after(moment, step)?;
         if reached.iter().next().is_some() {
-            self.reached.lock().expect("nobody panics with it").merge(&reached);
+            self.reached.lock().expect("no thread panics while it holds the lock").merge(&reached);
         }
         Some(next)
     }
@@ -167,7 +167,11 @@ impl Exploration {
             depth: checker.max_depth(),
             followed: search.followed.load(Ordering::Relaxed),
             is_complete: is_complete && broken.is_none(),
-            reached: search.reached.lock().expect("nobody panics with it").clone(),
+            reached: search
+                .reached
+                .lock()
+                .expect("no thread panics while it holds the lock")
+                .clone(),
             broken,
         }
     }

@@ -125,7 +125,10 @@ impl<E: Explored> Node<E> {
                 match effect {
                     Effect::Send { to, message, .. } => (to, message).hash(hasher),
                     // Hash the text: these effects are rare, and not all implement `Hash`.
-                    other => write!(Written(hasher), "{other}").expect("a hasher takes all"),
+                    other => {
+                        write!(Written(hasher), "{other}")
+                            .expect("writing to a hasher cannot fail");
+                    }
                 }
             }
         })

@@ -84,7 +84,7 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
         let (mut state, mut commands) = self.begin();
         for step in moves {
             commands.extend(self.commands(&state, *step));
-            state = self.after(&state, *step).expect("it was found so").state;
+            state = self.after(&state, *step).expect("the search found this path").state;
         }
         (commands, self.end(&state))
     }

@@ -65,7 +65,7 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
         let id = self.state.nodes[at].id;
         let node = Arc::make_mut(&mut self.state.nodes[at].node);
         let engine = if may_crash { node.survivor.clone() } else { node.survivor.take() };
-        let engine = Arc::unwrap_or_clone(engine.expect("what is down can start again"));
+        let engine = Arc::unwrap_or_clone(engine.expect("a crashed node can restart"));
         let engine = node.engine.insert(engine);
         Arc::make_mut(&mut self.state.invariants).recovered(id, engine)?;
         self.is_isolated = true;
@@ -156,7 +156,7 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
         let now = self.state.now;
         let id = self.state.nodes[at].id;
         let node = Arc::make_mut(&mut self.state.nodes[at].node);
-        let engine = node.engine.as_mut().expect("only who is up takes anything in");
+        let engine = node.engine.as_mut().expect("only a running node takes input");
         engine.step(&mut Context::new(now, &mut self.random, &mut self.effects), input);
         let stepped = Stepped { node: id, now, effects: &self.effects, after: &*engine };
         Arc::make_mut(&mut self.state.invariants).stepped(&stepped, &mut self.reached)?;
@@ -267,7 +267,7 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
             | Effect::Persist(_)
             | Effect::SetTimer { .. }
             | Effect::CancelTimer(_)
-            | Effect::AbortTask(_) => unreachable!("taken up at once"),
+            | Effect::AbortTask(_) => unreachable!("the driver handles this effect immediately"),
         }
         Ok(())
     }

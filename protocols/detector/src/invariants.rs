@@ -28,7 +28,7 @@ impl Sanity {
         let broken = |invariant| {
             Err(Violation {
                 invariant,
-                detail: format!("{node} believes {member} after {before:?}"),
+                detail: format!("{node} replaced {before:?} with the older {member}"),
             })
         };
         if self.reached.get(&member.node) < Some(&member.incarnation) {

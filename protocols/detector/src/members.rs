@@ -110,7 +110,7 @@ impl Members {
         assert_eq!(
             self.all.len(),
             self.live.len() + self.departed.len(),
-            "only a known member departs"
+            "a departing member is known"
         );
     }
 

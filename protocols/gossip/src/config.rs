@@ -109,7 +109,7 @@ impl<R> Config<R> {
         ConfigError::among([
             (!self.members.is_sorted(), "members must be in order"),
             (!self.members.contains(&self.node), "members must contain the node itself"),
-            (k == 0, "stop must be after at least 1"),
+            (k == 0, "stop must have a count of at least 1"),
             (self.round_ms == 0, "round_ms must be above 0"),
             (
                 self.max_packet_bytes < self.max_rumor_bytes + RUMOR_OVERHEAD_BYTES,

@@ -28,11 +28,14 @@ impl Sanity {
     fn received(&mut self, node: NodeId, rumor: &Rumor) -> Result<(), Violation> {
         let id = rumor.id;
         if self.started.get(&id) != Some(&rumor.content) {
-            let detail = format!("{node} heard {id}, which {} did not start so", id.origin);
+            let detail = format!(
+                "{node} received {id}, which {} did not start with this content",
+                id.origin
+            );
             return Err(Violation { invariant: "Nothing is made up", detail });
         }
         if !self.received.entry(node).or_default().insert(id) {
-            let detail = format!("{id} was news to {node} twice");
+            let detail = format!("{node} reported {id} as new twice");
             return Err(Violation { invariant: "Heard once", detail });
         }
         Ok(())
@@ -98,7 +101,7 @@ impl<R: Rules> Invariants<Gossip<R>> for Sanity {
         for (node, engine) in nodes {
             let mut received = self.received.get(&node).into_iter().flatten();
             if let Some(lost) = received.find(|id| !engine.knows(**id)) {
-                let detail = format!("{node} has forgotten {lost} though there was room");
+                let detail = format!("{node} has forgotten {lost} although it had room");
                 return Err(Violation { invariant: "Heard once", detail });
             }
         }

@@ -70,7 +70,7 @@ impl fmt::Display for Event {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Busy => write!(f, "too many rumors are hot; try again"),
+            Self::Busy => write!(f, "too many rumors are being spread; try again"),
             Self::TooLarge { max_bytes } => write!(f, "larger than {max_bytes} bytes"),
         }
     }

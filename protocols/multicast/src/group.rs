@@ -133,7 +133,7 @@ impl Group {
         }
         let bounds = Bounds { window: u64::MAX / 4, gaps: 0 };
         let taken = self.mine().take(packet, bounds, Instant::START);
-        debug_assert_eq!(taken, Taken::New, "its own packets follow each other");
+        debug_assert_eq!(taken, Taken::New, "a node's own packets are consecutive");
     }
 
     /// Counts a repair request for a member's packets. Returns the number of repeats without

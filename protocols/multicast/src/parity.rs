@@ -60,7 +60,7 @@ impl<R: Rules> Multicast<R> {
         let (view, last) = (self.group.id, self.group.sent());
         let mut sum = Vec::new();
         for number in first..=last {
-            add(&mut sum, self.group.mine().get(number).expect("it was sent in this step"));
+            add(&mut sum, self.group.mine().get(number).expect("the packet was sent in this step"));
         }
         self.counts.parities += 1;
         let more = (last - first) as u8;

@@ -28,17 +28,17 @@ macro_rules! rules {
 }
 
 rules! {
-    /// Before a view begins, all who come from the same one have what any of them has of it.
+    /// Before a view begins, members from the same previous view exchange all its packets.
     fn flush_before_view;
-    /// Who asks again for a packet is answered again: the answer may have been lost.
+    /// A repeated repair request is answered again, because the answer may have been lost.
     fn asked_again_answered_again;
-    /// The last ranges of a sequencer that is gone are kept by whoever hears of them late.
+    /// The last ordering ranges of a departed sequencer apply even if they arrive late.
     fn last_ranges_count;
-    /// Who has told what it has of a view takes no more of it but what others told.
+    /// After its flush, a member accepts only those packets of the view that a flush reported.
     fn told_is_final;
     /// A message is delivered after those that its sender had delivered.
     fn causes_come_first;
-    /// A uniform message is delivered when everybody has it.
+    /// A uniform message is delivered once all members have received it.
     fn uniform_waits_for_all;
     /// A member that arrives from another view is reported as having left, and then as having joined.
     fn transitional_views;

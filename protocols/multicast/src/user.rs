@@ -181,7 +181,7 @@ impl fmt::Display for Event {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Busy => write!(f, "too much waits to be sent; try again"),
+            Self::Busy => write!(f, "the send backlog is full; try again"),
             Self::TooLarge { max_bytes } => write!(f, "larger than {max_bytes} bytes"),
             Self::Leaving => write!(f, "this node is leaving the group"),
         }

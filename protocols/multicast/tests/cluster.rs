@@ -59,7 +59,7 @@ impl Cluster {
         let processes = (1..=count).map(|id| {
             let mut config = Config::new(NodeId(id), (1..=count).map(NodeId));
             adjust(&mut config);
-            config.check().expect("a configuration that fits");
+            config.check().expect("the configuration is valid");
             Process {
                 engine: Multicast::new(config),
                 random: Random::new(id),

@@ -71,7 +71,7 @@ impl<R: Rules> Raft<R> {
     pub(crate) fn pull(&self, context: &mut Context<'_, Self>, better: Option<(EntryId, NodeId)>) {
         let State { log, commit, .. } = &self.state;
         if let Some((_, from)) = better.filter(|(last, _)| *last > log.last()) {
-            let epoch = log.epoch_at(*commit).expect("what is committed is in the log");
+            let epoch = log.epoch_at(*commit).expect("committed entries are in the log");
             self.pull_behind(context, from, EntryId { index: *commit, epoch });
         }
     }

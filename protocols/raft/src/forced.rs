@@ -45,7 +45,7 @@ impl<R: Rules> Raft<R> {
             priority: me.priority.max(1),
             ..me
         }])
-        .expect("one voter is a membership");
+        .expect("a single voter is a valid membership");
         let term = Epoch(hard.term.0 + TERM_LEAP);
         let hard = HardState { term, vote: None };
         let payload = Payload::Members(Arc::new(alone));
@@ -71,7 +71,7 @@ impl core::fmt::Display for NothingToRecover {
         f.write_str(match self {
             Self::NoGroup => "this node never belonged to a group: there is nothing to recover",
             Self::NoMember => {
-                "the log of this node does not name it as a member in this life: it could never lead"
+                "the log of this node does not list its current incarnation as a member, so it could never lead"
             }
         })
     }

@@ -132,7 +132,8 @@ impl<R: Rules> synod_engine::Invariants<Raft<R>> for Invariants {
         known.leads = None;
         let (term, last) = known.acknowledged;
         if (engine.state.term(), log.last().index) < (term, last) {
-            let detail = format!("{node} told the leader of term {term} of {last}, and has {log}");
+            let detail =
+                format!("{node} acknowledged {last} to the leader of term {term}, but has {log}");
             return Err(violation("Acknowledged Entries Stay")(detail));
         }
         Ok(())
@@ -214,7 +215,8 @@ impl Invariants {
         let is_older = |(_, committed_in): &(Index, Term)| *committed_in <= newest;
         let (acknowledged_in, acknowledged) = node.acknowledged;
         if term == acknowledged_in && batch.first() <= acknowledged {
-            let detail = format!("{id} replaces {acknowledged}, of which it told in term {term}");
+            let detail =
+                format!("{id} replaces {acknowledged}, which it acknowledged in term {term}");
             return Err(violation("Acknowledged Entries Stay")(detail));
         }
         let lost = self.histories.committed_from(id, batch.first()).find(is_older);

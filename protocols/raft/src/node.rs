@@ -62,7 +62,7 @@ impl<R: Rules> Engine for Raft<R> {
     /// # Panics
     /// If the configuration does not pass [`Config::check`].
     fn new(config: Config<R>) -> Self {
-        config.check().expect("a configuration that was checked");
+        config.check().expect("the configuration is valid");
         Self { state: State::new(config), role: Role::Follower(Follower::idle()), announced: None }
     }
 

@@ -191,10 +191,12 @@ impl<R: Rules> State<R> {
     fn replay_checkpoint(&mut self, checkpoint: Checkpoint) -> Result<(), Corrupt> {
         let Checkpoint { hard, members, snapshot, keeps } = checkpoint;
         if members.is_empty() {
-            return Err(Corrupt("a checkpoint without members".into()));
+            return Err(Corrupt("a checkpoint has no members".into()));
         }
         if keeps > 0 && self.written.is_empty() {
-            return Err(Corrupt(format!("a checkpoint without the {keeps} records that it keeps")));
+            return Err(Corrupt(format!(
+                "the {keeps} records that a checkpoint keeps are missing"
+            )));
         }
         self.replay_hard(hard)?;
         self.written.other();

@@ -111,7 +111,8 @@ impl<R: Rules> synod_engine::Invariants<Zab<R>> for Invariants {
         (known.delivered_epoch, known.leads) = (log.epoch_at(commit).unwrap_or_default(), None);
         let (epoch, last) = known.acknowledged;
         if (engine.state.epochs.accepted, log.last().index) < (epoch, last) {
-            let detail = format!("{node} told the leader of {epoch} of {last}, and has {log}");
+            let detail =
+                format!("{node} acknowledged {last} to the leader of {epoch}, but has {log}");
             return Err(violation("Acknowledged Entries Stay")(detail));
         }
         Ok(())
@@ -248,7 +249,7 @@ impl Invariants {
         let node = self.nodes.entry(id).or_default();
         let before = core::mem::replace(&mut node.delivered_epoch, batch.epoch());
         if batch.epoch() < before {
-            let detail = format!("{id} was told {batch} after epoch {before}");
+            let detail = format!("{id} delivered {batch} after epoch {before}");
             return Err(violation("Global Primary Order")(detail));
         }
         Ok(())

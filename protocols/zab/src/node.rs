@@ -70,7 +70,7 @@ impl<R: Rules> Engine for Zab<R> {
     /// # Panics
     /// If the configuration does not pass [`Config::check`].
     fn new(config: Config<R>) -> Self {
-        config.check().expect("a configuration that was checked");
+        config.check().expect("the configuration is valid");
         let election = fle::Fle::new(config.election());
         let role = Role::Looking(Looking::default());
         Self { state: State::new(config), role, election, announced: None }

@@ -200,7 +200,10 @@ impl<R: Rules> State<R> {
             Record::Entries(batch) => self.replay_entries(batch),
             Record::Truncated(last) => {
                 if last < self.log.base().index || last > self.log.last().index {
-                    return Err(Corrupt(format!("truncated behind {last}, in {}", self.log)));
+                    return Err(Corrupt(format!(
+                        "a truncation after {last} is outside the log {}",
+                        self.log
+                    )));
                 }
                 self.cut(last);
                 Ok(())
@@ -231,10 +234,12 @@ impl<R: Rules> State<R> {
     fn replay_checkpoint(&mut self, checkpoint: Checkpoint) -> Result<(), Corrupt> {
         let Checkpoint { epochs, members, snapshot, began, keeps } = checkpoint;
         if members.is_empty() {
-            return Err(Corrupt("a checkpoint without members".into()));
+            return Err(Corrupt("a checkpoint has no members".into()));
         }
         if keeps > 0 && self.written.is_empty() {
-            return Err(Corrupt(format!("a checkpoint without the {keeps} records that it keeps")));
+            return Err(Corrupt(format!(
+                "the {keeps} records that a checkpoint keeps are missing"
+            )));
         }
         self.replay_epochs(epochs)?;
         self.written.other();

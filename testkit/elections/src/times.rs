@@ -129,7 +129,7 @@ fn watch<E: Engine>(
     loop {
         sim.run_for(GLANCE);
         let time = (sim.now() - begin).as_millis() as u64;
-        assert!(time < 30_000, "somebody must lead by now");
+        assert!(time < 30_000, "a leader is elected by now");
         let leaderships: Vec<_> =
             rest.iter().map(|node| sim.engine(*node).and_then(leadership_of)).collect();
         if leaderships.iter().any(|leadership| *leadership != Some(old)) {

@@ -142,5 +142,5 @@ fn wait_for_all(group: &mut Group, is_done: impl Fn(&Swim) -> bool) {
     let behind = group.still_missing(PATIENCE, |group| {
         Some(group.engines().find(|(_, swim)| !is_done(swim))?.0.to_string())
     });
-    assert_eq!(behind, None, "a group on a calm network agrees");
+    assert_eq!(behind, None, "a group without faults converges");
 }

@@ -65,7 +65,7 @@ where
     let nodes: Vec<_> = (1..=u64::from(size.nodes)).map(NodeId).collect();
     let config = |id: &NodeId| {
         let config = L::founded(*id, &nodes, &Options::new(), rules);
-        (*id, config.expect("no option can be wrong"))
+        (*id, config.expect("the default options are valid"))
     };
     let asks = (0..size.requests).map(|number| Ask {
         request: Request::Propose(Bytes::from(format!("w{number}"))),

@@ -95,7 +95,7 @@ impl<L: Scripted> Cluster<L> {
     }
 
     pub(crate) fn start(&mut self, id: NodeId) -> Result<(), Failure> {
-        let node = self.nodes.get_mut(&id).expect("a node of this cluster");
+        let node = self.nodes.get_mut(&id).expect("the node is in this cluster");
         let engine = node.start()?;
         self.invariants.recovered(id, engine)?;
         self.pump(id)
@@ -124,13 +124,13 @@ impl<L: Scripted> Cluster<L> {
             .map(|(pair, _, is)| (pair, is))
             .collect();
         for (pair, is_open) in &changed {
-            let link = self.links.get_mut(pair).expect("a link of this cluster");
+            let link = self.links.get_mut(pair).expect("the link is in this cluster");
             link.is_open = *is_open;
             link.flight.clear();
         }
         for ((node, peer), is_open) in changed {
             let state = if is_open { LinkState::Opened } else { LinkState::Closed };
-            let local = self.nodes.get_mut(&node).expect("a node of this cluster");
+            let local = self.nodes.get_mut(&node).expect("the node is in this cluster");
             if !is_open {
                 // Cancel held messages for the closed link.
                 let to = To::Node(peer);
@@ -148,11 +148,11 @@ impl<L: Scripted> Cluster<L> {
 
     /// Delivers the message at index `position` of a link.
     pub(crate) fn deliver(&mut self, pair: Pair, position: usize) -> Result<(), Failure> {
-        let link = self.links.get_mut(&pair).expect("a link of this cluster");
+        let link = self.links.get_mut(&pair).expect("the link is in this cluster");
         let Some(InFlight { message, attachment, .. }) = link.flight.remove(position) else {
             return Ok(());
         };
-        let node = self.nodes.get_mut(&pair.1).expect("a node of this cluster");
+        let node = self.nodes.get_mut(&pair.1).expect("the node is in this cluster");
         node.blobs.extend(attachment);
         node.inbox.push_back(Input::Message { from: pair.0, message });
         self.pump(pair.1)
@@ -160,7 +160,7 @@ impl<L: Scripted> Cluster<L> {
 
     /// Inserts a copy of the message at index `position` directly after it.
     pub(crate) fn duplicate(&mut self, pair: Pair, position: usize) {
-        let link = self.links.get_mut(&pair).expect("a link of this cluster");
+        let link = self.links.get_mut(&pair).expect("the link is in this cluster");
         if let Some(original) = link.flight.get(position) {
             let InFlight { message, attachment, not_before } = original;
             let (message, attachment) = (message.clone(), attachment.clone());
@@ -191,7 +191,7 @@ impl<L: Scripted> Cluster<L> {
 
     fn step(&mut self, id: NodeId, input: Input<L>) -> Result<(), Failure> {
         let now = self.now;
-        let node = self.nodes.get_mut(&id).expect("a node of this cluster");
+        let node = self.nodes.get_mut(&id).expect("the node is in this cluster");
         let Some(engine) = &mut node.engine else { return Ok(()) };
         let mut effects = Vec::new();
         let before = self.narrative.is_some().then(|| (engine.clone(), input.clone()));
@@ -212,7 +212,7 @@ impl<L: Scripted> Cluster<L> {
     fn take_up(&mut self, id: NodeId, effect: Effect<L>) -> Result<(), Failure> {
         let now = self.now;
         let others: Vec<NodeId> = self.nodes.keys().copied().filter(|node| *node != id).collect();
-        let node = self.nodes.get_mut(&id).expect("a node of this cluster");
+        let node = self.nodes.get_mut(&id).expect("the node is in this cluster");
         match effect {
             Effect::Persist(record) => {
                 self.output
@@ -270,7 +270,7 @@ impl<L: Scripted> Cluster<L> {
 
     /// Makes up to `most` unsynced records durable.
     fn sync_some(&mut self, id: NodeId, most: usize) -> Result<(), Failure> {
-        let node = self.nodes.get_mut(&id).expect("a node of this cluster");
+        let node = self.nodes.get_mut(&id).expect("the node is in this cluster");
         let end = node.disk.durable.saturating_add(most).min(node.disk.records.len());
         let newly = node.disk.durable..end;
         node.disk.durable = newly.end;
@@ -284,7 +284,7 @@ impl<L: Scripted> Cluster<L> {
     /// Performs the held effects whose records are durable.
     pub(crate) fn release(&mut self, id: NodeId) -> Result<(), Failure> {
         loop {
-            let node = self.nodes.get_mut(&id).expect("a node of this cluster");
+            let node = self.nodes.get_mut(&id).expect("the node is in this cluster");
             let durable = Position(node.disk.durable as u64);
             let Some(effect) = node.held.release(durable) else { return Ok(()) };
             self.perform(id, effect)?;
@@ -293,7 +293,7 @@ impl<L: Scripted> Cluster<L> {
 
     fn perform(&mut self, id: NodeId, effect: Effect<L>) -> Result<(), Failure> {
         self.invariants.performed(id, &effect)?;
-        let node = self.nodes.get_mut(&id).expect("a node of this cluster");
+        let node = self.nodes.get_mut(&id).expect("the node is in this cluster");
         match effect {
             Effect::Send { to: To::Node(to), message, .. } if to == id => {
                 node.inbox.push_back(Input::Message { from: id, message });
@@ -318,7 +318,7 @@ impl<L: Scripted> Cluster<L> {
             | Effect::Persist(_)
             | Effect::SetTimer { .. }
             | Effect::CancelTimer(_)
-            | Effect::AbortTask(_) => unreachable!("taken up at once"),
+            | Effect::AbortTask(_) => unreachable!("the driver handles this effect immediately"),
         }
         Ok(())
     }

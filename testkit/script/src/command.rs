@@ -231,7 +231,7 @@ fn nodes(words: &[&str]) -> Result<Command, String> {
 }
 
 fn change(words: &[&str]) -> Result<Command, String> {
-    const FORM: &str = "change takes a node and wishes, as in add n4";
+    const FORM: &str = "change takes a node and changes, as in add n4";
     let [at, changes @ ..] = words else { return Err(FORM.to_owned()) };
     let parse_change = |words: &[&str]| match words {
         ["add", word] => {

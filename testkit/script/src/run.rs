@@ -231,7 +231,7 @@ impl<L: Scripted> Run<L> {
             .filter(|(_, count)| *count > 0 && flight.number.is_none_or(|number| number <= *count));
         let busy: Vec<_> = busy.collect();
         if busy.is_empty() {
-            return Err(Failure::Senseless("nothing like that is in flight".to_owned()));
+            return Err(Failure::Senseless("no such message is in flight".to_owned()));
         }
         Ok(busy)
     }
@@ -248,7 +248,7 @@ impl<L: Scripted> Run<L> {
 
     fn lose(&mut self, flight: &Flight) -> Result<(), Failure> {
         for (pair, count) in self.links(flight)? {
-            let link = self.cluster.links.get_mut(&pair).expect("a link of this cluster");
+            let link = self.cluster.links.get_mut(&pair).expect("the link is in this cluster");
             match flight.number {
                 Some(number) => drop(link.flight.remove(number - 1)),
                 None => drop(link.flight.drain(..count)),
@@ -268,7 +268,7 @@ impl<L: Scripted> Run<L> {
     fn delay(&mut self, flight: &Flight, time: Duration) -> Result<(), Failure> {
         let until = self.cluster.now + time;
         for (pair, count) in self.links(flight)? {
-            let link = self.cluster.links.get_mut(&pair).expect("a link of this cluster");
+            let link = self.cluster.links.get_mut(&pair).expect("the link is in this cluster");
             let positions = flight.number.map_or(0..count, |number| number - 1..number);
             link.flight.range_mut(positions).for_each(|flying| flying.not_before = until);
         }
@@ -347,7 +347,7 @@ impl<L: Scripted> Run<L> {
             self.cluster.living(id)?.timers.remove(&timer);
             self.give(id, [Input::Timer(timer)])?;
         }
-        Err(Failure::Broken("timers cause timers, and no time passes".to_owned()))
+        Err(Failure::Broken("timers keep firing without time passing".to_owned()))
     }
 
     /// The arrival time of the next delayed message.
@@ -378,7 +378,7 @@ impl<L: Scripted> Run<L> {
                 }
             }
         }
-        Err(Failure::Broken(format!("messages cause messages after {ENDLESS} rounds")))
+        Err(Failure::Broken(format!("messages are still in flight after {ENDLESS} rounds")))
     }
 
     fn deliver_first(&mut self, pair: Pair, count: usize) -> Result<(), Failure> {

@@ -31,7 +31,7 @@ pub struct Timers<T> {
 
 /// The nodes 1, 2, … and the network between them.
 #[derive(Clone)]
-#[allow(missing_debug_implementations, reason = "engines show themselves by their views")]
+#[allow(missing_debug_implementations, reason = "engines are printed through their views")]
 pub struct Cluster<E: ReplicatedLog, I> {
     /// The nodes, by id.
     pub nodes: BTreeMap<u64, Node<E>>,
@@ -86,7 +86,7 @@ where
     /// # Panics
     /// If there is no such node.
     pub fn node(&mut self, id: u64) -> &mut Node<E> {
-        self.nodes.get_mut(&id).expect("a node of this cluster")
+        self.nodes.get_mut(&id).expect("the node is in this cluster")
     }
 
     /// Runs `act` on a node, checks each step, and moves its sent messages to the network. Advances
@@ -109,7 +109,7 @@ where
 
     fn watch(&mut self, id: u64) {
         let Self { nodes, invariants, sometimes, violation, .. } = self;
-        let node = nodes.get_mut(&id).expect("a node of this cluster");
+        let node = nodes.get_mut(&id).expect("the node is in this cluster");
         for happened in core::mem::take(&mut node.happened) {
             let result = match happened {
                 Happened::Step(effects, after) => {

@@ -45,7 +45,7 @@ pub enum Happened<E: ReplicatedLog> {
 
 /// A node and its driver.
 #[derive(Clone)]
-#[allow(missing_debug_implementations, reason = "an engine shows itself by its view")]
+#[allow(missing_debug_implementations, reason = "an engine is printed through its view")]
 pub struct Node<E: ReplicatedLog> {
     /// The engine's current state.
     pub engine: E,
@@ -140,7 +140,7 @@ impl<E: ReplicatedLog> Node<E> {
     pub fn rebuilt(&self) -> E {
         let mut engine = E::new(self.config.clone());
         for record in self.kept() {
-            engine.replay(record.clone()).expect("a node can read what it wrote");
+            engine.replay(record.clone()).expect("a node can replay its own records");
         }
         engine
     }
@@ -256,7 +256,7 @@ impl<E: ReplicatedLog> Node<E> {
             | Effect::Persist(_)
             | Effect::SetTimer { .. }
             | Effect::CancelTimer(_)
-            | Effect::AbortTask(_) => panic!("{effect} is none of a log's held effects"),
+            | Effect::AbortTask(_) => panic!("{effect} is not a held effect of a log"),
         }
         None
     }

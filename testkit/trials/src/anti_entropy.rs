@@ -49,7 +49,7 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
         max_burst: random.between(1, 8) as usize,
         ..Config::with_rules(NodeId(1), (1..=random.between(2, 8)).map(NodeId), rules)
     };
-    config.check().expect("a configuration that fits");
+    config.check().expect("the configuration is valid");
     config
 }
 
@@ -93,6 +93,6 @@ fn write_everywhere<R: Rules>(sim: &mut Group<R>, value: Option<&Bytes>, away: D
     sim.run_for(away);
     sim.recover(500 * ROUND, |sim| {
         let (node, _) = sim.engines().find(|(_, replica)| replica.get(b"last") != value)?;
-        Some(format!("{node} does not come to hold {value:?}"))
+        Some(format!("{node} never stores {value:?}"))
     });
 }

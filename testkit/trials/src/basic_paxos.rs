@@ -73,7 +73,7 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
         1 => Learning::One(one),
         _ => Learning::Few([one, other].into()),
     };
-    config.check().expect("a configuration that fits");
+    config.check().expect("the configuration is valid");
     config
 }
 

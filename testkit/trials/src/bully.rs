@@ -35,7 +35,7 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     config.delay_ms = random.between(50, 300);
     config.heartbeat_ms = random.between(50, 300);
     config.silence_ms = config.delay_ms + random.between(2, 5) * config.heartbeat_ms;
-    config.check().expect("a configuration that fits");
+    config.check().expect("the configuration is valid");
     let engines = (1..=nodes).map(|id| (NodeId(id), Config { node: NodeId(id), ..config.clone() }));
     let sim = Sim::<Bully<R>, (), _, ()>::new(plan, engines, (), Safety::default(), ());
     elections::run(sim, &mut random, true)

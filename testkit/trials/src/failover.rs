@@ -60,7 +60,7 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
     config.stand_ms = random.between(2, 4) * config.heartbeat_ms + 1;
     config.data_age_ms = [None, Some(random.between(500, 20_000))][random.below(2) as usize];
     config.mandate_ms = random.between(500, 5000);
-    config.check().expect("a configuration that fits");
+    config.check().expect("the configuration is valid");
     config
 }
 

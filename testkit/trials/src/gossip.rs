@@ -39,7 +39,7 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
     config.max_rumors = random.between(3, 40) as usize;
     config.max_rumor_bytes = 64;
     config.max_packet_bytes = random.between(100, 1100) as usize;
-    config.check().expect("a configuration that fits");
+    config.check().expect("the configuration is valid");
     config
 }
 

@@ -10,7 +10,7 @@ use crate::{Trial, elections};
 
 pub(crate) const TRIAL: Trial = Trial {
     name: "maximum",
-    about: "The highest node leads, told by gossip",
+    about: "The highest node leads; its id spreads by gossip",
     rules: RULES,
     meanings: MEANINGS,
     mixes: &[Mix::CALM, Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::SLOW_DISKS, CROSSED, CRASHES],
@@ -36,7 +36,7 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     let mut config = config.at_rounds_of(random.between(50, 150));
     config.direction =
         [Direction::Push, Direction::Pull, Direction::PushPull][random.below(3) as usize];
-    config.check().expect("a configuration that fits");
+    config.check().expect("the configuration is valid");
     let engines = (1..=nodes).map(|id| (NodeId(id), Config { node: NodeId(id), ..config.clone() }));
     let sim = Sim::<Maximum<R>, (), _, ()>::new(plan, engines, (), Safety::default(), ());
     elections::run(sim, &mut random, true)

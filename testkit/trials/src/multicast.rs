@@ -69,7 +69,7 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
     config.is_shared = random.chance(300_000);
     config.slow_ms = random.between(100, 2000);
     config.past_messages = [0, 20][random.below(2) as usize];
-    config.check().expect("a configuration that fits");
+    config.check().expect("the configuration is valid");
     config
 }
 
@@ -177,6 +177,6 @@ fn apart<R: Rules>(sim: &Cluster<R>, members: usize) -> Option<String> {
             return Some(format!("{node} is in {view}"));
         }
         let busy = engine.remembered() > 0 || !engine.is_idle();
-        busy.then(|| format!("{node} still has something to say or to deliver"))
+        busy.then(|| format!("{node} still has messages to send or deliver"))
     })
 }

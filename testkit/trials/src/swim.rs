@@ -41,7 +41,7 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
         max_departed: random.between(1, 12) as usize,
         ..Config::with_rules(NodeId(1), (1..=random.between(1, 2)).map(NodeId), rules)
     };
-    config.check().expect("a configuration that fits");
+    config.check().expect("the configuration is valid");
     config
 }
 

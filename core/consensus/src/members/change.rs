@@ -256,16 +256,19 @@ impl fmt::Display for Change {
 impl fmt::Display for BadChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unchanged => write!(f, "the members are already so"),
+            Self::Unchanged => write!(f, "the membership already has this change"),
             Self::NoMember(node) => write!(f, "{node} is no member"),
             Self::IsMember(node) => {
                 write!(f, "{node} is a member under another incarnation")
             }
-            Self::NoVoters => write!(f, "no voter that may lead would be left"),
-            Self::TooMany => write!(f, "more members, or a longer address, than a group may have"),
+            Self::NoVoters => write!(f, "the change would leave no voter that may lead"),
+            Self::TooMany => write!(
+                f,
+                "the change exceeds the limit on the number of members or the length of an address"
+            ),
             Self::OtherLife(node) => write!(
                 f,
-                "{node} votes: its next life is added once it is removed, and promoted after that"
+                "{node} is a voter under another incarnation: remove it, then add and promote the new one"
             ),
             Self::Founder(node) => write!(
                 f,
@@ -274,20 +277,18 @@ impl fmt::Display for BadChange {
             ),
             Self::Arbiter(node) => write!(
                 f,
-                "{node} is an arbiter or would be: it is added as one, without other changes, and stays one until \
-                 it is removed in the same way"
+                "{node} is or would become an arbiter: add or remove an arbiter in a change of its own; its role cannot change"
             ),
             Self::TooManyArbiters => {
                 write!(
                     f,
-                    "the voters that hold the log would be no majority: nothing could be committed"
+                    "the voters that hold the log would not be a majority, so no entry could be committed"
                 )
             }
             Self::NoArbiters => write!(f, "this kind of log has no arbiters; Raft has"),
             Self::TooOld(node) => write!(
                 f,
-                "{node} does not answer, or is of a version that knows no arbiters: upgrade and start all members \
-                 first"
+                "{node} does not answer, or runs a version without arbiters: upgrade and start all members first"
             ),
         }
     }

@@ -59,7 +59,7 @@ impl<R: Rules> Swim<R> {
         queue.sort_by_key(|(sent, _)| *sent);
         for (sent, node) in queue {
             if node != to && node != self.own.node {
-                let update = self.update(node).expect("news is of members");
+                let update = self.update(node).expect("an update refers to a known member");
                 let size_bytes = size_bytes(&update);
                 if size_bytes > room_bytes && self.config.rules.packets_are_bounded() {
                     break;

@@ -93,7 +93,7 @@ impl<R> Config<R> {
             ),
             (
                 self.stand_ms <= self.heartbeat_ms.saturating_mul(2),
-                "stand_ms must be above two heartbeats: a primary that restarts needs them to take its place",
+                "stand_ms must be above two heartbeats, which a restarted primary needs to resume",
             ),
         ])
     }

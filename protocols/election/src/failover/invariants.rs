@@ -44,7 +44,7 @@ impl Safety {
 
     fn shard_of(&self, node: NodeId) -> usize {
         let position = self.shards.iter().position(|shard| shard.nodes.contains(&node));
-        position.expect("a node of the cluster")
+        position.expect("the node is in the cluster")
     }
 
     /// Whether these shards are a majority of those with slots.
@@ -61,14 +61,14 @@ impl Safety {
             Cause::Failed => {
                 let is_missed = primary == node || self.is_majority(self.missed.get(&primary));
                 ensure(is_missed, "A majority misses", || {
-                    format!("{node} stands, and few have ever missed {primary}")
+                    format!("{node} is a candidate, but no majority has suspected {primary}")
                 })
             }
             Cause::HandOver => {
                 let Some(old) = self.now.get(&primary) else { return Ok(()) };
                 let has_all = old.role != Role::Leading && old.progress <= view.progress;
                 ensure(old.reign != view.reign || has_all, "A handover loses nothing", || {
-                    format!("{node}, {view}, stands, and {primary} is {old}")
+                    format!("{node} ({view}) is a candidate while {primary} is {old}")
                 })
             }
             Cause::Force => Ok(()),
@@ -137,7 +137,7 @@ impl<R: Rules> Invariants<Failover<R>> for Safety {
                 let is_first = self.candidates.block(leadership.epoch) == 1;
                 let is_elected = is_first || self.is_majority(self.support.get(&leadership.epoch));
                 ensure(is_elected, "A majority elects", || {
-                    format!("{node} is led by {leadership}, for whom few have voted")
+                    format!("{node} is led by {leadership}, which no majority voted for")
                 })
             }
             _ => Ok(()),

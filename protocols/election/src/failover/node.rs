@@ -48,7 +48,7 @@ impl<R: Rules> Engine for Failover<R> {
     fn new(config: Config<R>) -> Self {
         let memory = Memory::first(&config);
         Self {
-            shard: config.shard_of(config.node).expect("a configuration that was checked"),
+            shard: config.shard_of(config.node).expect("the configuration is valid"),
             known: memory.known(),
             memory,
             role: Role::Following,
@@ -63,7 +63,9 @@ impl<R: Rules> Engine for Failover<R> {
     fn replay(&mut self, memory: Memory) -> Result<(), Corrupt> {
         let (are, were) = (self.memory.leaderships.len(), memory.leaderships.len());
         if are != were {
-            return Err(Corrupt(format!("{were} shards, and the configuration has {are}")));
+            return Err(Corrupt(format!(
+                "the record has {were} shards, but the configuration has {are}"
+            )));
         }
         self.known = memory.known();
         self.memory = memory;

@@ -9,7 +9,7 @@ synod_engine::rules! {
         fn vote_is_durable;
         /// A node votes once per block of epochs.
         fn one_vote_per_epoch;
-        /// A replica stands in an epoch that is its own. Without it, all stand in the same, as in Redis Cluster.
+        /// A replica campaigns in an epoch of its own. Without this rule, all use the same, as in Redis Cluster.
         fn own_epochs;
         /// Only primaries with slots vote.
         fn primaries_vote;
@@ -20,7 +20,7 @@ synod_engine::rules! {
         fn majority_misses;
         /// A leader with an outdated epoch is ignored.
         fn late_announcement_loses;
-        /// A replica whose data is too old does not stand.
+        /// A replica whose data is too old does not campaign.
         fn stale_data_waits;
         /// A primary that hands over stops taking writes before it reports its final position.
         fn primary_stops;

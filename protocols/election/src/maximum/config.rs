@@ -79,7 +79,7 @@ impl<R> Config<R> {
         ConfigError::among([
             (!self.candidates.contains(self.node), "candidates must contain the node itself"),
             (self.round_ms == 0, "round_ms must be above 0"),
-            (self.settle_ms < self.round_ms, "settle_ms must be a round at least"),
+            (self.settle_ms < self.round_ms, "settle_ms must be at least round_ms"),
             (self.silence_ms <= self.settle_ms, "silence_ms must be above settle_ms"),
         ])
     }

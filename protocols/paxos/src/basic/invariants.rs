@@ -58,7 +58,7 @@ impl Safety {
             format!("{node} learned {value}, {first} had learned {known}")
         })?;
         ensure(self.requested.contains(value), "Validity", || {
-            format!("{node} learned {value}, which nobody asked for")
+            format!("{node} learned {value}, which no client proposed")
         })?;
         let chosen = self.chosen.as_ref().map(|proposal| &proposal.value);
         ensure(chosen == Some(value), "Only what is chosen is learned", || {
@@ -120,18 +120,23 @@ impl Safety {
         let promised = acceptor.and_then(|acceptor| acceptor.promised);
         ensure(revealed.promised <= promised, "Promises are kept", || {
             let (revealed, known) = (shown(revealed.promised), shown(promised));
-            format!("{node} had promised {revealed} and knows of {known}")
+            format!("{node} had promised {revealed}, but remembers only {known}")
         })?;
         let accepted = acceptor.and_then(|acceptor| acceptor.accepted.as_ref());
         let accepted = accepted.map(|proposal| proposal.ballot);
         ensure(revealed.accepted <= accepted, "Acceptance does not fall", || {
             let (revealed, known) = (shown(revealed.accepted), shown(accepted));
-            format!("{node} had accepted in {revealed} and knows of {known}")
+            format!("{node} had accepted in {revealed}, but remembers only {known}")
         })?;
         ensure(
             revealed.outcome.is_none() || revealed.outcome == engine.outcome,
             "The outcome is stable",
-            || format!("{node} had told {:?} and knows {:?}", revealed.outcome, engine.outcome),
+            || {
+                format!(
+                    "{node} had reported {:?}, but remembers {:?}",
+                    revealed.outcome, engine.outcome
+                )
+            },
         )
     }
 }

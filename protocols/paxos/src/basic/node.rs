@@ -74,7 +74,9 @@ impl<R: Rules> Engine for Paxos<R> {
                 | Record::Acknowledge(_),
                 ..,
             ) => {
-                return Err(Corrupt(format!("{record}, of a role that this node does not have")));
+                return Err(Corrupt(format!(
+                    "{record} belongs to a role that this node does not have"
+                )));
             }
         }
         Ok(())

@@ -70,7 +70,7 @@ impl<R: Rules> State<R> {
     ) {
         let Some(built) = self.snapshots.ended(id, built, self.behind()) else { return };
         let Built { index, blob, was_asked } = built;
-        let epoch = self.slots.epoch_at(index).expect("what is applied was accepted");
+        let epoch = self.slots.epoch_at(index).expect("applied values are in the log");
         self.snapshot = Some(Snapshot { index, epoch, blob });
         self.members.rebase(index, self.members.at(index).clone());
         let keep_log_bytes = if was_asked { 0 } else { self.config.bounds.keep_log_bytes };

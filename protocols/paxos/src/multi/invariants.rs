@@ -141,7 +141,8 @@ impl<R: Rules> synod_engine::Invariants<MultiPaxos<R>> for Invariants {
         }
         let last = state.slots.contiguous(state.commit, None);
         if last < node.prefix {
-            let detail = format!("{id} told of all values to {}, and has {last}", node.prefix);
+            let detail =
+                format!("{id} acknowledged all values up to {}, but has {last}", node.prefix);
             return Err(violation("Acceptance stays", detail));
         }
         if self.quorums.is_empty() && !state.members.current().is_empty() {
@@ -169,7 +170,7 @@ impl<R: Rules> synod_engine::Invariants<MultiPaxos<R>> for Invariants {
                 && state.commit <= state.slots.contiguous(state.commit, None);
             let delivered = self.nodes.get(&id).map_or(Index::ZERO, |node| node.delivered);
             if !in_order || delivered != state.commit {
-                let detail = format!("{id} has {}, and told {delivered}", engine.state.slots);
+                let detail = format!("{id} has {}, but delivered {delivered}", engine.state.slots);
                 return Err(violation("Agreement", detail));
             }
         }
@@ -243,7 +244,7 @@ impl Invariants {
     ) -> Result<(), Violation> {
         let node = self.nodes.entry(id).or_default();
         if batch.first() != node.delivered.next() {
-            let detail = format!("{id} was told {batch} after {}", node.delivered);
+            let detail = format!("{id} delivered {batch} after {}", node.delivered);
             return Err(violation("Agreement", detail));
         }
         node.delivered = batch.last();
@@ -251,11 +252,12 @@ impl Invariants {
             match self.instance(index).chosen {
                 Some((_, chosen)) if chosen == value(payload) => {}
                 Some(_) => {
-                    let detail = format!("{id} was told {index} of {batch}, another is chosen");
+                    let detail =
+                        format!("{id} delivered {index} of {batch}, but another value is chosen");
                     return Err(violation("Agreement", detail));
                 }
                 None => {
-                    let detail = format!("{id} was told {index} of {batch}");
+                    let detail = format!("{id} delivered {index} of {batch}");
                     return Err(violation("Only what is chosen is told", detail));
                 }
             }

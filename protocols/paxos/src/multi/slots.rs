@@ -82,7 +82,7 @@ impl Slots {
     /// # Panics
     /// If the batch includes an evicted or compacted instance.
     pub fn put(&mut self, batch: Batch) {
-        assert!(batch.first() > self.evicted, "what is evicted is chosen, and does not change");
+        assert!(batch.first() > self.evicted, "evicted values are chosen and never replaced");
         self.runs.put(batch);
     }
 

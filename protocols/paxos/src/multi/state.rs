@@ -186,7 +186,9 @@ impl<R: Rules> State<R> {
         if self.slots.lacking(batch, batch.first()).as_ref() != Some(batch)
             && self.rules().promises_are_kept()
         {
-            return Err(Corrupt(format!("{batch} over what was accepted in it, or is given up")));
+            return Err(Corrupt(format!(
+                "{batch} overlaps values that were accepted in its ballot or compacted"
+            )));
         }
         self.written.values(batch);
         self.fresh_bytes += batch.size_bytes();
@@ -199,7 +201,9 @@ impl<R: Rules> State<R> {
         if index > self.known && self.is_based {
             let last = self.slots.contiguous(self.known, None);
             if last < index {
-                return Err(Corrupt(format!("chosen to {index}, and there is a gap after {last}")));
+                return Err(Corrupt(format!(
+                    "values up to {index} are chosen, but the log has a gap after {last}"
+                )));
             }
         }
         self.known = self.known.max(index);
@@ -209,14 +213,16 @@ impl<R: Rules> State<R> {
     fn replay_checkpoint(&mut self, checkpoint: Checkpoint) -> Result<(), Corrupt> {
         let Checkpoint { promised, members, snapshot, base, keeps } = checkpoint;
         if members.is_empty() {
-            return Err(Corrupt("a checkpoint without members".into()));
+            return Err(Corrupt("a checkpoint has no members".into()));
         }
         // An older checkpoint that a newer one keeps may lack its own kept records. The newer one
         // then gives the base.
         let is_whole = self.written.count() >= keeps;
         let base = if is_whole { base } else { snapshot_index(snapshot) };
         if keeps > 0 && self.written.is_empty() {
-            return Err(Corrupt(format!("a checkpoint without the {keeps} records that it keeps")));
+            return Err(Corrupt(format!(
+                "the {keeps} records that a checkpoint keeps are missing"
+            )));
         }
         self.replay_promise(promised)?;
         self.snapshot = snapshot;
@@ -224,7 +230,9 @@ impl<R: Rules> State<R> {
         self.slots.compact(base);
         let last = self.slots.contiguous(base, None);
         if base > index || last < index {
-            return Err(Corrupt(format!("a snapshot to {index}, and a gap after {last}")));
+            return Err(Corrupt(format!(
+                "the snapshot ends at {index}, but the log has a gap after {last}"
+            )));
         }
         self.written.retain(keeps);
         self.written.other();

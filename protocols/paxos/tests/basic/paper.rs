@@ -341,7 +341,7 @@ fn a_record_of_a_role_that_the_node_does_not_have_stops_it() {
         (Record::Acknowledge(proposal("v", 1, 2)), "Acknowledge \"v\" in 1.n2"),
     ] {
         let corrupt = node.replay(record).unwrap_err();
-        assert_eq!(corrupt.0, format!("{name}, of a role that this node does not have"));
+        assert_eq!(corrupt.0, format!("{name} belongs to a role that this node does not have"));
     }
     node.replay(Record::Commit("v".into())).expect("anybody may be told");
 }

@@ -166,8 +166,10 @@ impl Follower {
         let disagrees = !state.log.holds(previous) && state.rules().consistency_check();
         if previous.index > last.index || disagrees && !is_compacted {
             let hint_index = previous.index.min(last.index);
-            let hint =
-                state.log.first_of_epoch_at(hint_index).expect("a place between base and last");
+            let hint = state
+                .log
+                .first_of_epoch_at(hint_index)
+                .expect("the index is between the log's base and its last entry");
             let result =
                 AppendResult::Conflict { previous: previous.index, last: last.index, hint };
             context.send(leader, Message::AppendReply { term: state.term(), result });

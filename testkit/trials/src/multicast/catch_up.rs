@@ -54,7 +54,7 @@ impl Ledger {
     ) -> Result<(), String> {
         match self.received.insert((process, message), how) {
             None => Ok(()),
-            Some(_) => Err(format!("message {message} was told twice")),
+            Some(_) => Err(format!("message {message} was delivered twice")),
         }
     }
 

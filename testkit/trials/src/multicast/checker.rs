@@ -150,7 +150,7 @@ impl Checker {
                 return Ok("a member was told of the past");
             }
         };
-        let stay = self.open.get(&process).ok_or("something was told before the first view")?;
+        let stay = self.open.get(&process).ok_or("an event was emitted before the first view")?;
         self.stays[*stay].did.push(did);
         Ok(match did {
             Did::Sent(_) => "a message was sent",
@@ -204,7 +204,7 @@ impl Checker {
                     origins.find(|other| other.view != from.view && seems_to_stay(other.node))
                 {
                     return Err(format!(
-                        "{} was told that {} went with it from view {} to {view}, but {} came from {}",
+                        "{} reported that {} moved with it from view {} to {view}, but {} came from {}",
                         stay.node, other.node, from.view, other.node, other.view
                     ));
                 }

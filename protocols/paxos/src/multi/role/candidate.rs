@@ -231,7 +231,7 @@ pub(crate) fn gather(gathered: &mut Slots, batch: &Batch, highest: bool) {
             for index in
                 missing.filter(|index| gathered.epoch_at(*index).is_none()).collect::<Vec<_>>()
             {
-                gathered.put(part.slice(index..=index).expect("it lies in it"));
+                gathered.put(part.slice(index..=index).expect("the index is in the batch"));
             }
         }
     }

@@ -175,7 +175,7 @@ pub(super) fn send_append<R: Rules>(
     progress: &mut Progress,
     entries: Option<Batch>,
 ) {
-    let previous = entry_before(state, progress.next).expect("the log reaches back to it");
+    let previous = entry_before(state, progress.next).expect("the log holds the previous entry");
     let entries = entries.map(|run| run.head(state.config.bounds.max_append_bytes));
     let (end, size_bytes) = entries
         .as_ref()
@@ -192,7 +192,7 @@ pub(super) fn send_snapshot<R: Rules>(
     peer: NodeId,
     progress: &mut Progress,
 ) {
-    let snapshot = state.snapshot.expect("a log is compacted behind a snapshot only");
+    let snapshot = state.snapshot.expect("a compacted log has a snapshot");
     let (term, members) = (state.term(), state.members.at(snapshot.index).clone());
     context.send(peer, Message::Install { term, snapshot, members });
     progress.installing(snapshot.index);

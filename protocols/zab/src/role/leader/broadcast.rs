@@ -146,7 +146,7 @@ pub(super) fn send_run<R: Rules>(
     run: &Batch,
 ) {
     let previous = progress.next.previous().and_then(|index| state.entry_at(index));
-    let previous = previous.expect("the log reaches back to it");
+    let previous = previous.expect("the log holds the previous entry");
     let entries = run.head(state.config.bounds.max_append_bytes);
     let (epoch, commit) = (state.epoch(), state.commit);
     progress.sent(entries.last(), entries.size_bytes());

@@ -149,7 +149,7 @@ pub(super) fn send_values<R: Rules>(
         && progress.has_room(config.bounds.max_in_flight_appends, config.bounds.max_in_flight_bytes)
     {
         let run = state.slots.run_from(progress.next, config.bounds.max_append_bytes);
-        let run = run.expect("a leader has no gap");
+        let run = run.expect("a leader's log has no gaps");
         let (end, size_bytes) = (run.last(), run.size_bytes());
         if progress.has(run.first(), end) {
             progress.next = end.next();
