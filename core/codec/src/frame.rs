@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_back_whole_whatever_the_pieces() {
+    fn frames_decode_from_any_split_of_the_input() {
         let whole = [framed(b"one"), framed(b"")].concat();
         let mut buffer = BytesMut::new();
         let mut frames = Vec::new();
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_is_one_frame_and_nothing_else() {
+    fn a_datagram_holds_exactly_one_frame() {
         let good = framed(b"payload");
         assert_eq!(exactly(&good), Some((3, 5, &b"payload"[..])));
         assert_eq!(exactly(&good[..good.len() - 1]), None);

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_comes_back_and_anything_else_is_refused() {
+    fn a_value_round_trips_and_other_bytes_are_refused() {
         let value = (7u64, "seven".to_string(), [1u8, 2, 3]);
         let mut bytes = Vec::new();
         encode(&value, &mut bytes);
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_that_lies_takes_no_memory() {
+    fn a_false_length_allocates_no_memory() {
         let claims_2_to_the_60_elements = [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10];
         assert!(decode::<Vec<u64>>(&claims_2_to_the_60_elements).is_err());
     }

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slice_is_what_lies_in_the_range() {
+    fn a_slice_holds_the_entries_in_its_range() {
         let batch = batch();
         assert_eq!(batch.slice(Index(1)..=Index(9)), Some(batch.clone()));
         assert_eq!(batch.slice(Index(8)..=Index(9)), None);

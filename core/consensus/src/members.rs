@@ -275,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_that_is_no_membership_is_none() {
+    fn an_invalid_list_is_not_a_membership() {
         let founder = |node| Member::founder(NodeId(node));
         assert_eq!(Membership::new([founder(1), founder(1)]), None);
         assert_eq!(Membership::new([]), None);

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_newcomer_shows_whatever_its_bits_and_a_founder_never_looks_like_one() {
+    fn newcomer_and_founder_incarnations_are_always_distinguishable() {
         for random in [0, 1, 1 << 15, 1 << 16, 1 << 63, 0xffff_0000, u64::MAX] {
             assert!(!Incarnation::founder(random).is_newcomer(), "{random:x}");
             let newcomer = Incarnation::newcomer(random);

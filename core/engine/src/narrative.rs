@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nodes_do_alike_is_told_once() {
+    fn identical_actions_of_several_nodes_are_merged() {
         let mut narrative = Narrative::default();
         narrative.action(N1, "voted for n3");
         narrative.action(N2, "voted for n3");
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_on_is_one_sentence_until_there_is_news() {
+    fn a_repeated_action_is_one_sentence_until_another_action_follows() {
         let mut narrative = Narrative::default();
         for entry in ["1@1", "2@1", "3@1"] {
             narrative.repeated(N1, "stored", one(entry), " from n3");
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_story_is_told_without_details() {
+    fn a_long_narrative_omits_details() {
         let mut narrative = Narrative::default();
         let narrate = |narrative: &mut Narrative| {
             narrative.detail(N1, "stored", one("1@1"), "");
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_with_a_clock_is_told_with_times() {
+    fn a_run_with_a_clock_is_narrated_with_times() {
         let mut narrative = Narrative::default();
         narrative.at(Duration::from_millis(1_250));
         narrative.action(N1, "crashed");

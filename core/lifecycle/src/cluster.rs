@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_a_draining_node() {
+    fn a_draining_node_is_not_waited_for() {
         let mut state = ClusterState::default();
         state.apply(1, ClusterCommand::BeginRestart(NODE));
         state.apply(2, ClusterCommand::Drain(NODE));

@@ -159,7 +159,7 @@ mod tests {
     /// For each limit, the last valid value passes and the first invalid one gives an error that
     /// names the setting.
     #[test]
-    fn every_knob_is_refused_from_its_bound_on() {
+    fn every_setting_is_validated_at_its_limit() {
         type Set = fn(&mut Bounds, u64);
         let settings: [(&str, Set, u64, u64); 12] = [
             ("max_append_bytes", |bounds, to| bounds.max_append_bytes = to as usize, 1, 0),
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cached_by_default_is_still_kept_on_disk_and_looked_up_in_small_parts() {
+    fn the_default_cache_is_smaller_than_the_log_kept_on_disk() {
         let mut bounds = Bounds::default();
         assert_eq!(bounds.check(), Ok(()));
         assert!(bounds.keep_log_bytes >= bounds.max_cached_log_bytes);

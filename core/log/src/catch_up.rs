@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_far_away_keeps_up_though_something_is_always_under_way() {
+    fn a_distant_follower_is_caught_up_despite_entries_in_flight() {
         assert!(late(1).iter().all(|keeps_up| *keeps_up));
         for by in 2..=4 {
             let keeps_up = late(by);
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn who_stands_still_keeps_up_for_a_moment_only() {
+    fn a_stalled_follower_is_caught_up_only_briefly() {
         let mut catch_up = CatchUp::default();
         let mut keeps_up = |matched, before, last| {
             catch_up.heartbeat(Index(matched), Index(before), Index(last));

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_of_one_life_and_count() {
+    fn read_ids_count_up_within_one_incarnation() {
         let (mut ids, mut random) = (ReadIds::default(), Random::new(1));
         let mut next = || {
             let mut questions = FollowerReads::default();
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_counts_for_its_question_and_earlier_ones_of_the_same_life() {
+    fn an_answer_covers_its_request_and_earlier_ones_of_the_same_incarnation() {
         let mut questions = asked(1..=3);
         questions.answered(ReadId { life: 8, number: 3 }, at(5), true);
         assert_eq!(ready(&mut questions, 99), []);
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_heartbeat_did_not_answer_is_asked_again_by_the_same_name() {
+    fn an_unanswered_request_is_repeated_with_the_same_id() {
         let mut questions = asked(1..=2);
         assert_eq!(pass(&mut questions), None, "it may have been asked a moment ago");
         assert_eq!(pass(&mut questions), Some(id(2)));
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_end_after_so_many_heartbeats_without_any_answer() {
+    fn unanswered_reads_time_out() {
         let mut questions = asked([1]);
         let pass = |questions: &mut FollowerReads| {
             questions.heartbeat_passed(3, Some(NodeId(2))).collect::<Vec<_>>()

@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_large_or_too_much_is_refused() {
+    fn oversized_or_excess_proposals_are_refused() {
         let mut forwards = forwards(2);
         let mut gather = |max_command_bytes, max_forwarded_bytes| {
             let command = Bytes::from_static(b"12345678");
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sent_and_not_answered_is_lost_with_the_link_and_what_is_placed_with_its_entries() {
+    fn a_lost_link_or_lost_entries_leave_forwarded_proposals_unknown() {
         let mut forwards = forwards(3);
         let (lane, _, _) = forwards.parcel(&mut Random::new(1), 150).unwrap();
         let answered = forwards.answered(lane, 0, vec![Ok(Index(4))], Index(3));
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_to_numbers_that_follow_each_other_go_out_together() {
+    fn answers_to_consecutive_numbers_are_sent_together() {
         let forwarded = |from, lane, number| Forwarded { from: NodeId(from), lane, number };
         let mut lanes = Lanes::default();
         lanes.refuse(forwarded(2, 7, 1), Refusal::Busy);
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lane_is_taken_in_order_and_nothing_twice() {
+    fn a_lane_is_accepted_in_order_without_duplicates() {
         let mut lanes = Lanes::default();
         let mut take = |peer, lane, first, count| lanes.take(NodeId(peer), lane, first, count);
         assert!(take(2, 7, 0, 3));
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn of_many_lanes_the_one_that_was_not_used_for_longest_is_forgotten() {
+    fn the_least_recently_used_lane_is_forgotten() {
         let mut lanes = Lanes::default();
         let mut take = |lane, first| lanes.take(NodeId(2), lane, first, 1);
         (0..MAX_LANES as u64).for_each(|lane| assert!(take(lane, 0)));

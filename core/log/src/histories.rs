@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_of_an_index_and_epoch_is_one_and_so_is_all_before_it() {
+    fn index_and_epoch_identify_an_entry_and_its_prefix() {
         let mut all = histories();
         assert!(all.clone().extend(ONE, &batch(2, 1, &["c"])).is_err(), "another entry");
         all.extend(ONE, &batch(2, 2, &["c"])).unwrap();
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_is_told_each_entry_once_as_its_log_has_it_and_as_all_others_are() {
+    fn each_entry_is_delivered_once_and_matches_all_logs() {
         let all = histories();
         assert!(all.clone().delivered(ONE, &batch(1, 1, &["a"]), Epoch(1)).is_err(), "again");
         assert!(
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_cut_would_lose_of_what_is_committed_is_known_and_whose_log_lacks_it() {
+    fn truncated_or_missing_committed_entries_are_detected() {
         let mut all = histories();
         let lost =
             |all: &Histories, id, first| all.committed_from(id, Index(first)).collect::<Vec<_>>();
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_tells_a_user_as_much_as_its_entries_would() {
+    fn a_snapshot_counts_as_delivery_of_its_entries() {
         let mut all = histories();
         assert_eq!(
             [all.delivered_to(TWO, Index(1)), all.delivered_to(TWO, Index(1))],
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forwarded_proposal_has_one_place() {
+    fn a_forwarded_proposal_has_one_index() {
         let mut indexes = ForwardedIndexes::default();
         let mut answered = |lane, first, indices: &[u64]| {
             let answers: Vec<_> = indices.iter().map(|index| Ok(Index(*index))).collect();

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_must_have_promised_and_the_earliest_of_it_decides() {
+    fn a_lease_needs_a_majority_and_ends_with_its_earliest_promise() {
         let me = NodeId(1);
         let quorum = Quorum::of(Voters::new((1..=5).map(NodeId)));
         let timing =
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn without_leases_nothing_is_held_not_even_by_who_decides_alone() {
+    fn without_leases_even_a_single_voter_holds_none() {
         let (me, now) = (NodeId(1), at(1000));
         let alone = Quorum::of(Voters::new([me]));
         let holds =

@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_replayed_has_no_gap_and_what_was_before_it_is_settled_by_a_snapshot() {
+    fn replay_refuses_gaps_and_a_snapshot_sets_the_base() {
         let batch = |first, epoch| Batch::new(Index(first), Epoch(epoch), vec![Payload::Noop; 2]);
         let mut log = Log::default();
         log.replay(batch(5, 3), true).unwrap();
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_is_evicted_than_must_be_and_may_be() {
+    fn eviction_stops_at_the_size_limit_and_the_given_index() {
         let mut log = figure_7();
         log.evict(Index(6), 5 * Payload::Noop.size_bytes());
         assert_eq!((log.evicted(), log.size_bytes()), (id(5, 4), 4 * Payload::Noop.size_bytes()));

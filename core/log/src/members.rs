@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_replace_others_may_bring_a_membership_or_take_one() {
+    fn replacing_entries_may_add_or_remove_a_membership() {
         let mut members = from(5, 3);
         let mut counts = |index, payload| {
             let changed = members.replaced_by(&Batch::new(Index(index), Epoch(1), vec![payload]));
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_counts_until_its_entry_is_gone() {
+    fn the_newest_membership_applies_until_its_entry_is_removed() {
         let mut members = from(5, 3);
         members.adopt(Index(8), founded(4));
         members.adopt(Index(12), founded(5));
@@ -224,7 +224,7 @@ mod tests {
     const AT_NINE: Standing = Standing { matched: Index(9), caught_up: true, is_heard: true };
 
     #[test]
-    fn who_votes_and_has_a_priority_may_succeed_if_the_leader_knows_of_it() {
+    fn successors_are_known_voters_with_a_priority() {
         let members = mixed();
         assert_eq!([2, 3, 9].map(|node| members.priority(NodeId(node))), [7, 0, 0]);
         let successors = |leader| {
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn an_arbiter_need_not_catch_up_and_is_of_no_help_to_commit_a_change() {
+    fn an_arbiter_need_not_catch_up_and_does_not_count_for_the_commit() {
         let contact = Contact {
             incarnation: Incarnation(7),
             address: String::new(),
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_takes_over_what_counted_when_it_was_made() {
+    fn a_snapshot_keeps_the_membership_at_its_index() {
         let mut members = from(0, 3);
         members.adopt(Index(8), founded(4));
         members.adopt(Index(12), founded(5));

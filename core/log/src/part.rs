@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_founder_is_one_of_the_voters_and_they_are_not_too_many() {
+    fn a_founder_must_be_among_a_bounded_number_of_voters() {
         let check = |node, count| {
             let part = Part::founder(NodeId(node), (1..=count).map(NodeId));
             part.check().map_err(|fault| fault.to_string())
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_of_its_name_is_meant_in_the_life_that_was_admitted() {
+    fn a_member_matches_only_the_admitted_incarnation() {
         let founded = Member::founder(NodeId(1));
         let (address, client_address) = (String::new(), String::new());
         let contact = Contact { incarnation: Incarnation(7), address, client_address };

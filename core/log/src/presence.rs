@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn another_life_is_another_follower_and_so_is_who_was_removed() {
+    fn a_new_incarnation_or_a_removed_member_is_a_different_follower() {
         let mut presence = Presence::of(&member(7));
         assert!(presence.is(&member(7)) && !presence.is(&member(8)));
         assert!(!presence.is(&Member::founder(NodeId(2))));
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn who_answers_is_heard_for_two_checks() {
+    fn a_follower_is_responsive_for_two_checks_after_it_answers() {
         let mut presence = Presence::default();
         let mut seen = |check: bool| {
             if check {
@@ -125,7 +125,7 @@ mod tests {
     /// Raft's thesis §4.2.2 lets the leader stop sending to a removed member. The member should
     /// learn of its removal first, within a time limit.
     #[test]
-    fn a_member_that_was_removed_has_left_once_it_knows_or_after_so_many_heartbeats() {
+    fn a_removed_member_is_dropped_once_it_knows_or_after_a_timeout() {
         let mut presence = Presence::default();
         assert!(!presence.has_left(Index(9)) && !presence.is_leaving());
         presence.leave(Index(8));

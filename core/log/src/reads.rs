@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn one_round_answers_all_that_waited_and_none_that_came_later() {
+    fn one_round_answers_waiting_reads_but_not_later_ones() {
         let mut reads = asked([1, 2]);
         assert_eq!(reads.open_round(Index(5)), Some(1));
         reads.ask(Token(3), 10).unwrap();
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_question_of_a_node_stands_for_its_earlier_ones() {
+    fn the_newest_request_of_a_node_replaces_its_earlier_ones() {
         let mut reads = Reads::default();
         for (life, number) in [(7, 2), (7, 3), (7, 1), (8, 1)] {
             reads.ask_for(NodeId(2), ReadId { life, number }, 10).unwrap();

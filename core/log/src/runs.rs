@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn every_place_is_found_from_the_end() {
+    fn every_index_is_found_by_searching_from_the_end() {
         let pairs: Vec<_> = (1..=39).step_by(2).map(|first| (first, first + 1)).collect();
         let runs = runs(&pairs);
         for index in 1..=40 {
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_and_evicted_is_not_counted() {
+    fn truncated_and_evicted_entries_are_not_counted() {
         let mut runs = runs(&[(1, 4), (6, 9), (10, 12)]);
         let noop = Payload::Noop.size_bytes();
         assert_eq!((runs.size_bytes(), runs.at(Index(5))), (11 * noop, None));

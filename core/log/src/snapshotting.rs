@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_state_leaves_room_in_the_log_for_what_comes_while_it_is_written() {
+    fn a_large_state_leaves_log_space_for_writes_during_the_snapshot() {
         assert_eq!(due(Some(300), 1024), 512);
         assert_eq!(due(Some(u64::MAX), 1024), 512);
         assert_eq!(due(Some(300), 65), 64, "below max_log_bytes in any case");
@@ -255,7 +255,7 @@ mod tests {
     const BLOB: Blob = Blob { id: 2, size_bytes: 1, checksum: 0 };
 
     #[test]
-    fn after_a_failure_it_waits_for_half_as_much_again_unless_asked_or_full() {
+    fn a_failed_snapshot_backs_off_unless_requested_or_the_log_is_full() {
         let mut snapshots = Snapshotting::new(BOUNDS);
         snapshots.begin(TaskId(1));
         assert!(!snapshots.may_begin(behind(110, 0)), "one is being built");
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_built_counts_once_if_it_holds_more_and_what_was_asked_for_was_given() {
+    fn a_built_snapshot_counts_once_and_only_if_it_is_newer() {
         let mut snapshots = Snapshotting::new(BOUNDS);
         let mut built = |task, asks, index| {
             if asks {
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn each_cause_wants_what_it_can_have() {
+    fn each_cause_yields_the_appropriate_action() {
         let applied = Cause::Applied { installs: false };
         let wanted = |cause, behind| Snapshotting::new(BOUNDS).wanted(cause, behind, true);
         assert_eq!(wanted(applied, behind(109, 0)), Wanted::Nothing, "not due");

@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_best_is_up_to_date_then_of_high_priority_then_far_and_always_heard() {
+    fn the_best_successor_is_responsive_and_ranked_by_log_and_priority() {
         let best = |successors: &[Successor]| {
             Successor::best(successors.iter().copied(), LAST).map(|node| node.0)
         };
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_for_the_successor_it_names_or_the_best_and_waits_for_no_other_request() {
+    fn a_transfer_targets_the_named_or_best_successor_and_excludes_other_requests() {
         let successors = [successor(2, 1, 9, true), silent(successor(3, 1, 5, false))];
         let choose = |under_way: Option<Transfer>, named: Option<u64>| {
             let named = named.map(NodeId);
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transfer_ends_by_who_leads_next() {
+    fn the_next_leader_decides_how_a_transfer_ends() {
         let transfer = || Transfer::to(NodeId(2), Some(TOKEN));
         assert!(transfer().is_for(TOKEN) && !transfer().is_for(Token(2)));
         assert_eq!(transfer().end(Some(NodeId(2))), Some(Event::Transferred { token: TOKEN }));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn an_heir_is_heard_and_has_caught_up_and_waits_for_better_ones() {
+    fn a_takeover_target_is_responsive_caught_up_and_ranked() {
         let among = |successors: &[Successor]| {
             TakeoverTarget::among(successors.iter().copied(), 1)
                 .map(|target| (target.node.0, target.above))
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn an_heir_takes_over_after_a_wait_that_grows_with_rank_and_failures() {
+    fn the_takeover_delay_grows_with_rank_and_failures() {
         let target = |node, above| Some(TakeoverTarget { node: NodeId(node), above });
         let takes_over = |takeover: &mut Takeover, target| {
             (1..).find(|_| takeover.heartbeat(target, 3, None).is_some()).unwrap()

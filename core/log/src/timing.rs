@@ -95,7 +95,7 @@ mod tests {
     /// For each limit, the last valid value passes and the first invalid one gives an error that
     /// names the setting.
     #[test]
-    fn every_knob_is_refused_from_its_bound_on() {
+    fn every_setting_is_validated_at_its_limit() {
         type Set = fn(&mut Timing, u64);
         let day_ms = 86_400_000;
         let settings: [(&str, Set, u64, u64); 5] = [
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contradiction_is_named_and_nothing_overflows() {
+    fn conflicting_settings_are_named_without_overflow() {
         let mut timing = Timing::default();
         assert_eq!(timing.check(), Ok(()));
         timing.election_timeout_max_ms = timing.election_timeout_min_ms;

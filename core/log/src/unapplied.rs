@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn it_lags_beyond_a_bound_of_entries_or_of_bytes() {
+    fn applying_lags_beyond_a_limit_of_entries_or_bytes() {
         let mut unapplied = Unapplied::default();
         unapplied.committed(&Batch::new(Index(1), Epoch(1), vec![Payload::Noop; 3]));
         let lags = |max_unapplied_bytes, entries| {

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_keeps_what_reaches_beyond_it_and_all_that_follows() {
+    fn a_checkpoint_keeps_the_records_from_the_first_uncovered_entry_on() {
         let mut written = Written::new(0);
         written.other();
         written.entries(&batch(1, 10));
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_cut_is_not_kept_and_the_record_that_cut_it_is() {
+    fn truncated_entries_are_dropped_and_the_truncation_record_is_kept() {
         let mut written = Written::new(0);
         written.entries(&batch(1, 10));
         written.entries(&batch(11, 20));

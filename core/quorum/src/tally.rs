@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strangers_and_second_answers_do_not_count() {
+    fn non_voters_and_duplicate_answers_do_not_count() {
         let voters = Voters::new([1, 2, 3].map(NodeId));
         let mut tally = Tally::default();
         tally.record(NodeId(1), true);

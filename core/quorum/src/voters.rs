@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_majority_reached_is_the_median_or_below() {
+    fn the_index_reached_by_a_majority_is_at_most_the_median() {
         let acknowledged = [9, 4, 7, 1, 5];
         let at = |node: NodeId| acknowledged[node.0 as usize - 1];
         assert_eq!(voters(5).reached(at), Some(5));

@@ -60,7 +60,7 @@ fn a_crashed_node_is_dead_everywhere_within_two_seconds_and_returns_without_a_se
 }
 
 #[test]
-fn a_long_partition_heals_without_the_seed_and_buries_nobody_on_the_way() {
+fn a_long_partition_heals_without_the_seed_or_false_deaths() {
     let mut group = group(0, 7);
     group.crash(NodeId(1));
     group.isolate(&[2, 3, 4].map(NodeId));
@@ -96,7 +96,7 @@ fn relays_keep_a_broken_link_from_raising_suspicion() {
 }
 
 #[test]
-fn lifeguard_keeps_a_node_that_hears_nobody_from_burying_the_others() {
+fn lifeguard_keeps_an_isolated_node_from_declaring_others_dead() {
     let buried = |config: fn(NodeId) -> Config| {
         let mut group = start(0, 16, config);
         unite(&mut group);

@@ -5,7 +5,7 @@ use synod_engine::{Sometimes, Without};
 use synod_trials::swim::TRIAL;
 
 #[test]
-fn every_invariant_holds_and_the_group_recovers_whatever_the_faults() {
+fn invariants_hold_and_the_group_recovers_under_faults() {
     let mut sometimes = Sometimes::default();
     for seed in 0..100 {
         let report = TRIAL.run(TRIAL.plan(seed)).report;
@@ -18,7 +18,7 @@ fn every_invariant_holds_and_the_group_recovers_whatever_the_faults() {
 }
 
 #[test]
-fn each_rule_taken_out_is_missed() {
+fn each_disabled_rule_is_detected() {
     for rule in TRIAL.rules {
         let rules = Without::named(TRIAL.rules, &[rule]).unwrap();
         let fails = |seed| !TRIAL.run_without(rules, TRIAL.plan(seed)).report.verdict.is_sound();

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn epochs_rise_belong_to_one_and_follow_the_ids_within_a_block() {
+    fn epochs_increase_are_unique_and_follow_the_ids_within_a_block() {
         let candidates = Candidates::new([7, 2, 4, 2].map(NodeId));
         let after = |known| [2, 4, 7].map(|id| candidates.epoch_after(Epoch(known), NodeId(id)).0);
         assert_eq!(after(0), [1, 2, 3]);

@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_that_two_lead_and_one_that_falls_are_found() {
+    fn shared_and_decreasing_epochs_are_detected() {
         let mut leaderships = LeadershipCheck::default();
         assert_eq!(check_event(&mut leaderships, 1, 3, 5), None);
         assert_eq!(leaderships.check_event(NodeId(1), Event::Leaderless), Ok(()));
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn who_led_leads_again_in_another_epoch_but_where_leaders_return() {
+    fn a_leader_needs_a_new_epoch_to_lead_again_unless_leaders_may_return() {
         let mut leaderships = LeadershipCheck::default();
         assert_eq!(check_event(&mut leaderships, 3, 3, 5), None);
         assert_eq!(check_event(&mut leaderships, 3, 3, 5), Some("Epochs rise"));

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_fit_each_other_and_a_contradiction_is_named() {
+    fn defaults_are_valid_and_conflicting_settings_are_named() {
         let mut config = Config::new(NodeId(1), [2, 1].map(NodeId));
         assert_eq!(config.check(), Ok(()));
         config.max_packet_bytes = config.max_rumor_bytes;

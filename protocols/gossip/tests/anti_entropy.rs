@@ -142,7 +142,7 @@ fn a_copy_that_outlasts_the_dormant_certificate_comes_back() {
 }
 
 #[test]
-fn what_is_too_large_or_one_too_many_is_refused_and_a_full_table_can_still_be_changed() {
+fn oversized_or_excess_entries_are_refused_and_a_full_table_can_still_change() {
     let mut group = group(2, |config| Config { max_entries: 1, ..config });
     for (key, size_bytes, copies) in [("a", 900, 0), ("b", 899, 2), ("c", 1, 0)] {
         write(&mut group, 1, key, Some(&"x".repeat(size_bytes)));
@@ -153,7 +153,7 @@ fn what_is_too_large_or_one_too_many_is_refused_and_a_full_table_can_still_be_ch
 }
 
 #[test]
-fn every_invariant_holds_and_tables_converge_whatever_the_faults() {
+fn invariants_hold_and_tables_converge_under_faults() {
     let mut sometimes = Sometimes::default();
     for seed in 0..100 {
         let report = TRIAL.run(TRIAL.plan(seed)).report;
@@ -166,7 +166,7 @@ fn every_invariant_holds_and_tables_converge_whatever_the_faults() {
 }
 
 #[test]
-fn each_rule_taken_out_is_missed() {
+fn each_disabled_rule_is_detected() {
     for rule in TRIAL.rules {
         let rules = Without::named(TRIAL.rules, &[rule]).unwrap();
         let fails = |seed| !TRIAL.run_without(rules, TRIAL.plan(seed)).report.verdict.is_sound();

@@ -97,7 +97,7 @@ fn feedback(number: u64, news: bool) -> Message {
 }
 
 #[test]
-fn a_rumor_is_heard_once_and_told_from_the_next_round_on() {
+fn a_rumor_is_received_once_and_spread_from_the_next_round_on() {
     let mut node = Hand::new(Direction::Push, Judgement::Feedback, Stop::Counter(1));
     let outputs = node.receive(2, push(7));
     assert_eq!(outputs.events(), [&Event::Heard(rumor(7))]);
@@ -109,7 +109,7 @@ fn a_rumor_is_heard_once_and_told_from_the_next_round_on() {
 }
 
 #[test]
-fn what_was_heard_in_this_round_is_still_news_to_a_second_teller() {
+fn a_rumor_from_this_round_still_counts_as_new_to_a_second_sender() {
     let mut node = Hand::new(Direction::Push, Judgement::Feedback, Stop::Counter(1));
     node.receive(2, push(7));
     let outputs = node.receive(3, push(7));
@@ -118,7 +118,7 @@ fn what_was_heard_in_this_round_is_still_news_to_a_second_teller() {
 }
 
 #[test]
-fn a_node_that_pushes_calls_nobody_without_news_and_one_that_pulls_always_does() {
+fn push_calls_only_with_a_hot_rumor_and_pull_always_calls() {
     let mut pushing = Hand::new(Direction::Push, Judgement::Blind, Stop::Coin(2));
     assert!(pushing.round().is_silent());
     let mut pulling = Hand::new(Direction::Pull, Judgement::Blind, Stop::Coin(2));
@@ -187,7 +187,7 @@ fn a_source_that_answers_many_pulls_counts_once_a_round_and_any_need_resets_it()
 }
 
 #[test]
-fn in_push_pull_a_callee_tells_only_what_the_call_did_not() {
+fn in_push_pull_a_callee_sends_only_rumors_that_the_call_lacked() {
     let mut node = Hand::new(Direction::PushPull, Judgement::Feedback, Stop::Counter(1));
     node.receive(2, Message::Answer { rumors: vec![rumor(7), rumor(8)] });
     node.round();
@@ -201,7 +201,7 @@ fn in_push_pull_a_callee_tells_only_what_the_call_did_not() {
 }
 
 #[test]
-fn a_restarted_node_has_heard_nothing_yet() {
+fn a_restarted_node_knows_no_rumors() {
     let mut node = Hand::new(Direction::Push, Judgement::Feedback, Stop::Counter(1));
     node.receive(2, push(7));
     let mut node = Hand::new(Direction::Push, Judgement::Feedback, Stop::Counter(1));
@@ -209,7 +209,7 @@ fn a_restarted_node_has_heard_nothing_yet() {
 }
 
 #[test]
-fn a_message_carries_what_fits_and_what_was_least_useless() {
+fn a_message_carries_the_most_useful_rumors_that_fit() {
     let mut config = Config::new(NodeId(1), [1, 2].map(NodeId));
     config.direction = Direction::Push;
     config.max_rumor_bytes = 4;

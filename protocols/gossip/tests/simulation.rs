@@ -15,7 +15,7 @@ fn run(seed: u64, mix: Mix, rules: Without) -> Report {
 }
 
 #[test]
-fn every_invariant_holds_whatever_the_faults() {
+fn invariants_hold_under_faults() {
     let mut sometimes = Sometimes::default();
     for mix in [Mix::CALM, Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY] {
         for seed in 0..100 {
@@ -35,7 +35,7 @@ const MISSED: [(&str, u64); 3] =
     [("cold_is_remembered", 5), ("packets_are_bounded", 20), ("memory_is_bounded", 5)];
 
 #[test]
-fn each_rule_taken_out_is_missed() {
+fn each_disabled_rule_is_detected() {
     assert_eq!(MISSED.map(|(rule, _)| rule), *RULES, "all rules, in their order");
     for (rule, seeds) in MISSED {
         let rules = Without::named(RULES, &[rule]).unwrap();
@@ -56,7 +56,7 @@ fn equal_seeds_give_equal_runs() {
 }
 
 #[test]
-fn a_thousand_nodes_hear_nearly_all_of_it_under_loss_partitions_and_crashes() {
+fn a_rumor_reaches_nearly_all_of_a_thousand_nodes_under_faults() {
     let config = Config::new(NodeId(1), (1..=1000).map(NodeId));
     let engines = (1..=1000).map(|id| (NodeId(id), Config { node: NodeId(id), ..config.clone() }));
     let transport = Transport::Datagrams;

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_never_comes_is_called_ever_more_rarely() {
+    fn an_absent_node_is_called_ever_more_rarely() {
         let mut absent = Absent::new([NodeId(7)].into_iter());
         let mut calls = |beats: u64| (0..beats).map(|_| absent.beat().count()).sum::<usize>();
         // At 25 heartbeats a second.

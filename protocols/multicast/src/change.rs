@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_does_not_hear_another_is_not_in_a_view_with_it() {
+    fn members_that_cannot_reach_each_other_share_no_view() {
         let members: Arc<[_]> =
             (1..=4).map(|id| Member { node: NodeId(id), life: Incarnation(id) }).collect();
         let id = ViewId { number: 2, nonce: 0 };

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_often_silent_is_given_more_time() {
+    fn an_often_silent_member_gets_a_longer_timeout() {
         let mut detector = Detector::default();
         let node = Member { node: NodeId(2), life: Incarnation(1) };
         let silence = |detector: &mut Detector| {

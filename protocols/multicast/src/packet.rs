@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn payloads_come_back_and_a_broken_end_is_left() {
+    fn payloads_round_trip_and_a_truncated_end_is_ignored() {
         let payloads = [&b"one"[..], b"", b"three"].map(Bytes::from_static);
         let content = join(payloads.iter(), 14);
         assert_eq!(content.len(), 14);

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_come_back_and_are_found() {
+    fn numbers_round_trip_and_are_found() {
         let numbers = [4, 5, 6, 9, 12, 13];
         let runs = Runs::of(numbers);
         assert_eq!(runs.iter().collect::<Vec<_>>(), numbers);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_made_up_by_others_do_no_harm() {
+    fn malformed_runs_from_peers_are_harmless() {
         let runs = Runs { after: u64::MAX - 3, runs: [(u32::MAX, u32::MAX); 3].into() };
         assert_eq!((runs.last(), runs.iter().count(), runs.contains(5)), (u64::MAX, 0, false));
     }

@@ -71,7 +71,7 @@ fn parity_begins_with_loss_and_ends_with_it_though_packets_still_overtake_each_o
 }
 
 #[test]
-fn parity_that_makes_no_sense_delivers_nothing() {
+fn invalid_parity_delivers_nothing() {
     let mut cluster = five(3);
     let view = cluster.engine(1).view().id;
     for (first, more) in [(0, 0), (1, 0), (1, 255), (u64::MAX, 255)] {

@@ -26,7 +26,7 @@ fn part(cluster: &mut Cluster, side: &'static [u64]) {
 }
 
 #[test]
-fn a_slow_member_has_a_name_and_is_waited_for_or_left_behind() {
+fn a_slow_member_is_reported_and_waited_for_or_dropped() {
     for (slow, expected) in [(Slow::Wait, vec![]), (Slow::Leave, vec![1, 2])] {
         let mut cluster = Cluster::new(3, |config| {
             (config.slow, config.slow_ms, config.window_packets) = (slow, 200, 8);
@@ -51,7 +51,7 @@ fn a_slow_member_has_a_name_and_is_waited_for_or_left_behind() {
 }
 
 #[test]
-fn both_sides_of_a_partition_go_on_and_tell_each_other_when_they_meet() {
+fn both_sides_of_a_partition_continue_and_catch_up_when_they_merge() {
     let mut cluster = Cluster::new(4, |config| config.past_messages = 10);
     cluster.cast(1, Order::Total, &["together"]);
     cluster.run(10);
@@ -75,7 +75,7 @@ fn both_sides_of_a_partition_go_on_and_tell_each_other_when_they_meet() {
 }
 
 #[test]
-fn only_a_majority_goes_on_if_that_is_asked_for() {
+fn only_a_majority_continues_if_so_configured() {
     let mut cluster = Cluster::new(3, |config| config.min_members = 2);
     part(&mut cluster, &[1]);
     cluster.run(400);
@@ -91,7 +91,7 @@ fn only_a_majority_goes_on_if_that_is_asked_for() {
 }
 
 #[test]
-fn who_leaves_alone_is_told_what_was_never_said() {
+fn a_member_that_leaves_alone_learns_which_messages_were_not_sent() {
     let mut cluster = Cluster::empty(2, |config| config.min_members = 2);
     cluster.start(1);
     cluster.cast(1, Order::Fifo, &["anybody?"]);
@@ -118,7 +118,7 @@ fn with_acks_at_once_a_lost_last_message_comes_within_two_round_trips() {
 }
 
 #[test]
-fn nobody_delivers_a_uniform_message_before_all_have_it() {
+fn no_member_delivers_a_uniform_message_before_all_have_it() {
     for order in Order::ALL {
         let mut cluster = Cluster::new(3, |_| {});
         cluster.network(|_, to, message| match message {
@@ -135,7 +135,7 @@ fn nobody_delivers_a_uniform_message_before_all_have_it() {
 }
 
 #[test]
-fn a_member_that_stood_still_takes_nobody_for_dead() {
+fn a_paused_member_suspects_no_other() {
     let mut cluster = Cluster::new(3, |_| {});
     drop(cluster.events(2));
     cluster.pause(2, 130);
@@ -144,7 +144,7 @@ fn a_member_that_stood_still_takes_nobody_for_dead() {
 }
 
 #[test]
-fn who_starts_again_is_a_member_again_at_once_and_one_that_runs_twice_is_named() {
+fn a_restarted_member_rejoins_at_once_and_a_duplicate_is_reported() {
     let mut cluster = Cluster::new(3, |_| {});
     let before = cluster.engine(3).members()[2];
     cluster.restart(3, |_| {});

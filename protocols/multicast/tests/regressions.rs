@@ -64,7 +64,7 @@ fn the_last_piece_of_a_window_is_lost() {
 }
 
 #[test]
-fn a_piece_that_is_sent_again_comes_after_its_successors_and_stands_in_its_place() {
+fn a_retransmitted_piece_is_reassembled_in_order() {
     let mut cluster = Cluster::new(2, |_| {});
     cluster.network(|_, _, message| match message {
         Message::Data { packet, answers: None, .. } if packet.number == 2 => {
@@ -187,7 +187,7 @@ fn a_message_comes_after_its_order() {
 }
 
 #[test]
-fn the_last_message_before_a_member_leaves_is_lost_and_comes_all_the_same() {
+fn the_lost_last_message_of_a_leaving_member_is_repaired() {
     for order in Order::ALL {
         let mut cluster = Cluster::new(3, |_| {});
         cluster.network(loses_once(|from, _, _| from == NodeId(1)));
@@ -206,7 +206,7 @@ fn the_last_message_before_a_member_leaves_is_lost_and_comes_all_the_same() {
 }
 
 #[test]
-fn a_member_comes_in_the_middle_and_hears_what_it_is_to_hear() {
+fn a_member_that_joins_later_receives_the_right_messages() {
     for (past_messages, expected) in
         [(0, &["n1: new"][..]), (2, &["earlier n2: b", "earlier n1: c", "n1: new"])]
     {
@@ -352,7 +352,7 @@ fn on_a_slow_network_a_packet_that_was_often_lost_is_asked_for_again_within_two_
 }
 
 #[test]
-fn what_a_dead_member_said_is_repaired_by_who_heard_it() {
+fn messages_of_a_dead_member_are_repaired_by_their_receivers() {
     let mut cluster = Cluster::new(4, |_| {});
     cluster.network(|from, to, message| match message {
         Message::Data { .. } if from == NodeId(2) && to != NodeId(3) => Fate::Lost,
@@ -368,7 +368,7 @@ fn what_a_dead_member_said_is_repaired_by_who_heard_it() {
 }
 
 #[test]
-fn no_message_is_longer_than_its_bound_whatever_is_in_it() {
+fn no_message_exceeds_its_size_limit() {
     let longest = Rc::new(RefCell::new(0));
     for count in [2, 5, 32] {
         let mut cluster = Cluster::new(count, |config| config.window_packets = 64);

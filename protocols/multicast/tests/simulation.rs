@@ -11,7 +11,7 @@ fn trial() -> Trial {
 }
 
 #[test]
-fn all_orders_are_kept_whatever_the_faults() {
+fn all_orders_hold_under_faults() {
     let trial = trial();
     let summary = Swarm::new(0..300).run(|seed| trial.run(trial.plan(seed)).report);
     let broken: Vec<_> =
@@ -35,7 +35,7 @@ const MISSED: [(&str, u64); 10] = [
 ];
 
 #[test]
-fn each_rule_taken_out_is_missed() {
+fn each_disabled_rule_is_detected() {
     assert_eq!(MISSED.map(|(rule, _)| rule), *RULES, "all rules, in their order");
     let trial = trial();
     std::thread::scope(|scope| {

@@ -430,7 +430,7 @@ mod tests {
     /// A reply that relies on an earlier promise counts only from the incarnation that made the
     /// promise. A leader is followed regardless of its incarnation.
     #[test]
-    fn answers_count_in_quorums_and_what_a_leader_or_candidate_says_does_not() {
+    fn replies_count_in_quorums_and_requests_do_not() {
         let (term, last, commit) = (Term::default(), EntryId::default(), Index::ZERO);
         let answers = [
             Message::PreVoteReply { term, granted: true, better: None },

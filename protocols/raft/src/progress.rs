@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_to_match_is_never_sent_again() {
+    fn matched_entries_are_never_resent() {
         let mut progress = Progress::new(Index(9), Presence::default());
         progress.matches(Index(5));
         progress.probe(Index(2));
@@ -217,7 +217,7 @@ mod tests {
     /// Thesis §4.2.2 lets the leader stop sending to a removed member. The member should learn of
     /// its removal first, within a time limit.
     #[test]
-    fn a_member_that_was_removed_has_left_once_it_knows_or_after_so_many_heartbeats() {
+    fn a_removed_member_is_dropped_once_it_knows_or_after_a_timeout() {
         let mut progress = Progress::new(Index(9), Presence::default());
         assert!(!progress.has_left(Index(9)));
         progress.presence.leave(Index(8));

@@ -106,7 +106,7 @@ mod tests {
 
     /// A trace shows what a node wrote.
     #[test]
-    fn a_record_is_told_in_words() {
+    fn a_record_is_displayed_in_words() {
         let mut hard = HardState { term: Epoch(3), vote: None };
         assert_eq!(Record::HardState(hard).to_string(), "term 3 no vote");
         hard.vote = Some(NodeId(2));

@@ -206,7 +206,7 @@ fn found(planted: &Run, seeds: Range<u64>) -> Option<String> {
 
 /// Shows that the checker can fail: it must detect the injected bugs.
 #[test]
-fn a_stale_read_is_found_when_a_rule_about_reads_is_taken_out() {
+fn a_stale_read_is_found_when_a_read_rule_is_disabled() {
     let faults = [
         ("read_is_confirmed", None, Mix::BAD_CLOCKS, Transport::Sessions),
         ("read_answer_is_fresh", None, Mix::LOSSY, Transport::Datagrams),

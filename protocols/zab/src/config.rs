@@ -154,7 +154,7 @@ mod tests {
     /// names the setting. The shared settings have their own tests; one of each kind here shows
     /// that their checks are called.
     #[test]
-    fn every_knob_is_refused_from_its_bound_on() {
+    fn every_setting_is_validated_at_its_limit() {
         type Set = fn(&mut Config, u64);
         let day_ms = 86_400_000;
         let settings: [(&str, Set, u64, u64); 13] = [
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn the_election_has_the_knobs_of_its_owner() {
+    fn the_election_uses_the_settings_of_its_owner() {
         let mut config = Config::new(NodeId(2), [1, 2, 3].map(NodeId));
         (config.finalize_ms, config.notify_min_ms, config.notify_max_ms) = (1, 2, 3);
         let election = config.election();

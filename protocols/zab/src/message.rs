@@ -416,7 +416,7 @@ mod tests {
     /// A reply that relies on an earlier promise counts only from the incarnation that made the
     /// promise. A leader is followed regardless of its incarnation.
     #[test]
-    fn answers_count_in_quorums_and_what_a_leader_says_does_not() {
+    fn replies_count_in_quorums_and_leader_messages_do_not() {
         let (epoch, last) = (EPOCH, Index(0));
         let answers = [
             Message::FollowerInfo { accepted: epoch },
@@ -445,7 +445,7 @@ mod tests {
 
     /// Proposals and snapshots in flight do not delay a ping.
     #[test]
-    fn the_history_has_one_lane_and_signs_of_life_another() {
+    fn history_and_keepalives_use_separate_lanes() {
         let lane = |message: &Message| match message.class() {
             Class::Ordered { lane } => lane,
             Class::Datagram => panic!("{message} needs its order"),

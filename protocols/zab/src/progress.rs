@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_does_not_answer_is_asked_less_and_less_often() {
+    fn an_unresponsive_follower_is_asked_ever_more_rarely() {
         let mut progress = Progress::new(Presence::default());
         progress.enter(Stage::Away);
         assert!((0..10).all(|_| !progress.is_stuck()), "nothing is due of who is away");
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn who_installs_a_snapshot_is_sent_it_again_after_a_while() {
+    fn a_snapshot_being_installed_is_resent_after_a_timeout() {
         let mut progress = Progress::new(Presence::default());
         assert!(!progress.installs());
         progress.enter(Stage::Installs { index: Index(9), age: 0 });
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn that_a_follower_follows_is_news_once_in_each_synchronisation() {
+    fn a_follower_is_reported_as_synchronised_once_per_synchronisation() {
         let mut progress = Progress::new(Presence::default());
         progress.enter(Stage::Announced);
         assert!(progress.syncs(Index(4)));
@@ -217,7 +217,7 @@ mod tests {
 
     /// A removed member should learn of its removal, within a time limit.
     #[test]
-    fn a_member_that_was_removed_has_left_once_it_knows_or_after_so_many_heartbeats() {
+    fn a_removed_member_is_dropped_once_it_knows_or_after_a_timeout() {
         let mut progress = Progress::new(Presence::default());
         assert!(!progress.has_left(Index(9)));
         progress.presence.leave(Index(8));

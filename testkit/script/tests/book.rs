@@ -45,7 +45,7 @@ fn error(text: &str) -> ScriptError {
 }
 
 #[test]
-fn a_script_that_says_what_happens_passes_and_is_not_rewritten() {
+fn a_script_with_the_right_output_passes_and_is_not_rewritten() {
     let (_folder, path) = file(GOOD);
     compare::<Log>(&path, ALL()).unwrap();
     rewrite::<Log>(&path, ALL()).unwrap();
@@ -53,7 +53,7 @@ fn a_script_that_says_what_happens_passes_and_is_not_rewritten() {
 }
 
 #[test]
-fn a_script_that_says_something_else_is_told_where_and_what() {
+fn a_script_with_other_output_reports_the_line_and_the_difference() {
     let error = error(&GOOD.replace("committed 2@1", "committed 3@1"));
     let ScriptError::Differs { line, diff, .. } = &error else { panic!("{error}") };
     assert_eq!(*line, 11);
@@ -74,7 +74,7 @@ fn commands_alone_are_completed() {
 }
 
 #[test]
-fn a_line_that_makes_no_sense_is_named_with_the_reason() {
+fn an_invalid_line_is_reported_with_the_reason() {
     for (line, reason) in [
         ("wait 5", "wait takes a time, as in 500ms"),
         ("delay 5ms", "delay takes a link and a time, as in n1->n2 500ms"),
@@ -116,7 +116,7 @@ fn a_line_that_makes_no_sense_is_named_with_the_reason() {
 }
 
 #[test]
-fn what_is_expected_must_hold_even_when_rewriting() {
+fn expectations_must_hold_even_when_rewriting() {
     let text = GOOD.replace("show\n----", "expect n1 leader commit=3\n----");
     let (_folder, path) = file(&text);
     let error = rewrite::<Log>(&path, ALL()).expect_err("an expectation that fails");
@@ -147,7 +147,7 @@ quiet deliver n2->n3
 }
 
 #[test]
-fn a_crash_takes_what_a_held_disk_had_not_synced() {
+fn a_crash_loses_what_a_held_disk_had_not_synced() {
     let script = "\
 nodes 1
 
@@ -189,7 +189,7 @@ fn spoken(output: &str, to: &str) -> (usize, usize) {
 }
 
 #[test]
-fn what_is_sent_on_a_link_that_is_cut_is_lost_and_neither_end_knows() {
+fn messages_on_a_cut_link_are_lost_silently() {
     let cut = output("cut n1->*\ntick n1 heartbeat");
     assert_eq!((spoken(&cut, "n2"), spoken(&cut, "n3")), ((1, 1), (1, 1)), "{cut}");
     let healed = output("cut n1->n3\nquiet heal\ntick n1 heartbeat");
@@ -197,7 +197,7 @@ fn what_is_sent_on_a_link_that_is_cut_is_lost_and_neither_end_knows() {
 }
 
 #[test]
-fn in_a_chain_and_a_star_links_are_closed_between_those_who_do_not_hear_each_other() {
+fn chain_and_star_close_the_links_between_unconnected_nodes() {
     let beats = "quiet settle\ntick n1 heartbeat";
     let chain = output(&format!("quiet chain n1 n2 n3\n{beats}"));
     assert_eq!((spoken(&chain, "n2"), spoken(&chain, "n3")), ((1, 0), (1, 1)), "{chain}");
@@ -213,7 +213,7 @@ fn a_message_that_is_duplicated_arrives_twice() {
 }
 
 #[test]
-fn a_node_that_is_paused_takes_in_at_once_what_came_meanwhile() {
+fn a_resumed_node_handles_all_queued_input_at_once() {
     let beat = "quiet tick n1 heartbeat\nquiet settle";
     let write = "quiet propose n1 a\nquiet settle\n\nexpect n2 last=1";
     let output = output(&format!("pause n2\n{beat}\n{write}\nresume n2"));
@@ -237,7 +237,7 @@ fn a_message_that_is_delayed_arrives_when_its_time_has_come_and_not_before() {
 }
 
 #[test]
-fn a_crash_may_leave_some_of_what_was_not_synced() {
+fn a_crash_may_keep_some_unsynced_records() {
     for (crash, last) in [("crash n1", 1), ("crash n1 keeps 1", 2), ("crash n1 keeps 9", 3)] {
         let script = "nodes 1\nhold n1\npropose n1 a\npropose n1 b\n";
         let (_folder, path) =
@@ -247,7 +247,7 @@ fn a_crash_may_leave_some_of_what_was_not_synced() {
 }
 
 #[test]
-fn what_is_narrated_is_told_at_the_end_of_its_block() {
+fn narration_is_printed_at_the_end_of_its_block() {
     let (_folder, path) = file("engine raft\nnarrate\n\nnodes 1\npropose n1 a\n");
     assert_eq!(engine(&path).unwrap().as_deref(), Some("raft"));
     let Played { text, ended } = play::<Log>(&path, ALL(), false).unwrap();
@@ -261,7 +261,7 @@ fn what_is_narrated_is_told_at_the_end_of_its_block() {
 }
 
 #[test]
-fn what_was_played_before_a_failure_is_there() {
+fn output_before_a_failure_is_kept() {
     let (_folder, path) = file("nodes 1\n\npropose n1 a\n\nexpect n1 down\n\npropose n1 b\n");
     let Played { text, ended } = play::<Log>(&path, ALL(), false).unwrap();
     assert!(matches!(ended, Err(ScriptError::Broken { line: 5, .. })), "{ended:?}");

@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn one_voter_comes_or_goes_directly() {
+    fn a_single_voter_is_added_or_removed_directly() {
         let three = founded(&[1, 2, 3]);
         let with_learner = three.changed(&[add(4)]).unwrap();
         assert_eq!(with_learner.to_string(), "{n1,n2,n3,n4~}");
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_so_already_is_no_change_and_nonsense_is_named() {
+    fn redundant_and_invalid_changes_are_refused_by_name() {
         let three = founded(&[1, 2, 3]);
         let four = three.changed(&[add(4)]).unwrap();
         assert_eq!(four.changed(&[add(4)]), Err(BadChange::Unchanged));
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_moved_with_its_directory_keeps_its_seat() {
+    fn a_member_that_moved_with_its_directory_keeps_its_role() {
         let four = founded(&[1, 2, 3]).changed(&[add(4)]).unwrap();
         let (founder, newcomer) = (Incarnation::founder(7), Incarnation::newcomer(4));
         let moved = four.changed(&[add_at(3, founder, "new"), add_at(4, newcomer, "new")]).unwrap();
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn who_holds_a_log_is_removed_before_it_is_an_arbiter() {
+    fn a_member_with_a_log_must_be_removed_before_it_becomes_an_arbiter() {
         let known = founded(&[1, 2]).changed(&[add(3)]).unwrap();
         let voters = known.changed(&[Change::Promote(NodeId(3))]).unwrap();
         let exchange = [Change::Remove(NodeId(3)), add_arbiter(3)];
@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn arbiters_stay_in_joint_changes_and_neither_come_nor_go_by_one() {
+    fn joint_changes_keep_arbiters_and_cannot_add_or_remove_them() {
         let start = founded(&[1, 2]).changed(&[add_arbiter(3)]).unwrap();
         let start = start.changed(&[add(4)]).unwrap();
         let joint =
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn no_voter_is_exchanged_for_another_life_of_itself_in_one_step() {
+    fn a_voter_is_not_replaced_by_its_next_incarnation_in_one_step() {
         let known = founded(&[1, 2, 3]).changed(&[add(4)]).unwrap();
         let three = NodeId(3);
         let exchange = [Change::Remove(three), add(3)];

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_learns_first_and_votes_when_others_go() {
+    fn a_new_member_is_a_learner_first_and_votes_when_others_leave() {
         let three = founded(&[1, 2, 3]);
         assert_eq!(way(&three, &three, &[]), [""; 0]);
         let (four, one) = (NodeId(4), NodeId(1));
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn another_life_of_a_member_comes_after_the_one_before_has_gone() {
+    fn a_new_incarnation_is_added_after_the_old_one_is_removed() {
         let three = founded(&[1, 2, 3]);
         let reborn = |members: &Membership, incarnation| {
             let (node, again) = (NodeId(3), add(3, incarnation));
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn seats_priorities_and_addresses_follow_and_arbiters_move_alone() {
+    fn roles_priorities_and_addresses_follow_and_arbiters_change_separately() {
         let four = changed(&founded(&[1, 2, 3]), &[&[add(4, 1)]]);
         let never = Change::Prioritise { node: NodeId(4), priority: 0 };
         let moved = Contact { address: "there".into(), ..contact(4, 1) };

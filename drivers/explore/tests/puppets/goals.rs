@@ -19,13 +19,13 @@ fn end(orders: &[Order], is_reached: fn(&[(NodeId, &Puppet)]) -> bool) -> Option
 }
 
 #[test]
-fn a_cluster_that_talks_for_ever_is_asked_for_its_goal() {
+fn a_cluster_that_never_goes_idle_is_checked_for_its_goal() {
     assert_eq!(end(&[Order::Send(Word::Hello)], |_| true), None);
     assert_eq!(end(&[Order::Send(Word::Ball)], |_| true), Some(End::Stuck));
 }
 
 #[test]
-fn a_timer_that_is_not_set_is_missed_in_the_end() {
+fn a_missing_timer_makes_the_goal_unreachable() {
     let is_reached = |nodes: &[(NodeId, &Puppet)]| nodes.iter().all(|node| node.1.shown.is_some());
     assert_eq!(end(&[Order::Wind], is_reached), None);
     // Both orders lead to the same engines: one of them would hide the other.

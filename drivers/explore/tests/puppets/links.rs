@@ -8,7 +8,7 @@ use synod_explore::{Budget, Exploration, Limits, Network, Scope};
 use crate::puppet::{Order, Word, puppets};
 
 #[test]
-fn what_a_stalled_disk_held_for_a_link_ends_with_it() {
+fn messages_held_by_a_stalled_disk_are_dropped_with_their_link() {
     let budget = Budget { crashes: 1, stalls: 1, ..Budget::NONE };
     let scope = Scope { budget, ..puppets(3, &[Order::Send(Word::Hello)]) };
     let commands = ["hold n1", "send(hello)", "crash n2", "restart n2", "release n1"];
@@ -32,7 +32,7 @@ fn messages_overtake_those_of_other_lanes_only() {
 }
 
 #[test]
-fn a_datagram_that_is_ignored_is_as_good_as_late() {
+fn an_ignored_datagram_is_equivalent_to_a_late_one() {
     let states = |network| {
         let scope = Scope { network, ..puppets(2, &[Order::Send(Word::Hello)]) };
         let limits =

@@ -14,7 +14,7 @@ fn taker(is_notified: bool) -> Exploration {
 }
 
 #[test]
-fn what_a_fingerprint_leaves_out_is_found() {
+fn state_missing_from_a_fingerprint_is_detected() {
     assert_eq!(taker(true).twins(100), None);
     let twins = taker(false).twins(100).expect("the last of two is the first of the other");
     assert_eq!(twins, [["take(1)", "take(2)"], ["take(2)", "take(1)"]]);

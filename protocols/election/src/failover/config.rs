@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_fit_each_other_and_a_contradiction_is_named() {
+    fn defaults_are_valid_and_conflicting_settings_are_named() {
         let of = |shards: Vec<Vec<u64>>| {
             let shards = shards.into_iter().map(|nodes| nodes.into_iter().map(NodeId).collect());
             Config::new(NodeId(1), shards)

@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_fit_each_other_and_a_contradiction_is_named() {
+    fn defaults_are_valid_and_conflicting_settings_are_named() {
         assert_eq!(config().check(), Ok(()));
         let contradictions = [
             ("finalize_ms", Config { finalize_ms: MAX_MS + 1, ..config() }),

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_fit_each_other_and_a_contradiction_is_named() {
+    fn defaults_are_valid_and_conflicting_settings_are_named() {
         let config = || Config::new(NodeId(1), [1, 2].map(NodeId));
         assert_eq!(config().check(), Ok(()));
         assert_eq!(Config { settle_ms: 100, ..config() }.check(), Ok(()), "one round is enough");

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn with_lelann_all_pass_once_and_the_first_brings_the_node_in() {
+    fn with_lelann_every_token_passes_once_and_the_first_starts_participation() {
         let found = judged(Variant::LeLann, &[7, 3, 7]);
         assert_eq!(found, [(true, true), (true, false), (false, false)]);
     }

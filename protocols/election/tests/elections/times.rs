@@ -4,7 +4,7 @@
 use synod_elections::{SUCCESSIONS, Times};
 
 #[test]
-fn a_leader_of_five_is_replaced_in_about_the_time_that_it_takes_to_miss_it() {
+fn a_leader_of_five_is_replaced_in_about_the_detection_time() {
     const SEEDS: u64 = 20;
     for (election, expected) in [
         ("bully", [917, 1317, 1319]),

@@ -9,7 +9,7 @@ use synod_engine::{NodeId, Record as _};
 use crate::elections::failover::behaviour as shards;
 
 #[test]
-fn what_is_decided_and_written_is_told_in_words() {
+fn events_and_records_are_displayed_in_words() {
     let leadership = Leadership { epoch: Epoch(7), leader: NodeId(4) };
     assert_eq!(leadership.to_string(), "n4 in epoch 7");
     assert_eq!(Event::Led(leadership).to_string(), "led by n4 in epoch 7");
@@ -20,7 +20,7 @@ fn what_is_decided_and_written_is_told_in_words() {
 }
 
 #[test]
-fn messages_are_told_in_the_words_of_their_papers() {
+fn messages_are_displayed_with_the_terms_of_their_papers() {
     let (epoch, known) = (Epoch(7), Epoch(3));
     let leadership = Leadership { epoch, leader: NodeId(4) };
     let bully = [
@@ -45,7 +45,7 @@ fn messages_are_told_in_the_words_of_their_papers() {
 }
 
 #[test]
-fn messages_of_shards_are_told_in_the_words_of_redis() {
+fn failover_messages_are_displayed_with_the_terms_of_redis() {
     use failover::{Cause, Event, Message, Progress};
     let (epoch, known) = (Epoch(7), Epoch(3));
     let leadership = Leadership { epoch: Epoch(1), leader: NodeId(1) };

@@ -15,7 +15,7 @@ const LEADING: State = State::Leading;
 const OBSERVING: State = State::Observing;
 
 #[test]
-fn who_looks_raises_its_round_votes_for_itself_and_tells_all_voters() {
+fn a_looking_node_raises_its_round_votes_for_itself_and_notifies_all_voters() {
     let mut node = Harness::new(2, 3);
     let outputs = node.looks(5);
     let notification = looking(1, vote(2, 5));
@@ -26,7 +26,7 @@ fn who_looks_raises_its_round_votes_for_itself_and_tells_all_voters() {
 }
 
 #[test]
-fn who_starts_alone_looks_with_an_empty_history() {
+fn a_node_without_a_standing_looks_with_an_empty_history() {
     let mut node = Harness::new(2, 3);
     node.step(Input::Start);
     let empty = Vote { epoch: 0, zxid: Zxid::ZERO, leader: NodeId(2) };
@@ -34,7 +34,7 @@ fn who_starts_alone_looks_with_an_empty_history() {
 }
 
 #[test]
-fn who_never_looked_is_deaf_and_mute() {
+fn a_node_that_never_looked_ignores_messages() {
     let mut node = Harness::new(1, 3);
     assert_eq!(node.receive(2, looking(1, vote(2, 5))).sent(), []);
     assert_eq!(node.opens(2).sent(), []);
@@ -42,7 +42,7 @@ fn who_never_looked_is_deaf_and_mute() {
 }
 
 #[test]
-fn a_better_vote_is_taken_over_and_told_a_worse_one_is_not() {
+fn a_better_vote_is_adopted_and_sent_on_and_a_worse_one_is_not() {
     let mut node = Harness::new(2, 5);
     node.looks(5);
     let better = node.receive(1, looking(1, vote(1, 6)));
@@ -57,7 +57,7 @@ fn a_better_vote_is_taken_over_and_told_a_worse_one_is_not() {
 /// The peer began to look after the better vote arrived, so it would otherwise wait for the next
 /// repetition.
 #[test]
-fn who_votes_worse_is_answered_once_the_vote_was_repeated() {
+fn a_worse_vote_is_answered_once_it_is_repeated() {
     let mut node = Harness::new(2, 5);
     node.looks(5);
     node.fires(Timer::Notify);
@@ -93,7 +93,7 @@ fn a_quorum_of_equal_votes_elects_after_the_finalize_wait() {
 }
 
 #[test]
-fn who_votes_for_another_with_a_quorum_follows_it() {
+fn a_node_follows_the_candidate_that_a_quorum_voted_for() {
     let mut node = Harness::new(1, 3);
     node.looks(5);
     node.receive(3, looking(1, vote(3, 5)));
@@ -105,7 +105,7 @@ fn who_votes_for_another_with_a_quorum_follows_it() {
 }
 
 #[test]
-fn the_finalize_wait_is_not_prolonged_by_more_of_the_same() {
+fn equal_votes_do_not_prolong_the_finalize_wait() {
     let mut node = Harness::new(3, 5);
     node.looks(5);
     node.receive(1, looking(1, vote(3, 5)));
@@ -134,7 +134,7 @@ fn finalize_wait_without_it_the_second_of_three_does_not_wait_for_the_third() {
 }
 
 #[test]
-fn better_vote_reopens_without_it_a_leader_is_elected_whom_the_best_will_not_follow() {
+fn better_vote_reopens_without_it_the_best_node_rejects_the_elected_leader() {
     let mut sound = Harness::new(2, 3);
     sound.looks(5);
     sound.receive(1, looking(1, vote(2, 5)));
@@ -163,7 +163,7 @@ fn a_voter_of_the_quorum_that_leaves_it_ends_the_wait() {
 }
 
 #[test]
-fn a_vote_that_a_better_one_of_the_same_voter_has_overtaken_counts_no_more() {
+fn a_vote_superseded_by_the_same_voter_no_longer_counts() {
     let mut node = Harness::new(3, 3);
     node.looks(5);
     node.receive(1, looking(1, vote(3, 5)));
@@ -189,7 +189,7 @@ fn votes_match_round_without_it_votes_of_a_past_round_elect() {
 }
 
 #[test]
-fn a_better_vote_of_a_past_round_convinces_nobody() {
+fn a_better_vote_of_a_past_round_is_ignored() {
     let mut node = Harness::new(1, 3);
     node.looks(5);
     node.looks(5);
@@ -198,7 +198,7 @@ fn a_better_vote_of_a_past_round_convinces_nobody() {
 }
 
 #[test]
-fn a_higher_round_clears_the_votes_and_begins_anew_from_the_better_of_the_vote_and_the_own() {
+fn a_higher_round_clears_the_votes_and_restarts_from_the_better_vote() {
     let mut node = Harness::new(2, 5);
     node.looks(5);
     node.receive(1, looking(1, vote(2, 5)));
@@ -268,7 +268,7 @@ fn a_late_joiner_joins_the_leader_that_a_quorum_follows_in_its_round() {
 }
 
 #[test]
-fn who_joined_another_way_tells_of_the_same_leader_if_the_epoch_is_the_same() {
+fn nodes_that_joined_differently_report_the_same_leader_in_the_same_epoch() {
     // ZOOKEEPER-1732: followers of one leader that found it in different rounds, or when its history
     // was shorter, must not keep a late joiner out for ever.
     let found = |counter, epoch| Vote { epoch, ..vote(3, counter) };
@@ -285,7 +285,7 @@ fn who_joined_another_way_tells_of_the_same_leader_if_the_epoch_is_the_same() {
 }
 
 #[test]
-fn an_established_epoch_is_told_with_the_leader() {
+fn an_established_epoch_is_reported_with_the_leader() {
     let mut node = Harness::new(3, 3);
     node.looks(5);
     node.receive(1, looking(1, vote(3, 5)));
@@ -297,7 +297,7 @@ fn an_established_epoch_is_told_with_the_leader() {
 }
 
 #[test]
-fn who_is_told_of_a_leader_looks_no_more_and_tells_others_of_it() {
+fn a_node_that_is_assigned_a_leader_stops_looking_and_reports_it() {
     let led = |leader| Vote { epoch: 8, zxid: Zxid::new(8, 0), leader: NodeId(leader) };
     let mut node = Harness::new(3, 3);
     node.looks(5);
@@ -343,7 +343,7 @@ fn leader_confirms_without_it_a_dead_leader_is_joined_again_and_again() {
 }
 
 #[test]
-fn what_was_heard_before_this_look_counts_no_more() {
+fn notifications_from_before_this_look_do_not_count() {
     let mut node = Harness::new(5, 5);
     node.looks(9);
     node.receive(1, following(7, vote(3, 5)));
@@ -353,7 +353,7 @@ fn what_was_heard_before_this_look_counts_no_more() {
 }
 
 #[test]
-fn who_no_longer_follows_is_not_counted_as_a_follower() {
+fn a_former_follower_is_not_counted() {
     let mut node = Harness::new(5, 5);
     node.looks(9);
     node.receive(1, following(7, vote(3, 5)));
@@ -363,7 +363,7 @@ fn who_no_longer_follows_is_not_counted_as_a_follower() {
 }
 
 #[test]
-fn who_everybody_follows_but_does_not_know_it_leads_only_by_a_quorum_of_its_round() {
+fn a_node_that_others_follow_leads_only_by_a_quorum_of_its_round() {
     // The node has restarted, and its peers still follow it from before the restart.
     let mut node = Harness::new(3, 3);
     node.looks(5);
@@ -375,7 +375,7 @@ fn who_everybody_follows_but_does_not_know_it_leads_only_by_a_quorum_of_its_roun
 }
 
 #[test]
-fn who_has_decided_in_this_round_has_voted_in_it() {
+fn a_node_that_settled_in_this_round_counts_as_a_vote() {
     let mut node = Harness::new(1, 5);
     node.looks(5);
     node.receive(2, looking(1, vote(3, 5)));
@@ -400,7 +400,7 @@ fn the_vote_is_repeated_at_intervals_that_double_until_something_happens() {
 }
 
 #[test]
-fn a_link_that_opens_is_told_the_vote_at_once_if_a_voter_is_behind_it() {
+fn the_vote_is_sent_at_once_when_a_link_to_a_voter_opens() {
     let mut node = Harness::new(1, 3);
     node.looks(5);
     assert_eq!(node.opens(2).sent(), [(2, looking(1, vote(1, 5)))]);
@@ -411,7 +411,7 @@ fn a_link_that_opens_is_told_the_vote_at_once_if_a_voter_is_behind_it() {
 }
 
 #[test]
-fn while_the_members_change_both_sets_must_agree_and_all_are_told() {
+fn during_a_membership_change_both_sets_are_notified_and_must_agree() {
     let voters = |ids: &[u64]| Voters::new(ids.iter().copied().map(NodeId));
     let mut node = Harness::new(3, 3);
     let joint = Quorum::joint(voters(&[3, 4, 5]), voters(&[1, 2, 3]));
@@ -431,7 +431,7 @@ fn a_lone_voter_elects_itself_after_the_wait() {
 }
 
 #[test]
-fn a_look_while_closing_begins_anew() {
+fn a_look_during_the_finalize_wait_restarts_the_election() {
     let mut node = Harness::new(2, 3);
     node.looks(5);
     node.receive(1, looking(1, vote(2, 5)));
@@ -441,7 +441,7 @@ fn a_look_while_closing_begins_anew() {
 }
 
 #[test]
-fn a_notification_may_be_counted_though_its_sender_forgot_what_it_said() {
+fn a_notification_counts_even_if_its_sender_has_restarted() {
     // No permanent decision depends on an election.
     assert!(!looking(1, vote(1, 1)).counts());
 }

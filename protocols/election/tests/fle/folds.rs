@@ -41,7 +41,7 @@ fn voting(node: u64, round: u64, leader: u64, counter: u32) -> Harness {
 }
 
 #[test]
-fn a_vote_that_falls_is_found() {
+fn a_decreasing_vote_is_detected() {
     let mut safety = Safety::default();
     assert_eq!(step(&mut safety, 1, &voting(1, 2, 3, 7)), Ok(()));
     assert_eq!(step(&mut safety, 1, &voting(1, 2, 3, 7)), Ok(()), "the same");
@@ -52,7 +52,7 @@ fn a_vote_that_falls_is_found() {
 }
 
 #[test]
-fn a_round_that_falls_is_found_unless_the_node_has_restarted() {
+fn a_decreasing_round_is_detected_unless_the_node_restarted() {
     let mut safety = Safety::default();
     assert_eq!(step(&mut safety, 1, &voting(1, 3, 3, 7)), Ok(()));
     let earlier = voting(1, 2, 3, 9);
@@ -63,7 +63,7 @@ fn a_round_that_falls_is_found_unless_the_node_has_restarted() {
 }
 
 #[test]
-fn a_vote_below_the_own_standing_is_found() {
+fn a_vote_below_the_own_standing_is_detected() {
     let mut harness = Harness::without("standing_before_id", 1, 3);
     harness.looks(9);
     harness.receive(3, looking(1, vote(3, 4)));
@@ -72,7 +72,7 @@ fn a_vote_below_the_own_standing_is_found() {
 }
 
 #[test]
-fn a_leader_of_no_quorum_is_found() {
+fn a_leader_without_a_quorum_is_detected() {
     let mut alone = Harness::without("quorum_of_votes", 3, 3);
     let mut safety = Safety::default();
     alone.looks(5);
@@ -92,7 +92,7 @@ fn a_leader_of_no_quorum_is_found() {
 }
 
 #[test]
-fn who_joins_a_leader_whom_no_quorum_follows_is_found() {
+fn joining_a_leader_without_a_quorum_is_detected() {
     let mut safety = Safety::default();
     let mut late = Harness::without("quorum_follows", 1, 3);
     late.looks(1);
@@ -111,7 +111,7 @@ fn who_joins_a_leader_whom_no_quorum_follows_is_found() {
 }
 
 #[test]
-fn who_joins_a_stranger_that_knows_less_is_found() {
+fn joining_a_non_voter_with_an_older_history_is_detected() {
     let mut safety = Safety::default();
     for other in [2, 3] {
         let mut settled = Harness::new(other, 3);
@@ -133,7 +133,7 @@ fn who_joins_a_stranger_that_knows_less_is_found() {
 }
 
 #[test]
-fn a_violation_tells_what_was_and_what_is() {
+fn a_violation_shows_the_old_and_the_new_state() {
     let mut safety = Safety::default();
     step(&mut safety, 1, &voting(1, 2, 3, 7)).unwrap();
     let falls = step(&mut safety, 1, &voting(1, 2, 3, 6)).unwrap_err();
@@ -142,7 +142,7 @@ fn a_violation_tells_what_was_and_what_is() {
 
 /// A voter may elect an unknown node that outranks it, since that node may be a voter by now.
 #[test]
-fn who_elects_a_stranger_that_is_better_is_fine() {
+fn electing_a_better_non_voter_is_allowed() {
     for counter in [5, 6] {
         let mut safety = Safety::default();
         let mut hands = [1, 2, 3].map(|id| Harness::new(id, 3));
@@ -159,7 +159,7 @@ fn who_elects_a_stranger_that_is_better_is_fine() {
 
 /// Two peers follow this node, although it has not confirmed that it leads.
 #[test]
-fn who_follows_itself_is_found_whether_it_votes_or_observes() {
+fn a_voter_or_observer_that_follows_itself_is_detected() {
     for (id, state) in [(1, State::Following), (9, State::Observing)] {
         let mut safety = Safety::default();
         for other in [2, 3] {
@@ -182,7 +182,7 @@ fn who_follows_itself_is_found_whether_it_votes_or_observes() {
 }
 
 #[test]
-fn what_a_run_reached_while_nodes_look_is_counted() {
+fn coverage_points_of_looking_nodes_are_counted() {
     let mut alone = Harness::new(1, 5);
     alone.looks(5);
     let mut polled = Harness::new(1, 3);
@@ -214,7 +214,7 @@ fn what_a_run_reached_while_nodes_look_is_counted() {
 }
 
 #[test]
-fn how_a_leader_was_found_is_counted() {
+fn the_way_a_leader_was_found_is_counted() {
     let mut safety = Safety::default();
     let mut hands = [1, 2, 3].map(|id| Harness::new(id, 3));
     let mut observer = Harness::new(9, 3);
@@ -244,7 +244,7 @@ fn how_a_leader_was_found_is_counted() {
 
 /// Node 3 elects itself and restarts. Node 2, unaware of that, is elected in the same round.
 #[test]
-fn two_leaders_of_one_round_are_counted_and_one_of_each_of_two_are_not() {
+fn two_leaders_are_counted_only_within_one_round() {
     for (round, reached) in [(1, true), (2, false)] {
         let mut safety = Safety::default();
         let mut leads = |id: u64, round: u64| {
@@ -293,7 +293,7 @@ fn states_that_differ_have_other_fingerprints() {
 }
 
 #[test]
-fn what_happened_is_said_in_words() {
+fn events_are_displayed_in_words() {
     let event = |state| Event::Elected { state, vote: vote(3, 5), round: Round(2) };
     assert_eq!(event(State::Leading).to_string(), "leads, elected in round 2");
     let follows = "is following n3 (epoch 1, zxid 1.5), elected in round 2";
@@ -309,7 +309,7 @@ fn what_happened_is_said_in_words() {
 }
 
 #[test]
-fn a_day_is_the_longest_that_anything_may_take() {
+fn timeouts_are_limited_to_a_day() {
     const DAY: u64 = 86_400_000;
     let config = || Config::new(NodeId(1), Voters::new([NodeId(1)]));
     let longest = Config { finalize_ms: DAY, notify_min_ms: DAY, notify_max_ms: DAY, ..config() };

@@ -13,7 +13,7 @@ const LOOKING: State = State::Looking;
 const OBSERVING: State = State::Observing;
 
 #[test]
-fn voters_only_without_it_lesser_strangers_are_heard() {
+fn voters_only_without_it_worse_non_voters_are_considered() {
     let mut sound = Harness::new(1, 3);
     sound.looks(5);
     assert_eq!(sound.receive(9, looking(1, vote(2, 4))).receivers(), [9], "told, but not heard");
@@ -30,7 +30,7 @@ fn voters_only_without_it_lesser_strangers_are_heard() {
 /// The unknown node may be the only one with the entry that removes it, so it still votes under the
 /// previous membership. A node of equal standing must let it win the tie.
 #[test]
-fn a_stranger_of_equal_standing_and_a_higher_id_is_voted_for() {
+fn a_non_voter_of_equal_standing_and_a_higher_id_is_voted_for() {
     let mut node = Harness::new(2, 3);
     node.looks(5);
     node.receive(9, looking(1, vote(9, 5)));
@@ -40,7 +40,7 @@ fn a_stranger_of_equal_standing_and_a_higher_id_is_voted_for() {
 /// An unknown node without a better candidate does not raise the round. A voter's report that it
 /// follows such a node is ignored, and its earlier vote stands.
 #[test]
-fn of_strangers_only_what_beats_this_node_is_heard() {
+fn only_votes_of_non_voters_that_beat_this_node_are_considered() {
     let mut node = Harness::new(1, 3);
     node.looks(5);
     for lesser in [vote(2, 4), vote(1, 5)] {
@@ -54,7 +54,7 @@ fn of_strangers_only_what_beats_this_node_is_heard() {
 }
 
 #[test]
-fn a_stranger_who_stands_higher_is_voted_for_but_not_counted() {
+fn a_better_non_voter_is_voted_for_but_not_counted() {
     let mut node = Harness::new(1, 3);
     node.looks(5);
     let outcome = node.receive(9, looking(4, vote(9, 6)));
@@ -74,7 +74,7 @@ fn a_stranger_who_stands_higher_is_voted_for_but_not_counted() {
 /// previous membership. Votes of other rounds are not counted, so the two would never agree unless
 /// this node adopts the round.
 #[test]
-fn the_round_of_a_voter_is_begun_whomever_it_votes_for() {
+fn a_voters_round_is_joined_whatever_its_vote() {
     let mut node = Harness::new(2, 3);
     node.looks(5);
     let outcome = node.receive(3, looking(4, vote(9, 4)));
@@ -87,7 +87,7 @@ fn the_round_of_a_voter_is_begun_whomever_it_votes_for() {
 }
 
 #[test]
-fn a_stranger_who_leads_is_joined_on_its_word_and_that_of_a_quorum_of_those_who_are_known() {
+fn an_unknown_leader_is_joined_if_it_and_a_quorum_of_known_voters_confirm() {
     let mut node = Harness::new(1, 3);
     node.looks(5);
     assert_eq!(node.receive(9, leading(4, vote(9, 6))).elected(), None);
@@ -99,7 +99,7 @@ fn a_stranger_who_leads_is_joined_on_its_word_and_that_of_a_quorum_of_those_who_
 /// Voter 4 was added while 3 was away; then 1 died. Three of four are up. 2 and 4 have equal histories, so
 /// both vote for 4, of whom 3 has never heard.
 #[test]
-fn a_voter_who_lags_behind_a_change_of_members_votes_for_one_whom_it_does_not_know() {
+fn a_voter_with_an_old_membership_votes_for_an_unknown_candidate() {
     let mut nodes =
         BTreeMap::from([(2, Harness::new(2, 4)), (3, Harness::new(3, 3)), (4, Harness::new(4, 4))]);
     let mut flying = VecDeque::new();
@@ -121,7 +121,7 @@ fn a_voter_who_lags_behind_a_change_of_members_votes_for_one_whom_it_does_not_kn
 }
 
 #[test]
-fn an_observer_asks_votes_for_nobody_and_learns_who_leads() {
+fn an_observer_asks_without_voting_and_learns_the_leader() {
     let mut observer = Harness::new(9, 3);
     assert_eq!(observer.looks(99).sent(), [1, 2, 3].map(|voter| (voter, asking(1))));
     for voter in 1..=3 {
@@ -136,7 +136,7 @@ fn an_observer_asks_votes_for_nobody_and_learns_who_leads() {
 }
 
 #[test]
-fn an_observer_is_answered_at_once_in_any_round_and_by_everybody_but_observers() {
+fn an_observer_is_answered_at_once_in_any_round_by_all_voters() {
     let mut voter = Harness::new(2, 3);
     voter.looks(5);
     assert_eq!(voter.receive(9, asking(8)).sent(), [(9, answer(1, vote(2, 5)))]);
@@ -196,7 +196,7 @@ fn an_answer_is_not_answered() {
 }
 
 #[test]
-fn what_an_observer_says_is_never_counted() {
+fn notifications_of_observers_are_never_counted() {
     let mut node = Harness::new(1, 3);
     node.looks(5);
     let observing = |round, vote| {

@@ -15,7 +15,7 @@ fn run(seed: u64, mix: Mix, transport: Transport, rules: Without) -> Report {
 }
 
 #[test]
-fn what_it_promises_holds_and_all_agree_in_the_end_whatever_the_faults() {
+fn invariants_hold_and_all_nodes_eventually_follow_one_leader_under_faults() {
     let mut sometimes = Sometimes::default();
     for mix in [Mix::CALM, Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, CROSSED, CRASHES] {
         for transport in [Transport::Sessions, Transport::Datagrams] {
@@ -51,7 +51,7 @@ const MISSED: [(&str, u64); 4] = [
 ];
 
 #[test]
-fn rules_that_are_taken_out_are_missed() {
+fn each_disabled_rule_is_detected() {
     for (rule, seeds) in MISSED {
         let rules = Without::named(RULES, &[rule]).unwrap();
         let found = (0..seeds)

@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_single_difference_is_named_whatever_it_is_and_two_never_are() {
+    fn a_single_difference_is_identified_and_two_never_are() {
         let mut random = Random::new(1);
         for _ in 0..2000 {
             let [one, other] = [0; 2].map(|_| Place::of(random.bits()));
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_no_node_would_send_are_taken_modulo_the_prime() {
+    fn out_of_range_numbers_are_reduced_modulo_the_prime() {
         let sum = Sum::of(Place::of(7 << 4), 7);
         assert_eq!(Sum::from(sum.0.map(|value| value + PRIME)), sum);
         assert_eq!(Sum::from([u64::MAX; 3]), Sum([u64::MAX % PRIME; 3]));

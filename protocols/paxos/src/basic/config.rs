@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_fit_each_other_and_a_contradiction_is_named() {
+    fn defaults_are_valid_and_conflicting_settings_are_named() {
         let mut config = Config::new(NodeId(1), [1, 2, 3].map(NodeId));
         assert_eq!(config.check(), Ok(()));
         config.resend_ms = config.attempt_ms - 1;
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn knobs_may_be_as_low_as_they_say_and_no_lower() {
+    fn settings_are_accepted_down_to_their_minimum() {
         type Set = fn(&mut Config, u64);
         let lowest: [(&str, u64, Set); 9] = [
             ("attempt_ms", 1, |config, to| config.attempt_ms = to),
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_delay_doubles_with_each_vain_attempt_up_to_its_bound() {
+    fn the_delay_doubles_with_each_failed_attempt_up_to_its_limit() {
         let config = Config::new(NodeId(1), [NodeId(1)]);
         let delays = [0, 1, 2, 5, 6, 63, 1000].map(|failed| config.backoff(failed).as_millis());
         assert_eq!(delays, [20, 40, 80, 640, 1000, 1000, 1000]);

@@ -91,7 +91,7 @@ mod tests {
     /// names the setting. The shared settings have their own tests; one of each kind here shows
     /// that their checks are called.
     #[test]
-    fn every_knob_is_refused_from_its_bound_on() {
+    fn every_setting_is_validated_at_its_limit() {
         type Set = fn(&mut Config, u64);
         let day_ms = 86_400_000;
         let settings: [(&str, Set, u64, u64); 6] = [

@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_contradicts_itself_or_all_bounds_makes_no_sense() {
+    fn inconsistent_or_unbounded_messages_are_malformed() {
         let (end, most) = (LAST_INDEX.0, LAST_INDEX.0 - 1);
         let pairs = [
             (promise(vec![value(5, 6), value(7, 2)], Some(8), most), "gaps are fine"),
@@ -464,7 +464,7 @@ mod tests {
     /// An acceptor's replies count in a majority, so they must come from the voter's current
     /// incarnation.
     #[test]
-    fn what_acceptors_say_counts() {
+    fn acceptor_replies_count_in_quorums() {
         let reply = Message::HeartbeatReply { ballot: BALLOT, round: 1, promise_ms: 0 };
         for message in [promise(vec![], None, 0), accepted(1, 1), reply] {
             assert!(message.counts(), "{message}");

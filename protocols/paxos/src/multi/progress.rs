@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_accepted_behind_a_gap_counts_and_is_forgotten_once_the_gap_is_filled() {
+    fn values_accepted_after_a_gap_count_until_the_gap_is_filled() {
         let mut progress = Progress::new(Index(1), Presence::default());
         assert!(progress.accepted(Index(0), Some((Index(5), Index(7)))));
         assert!(progress.accepted(Index(0), Some((Index(8), Index(9)))));
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_lost_is_sent_again_but_nothing_from_before_the_first() {
+    fn lost_values_are_resent_from_the_first_missing_one() {
         let mut progress = Progress::new(Index(5), Presence::default());
         (5..=9).for_each(|index| progress.sent(Index(index), 10));
         assert!(!progress.has_room(5, 1000) && !progress.has_room(9, 50));
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_was_removed_has_left_once_it_knows_or_after_so_many_heartbeats() {
+    fn a_removed_member_is_dropped_once_it_knows_or_after_a_timeout() {
         let mut progress = Progress::new(Index(9), Presence::default());
         assert!(!progress.has_left());
         progress.presence.leave(Index(8));
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn who_lacks_only_what_was_not_sent_yet_still_has_the_rest_under_way() {
+    fn a_request_for_unsent_values_keeps_the_rest_in_flight() {
         let mut progress = Progress::new(Index(1), Presence::default());
         progress.record_response();
         progress.sent(Index(3), 10);

@@ -181,7 +181,7 @@ mod tests {
 
     /// For any order of writes, each instance holds the value written last.
     #[test]
-    fn what_is_put_last_is_there_and_nothing_else_changes() {
+    fn a_put_replaces_only_its_own_instances() {
         let runs: Vec<_> = (1..=5).flat_map(|a| (a..=6).map(move |b| (a, b))).collect();
         for one in &runs {
             for two in &runs {
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_not_accepted_in_the_ballot_or_a_higher_one_is_lacking() {
+    fn only_values_not_accepted_in_this_or_a_higher_ballot_are_lacking() {
         let slots = slots(&[(1, 2, 1), (4, 4, 3), (6, 7, 2)]);
         let parts = |epoch| {
             let (batch, mut from, mut parts) = (batch(1, 9, epoch), Index(1), Vec::new());
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_or_another_ballot_ends_what_is_contiguous() {
+    fn a_gap_or_another_ballot_ends_the_contiguous_prefix() {
         let slots = slots(&[(1, 2, 1), (3, 4, 2), (6, 7, 2)]);
         let ends = [0, 2, 3, 4, 5].map(|from| {
             let any = slots.contiguous(Index(from), None).0;
@@ -249,7 +249,7 @@ mod tests {
 
     /// After half of a run is compacted, its ballot is known only for the remaining half.
     #[test]
-    fn what_is_given_up_in_the_middle_of_a_run_has_no_ballot() {
+    fn instances_compacted_within_a_run_have_no_ballot() {
         let mut slots = slots(&[(1, 4, 1)]);
         slots.evict(Index(4), 0);
         slots.compact(Index(2));

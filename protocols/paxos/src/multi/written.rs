@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_retained_is_the_newest_records_and_no_more() {
+    fn only_the_newest_records_are_retained() {
         let mut written = Written::new(0);
         (1..=4).for_each(|index| written.values(&batch(index, index)));
         assert_eq!(written.count(), 4);

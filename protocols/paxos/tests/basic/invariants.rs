@@ -149,7 +149,7 @@ fn chosen_once() {
 }
 
 #[test]
-fn what_is_chosen_in_a_later_ballot_too_stays_chosen_in_the_first() {
+fn a_value_chosen_again_in_a_later_ballot_stays_chosen_in_the_first() {
     let mut fold = Fold::chosen();
     for node in [1, 2, 3] {
         assert_eq!(fold.performed(node, &sent(accepted("a", 3, 3))), Ok(()));
@@ -158,7 +158,7 @@ fn what_is_chosen_in_a_later_ballot_too_stays_chosen_in_the_first() {
 }
 
 #[test]
-fn what_turns_out_to_be_chosen_in_an_earlier_ballot_binds_from_there_on() {
+fn a_value_found_chosen_in_an_earlier_ballot_binds_later_ones() {
     let mut fold = Fold::new();
     for (node, round) in [(1, 1), (1, 3), (2, 3)] {
         assert_eq!(fold.performed(node, &sent(accepted("a", round, round))), Ok(()));

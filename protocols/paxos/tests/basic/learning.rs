@@ -23,7 +23,7 @@ fn net(config: &Config) -> Net {
 }
 
 #[test]
-fn each_way_tells_everybody_for_the_messages_that_the_paper_says() {
+fn each_learning_mode_needs_the_number_of_messages_in_the_paper() {
     // 5 acceptors notify 5 learners, one that notifies 4, or two that notify 3. Messages to oneself
     // are not counted.
     for (learning, messages) in ways().into_iter().zip([20, 4 + 4, 8 + 6]) {
@@ -58,7 +58,7 @@ fn the_loss_of_one_of_a_few_is_not_even_noticed() {
 }
 
 #[test]
-fn a_proposer_that_nobody_tells_asks_the_learners_when_its_ballot_comes_to_nothing() {
+fn an_uninformed_proposer_asks_the_learners_when_its_ballot_fails() {
     let mut config = five(Learning::Everyone);
     config.learners = [4, 5].map(NodeId).into();
     let mut proposer = Harness::new(config);
@@ -72,7 +72,7 @@ fn a_proposer_that_nobody_tells_asks_the_learners_when_its_ballot_comes_to_nothi
 }
 
 #[test]
-fn acceptors_tell_the_distinguished_learners_only_and_these_tell_the_others() {
+fn acceptors_notify_only_distinguished_learners_which_notify_the_rest() {
     let few = five(Learning::Few([1, 2].map(NodeId).into()));
     let mut acceptor = Harness::new(Config { node: NodeId(3), ..few.clone() });
     let outputs = acceptor.receive(1, accept("v", 1, 1));
@@ -86,7 +86,7 @@ fn acceptors_tell_the_distinguished_learners_only_and_these_tell_the_others() {
 }
 
 #[test]
-fn a_learner_that_counted_by_asking_leaves_it_to_the_others_to_ask() {
+fn a_learner_that_learned_by_asking_notifies_no_others() {
     let mut learner = Harness::new(Config { node: NodeId(3), ..five(Learning::One(NodeId(1))) });
     for acceptor in [1, 2] {
         learner.receive(acceptor, accepted("v", 1, 3));
@@ -96,7 +96,7 @@ fn a_learner_that_counted_by_asking_leaves_it_to_the_others_to_ask() {
 }
 
 #[test]
-fn a_distinguished_learner_tells_a_proposer_that_goes_on_without_need() {
+fn a_distinguished_learner_notifies_a_proposer_that_keeps_trying() {
     let one = five(Learning::One(NodeId(1)));
     let mut learner = Harness::restarted(one, [Record::Acknowledge(proposal("v", 1, 1))]);
     let outputs = learner.receive(2, accepted("v", 4, 4));
@@ -104,7 +104,7 @@ fn a_distinguished_learner_tells_a_proposer_that_goes_on_without_need() {
 }
 
 #[test]
-fn where_no_majority_shows_a_learner_has_a_ballot_issued_for_what_was_accepted() {
+fn a_learner_that_sees_no_majority_requests_a_ballot_for_an_accepted_value() {
     let config = Config { vain_asks: 2, ..five(Learning::Everyone) };
     let mut learner = Harness::new(config);
     let requests = |learner: &mut Harness| {
@@ -128,7 +128,7 @@ fn where_no_majority_shows_a_learner_has_a_ballot_issued_for_what_was_accepted()
 }
 
 #[test]
-fn an_outcome_that_no_learner_can_see_comes_to_light() {
+fn an_outcome_that_no_learner_saw_is_recovered() {
     let config = five(Learning::Everyone);
     // "v" was chosen in 1.1 by three acceptors; of two later ballots each reached one of them.
     let records = |id| match id {

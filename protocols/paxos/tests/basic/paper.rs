@@ -87,7 +87,7 @@ fn an_acceptor_accepts_in_the_ballot_that_it_has_promised() {
 }
 
 #[test]
-fn an_acceptor_promises_a_higher_ballot_durably_before_it_says_so() {
+fn an_acceptor_persists_a_higher_promise_before_it_replies() {
     let mut acceptor = node(2);
     let outputs = acceptor.receive(1, prepare(1, 1));
     assert_eq!(outputs.records_first(), [Record::Promise(ballot(1, 1))]);
@@ -96,7 +96,7 @@ fn an_acceptor_promises_a_higher_ballot_durably_before_it_says_so() {
 }
 
 #[test]
-fn an_acceptor_refuses_whatever_is_below_its_promise() {
+fn an_acceptor_refuses_ballots_below_its_promise() {
     let mut acceptor = node(2);
     acceptor.receive(3, prepare(2, 3));
     let refused = Message::Refused { ballot: ballot(2, 1), promised: ballot(2, 3) };
@@ -109,7 +109,7 @@ fn an_acceptor_refuses_whatever_is_below_its_promise() {
 }
 
 #[test]
-fn an_acceptor_accepts_without_a_promise_and_tells_every_learner() {
+fn an_acceptor_accepts_without_a_promise_and_notifies_every_learner() {
     let mut acceptor = node(2);
     let outputs = acceptor.receive(1, accept("v", 1, 1));
     assert_eq!(outputs.records_first(), [Record::Accept(proposal("v", 1, 1))]);
@@ -118,7 +118,7 @@ fn an_acceptor_accepts_without_a_promise_and_tells_every_learner() {
 }
 
 #[test]
-fn a_promise_tells_the_highest_proposal_accepted_so_far() {
+fn a_promise_reports_the_highest_accepted_proposal() {
     let mut acceptor = node(2);
     acceptor.receive(1, accept("old", 1, 1));
     acceptor.receive(3, accept("new", 2, 3));
@@ -142,7 +142,7 @@ fn a_repeated_question_is_answered_again_without_a_new_record() {
 // §2.2, choosing a value: the proposer
 
 #[test]
-fn a_proposer_makes_its_ballot_durable_before_anybody_hears_of_it() {
+fn a_proposer_persists_its_ballot_before_it_sends_it() {
     let mut proposer = node(1);
     let outputs = proposer.asked(1, "own");
     assert_eq!(outputs.sent_all(&[1], When::Now), Message::Request { value: "own".into() });
@@ -210,7 +210,7 @@ fn an_acceptance_that_arrives_late_does_not_replace_a_newer_one() {
 }
 
 #[test]
-fn a_learner_that_missed_the_outcome_asks_and_the_acceptors_tell_again() {
+fn a_learner_that_missed_the_outcome_asks_the_acceptors_again() {
     let mut acceptor = node(2);
     acceptor.receive(1, accept("v", 1, 1));
     let mut learner = node(3);
@@ -225,14 +225,14 @@ fn a_learner_that_missed_the_outcome_asks_and_the_acceptors_tell_again() {
 }
 
 #[test]
-fn an_acceptor_that_accepted_nothing_has_nothing_to_tell() {
+fn an_acceptor_that_accepted_nothing_does_not_answer_a_learner() {
     assert!(node(2).receive(3, Message::Ask).is_silent());
 }
 
 // §2.4, progress
 
 #[test]
-fn a_refused_proposer_gives_way_and_then_goes_above_what_it_heard_of() {
+fn a_refused_proposer_backs_off_and_then_exceeds_the_highest_ballot_seen() {
     let mut proposer = proposer();
     let refused = Message::Refused { ballot: ballot(1, 1), promised: ballot(8, 2) };
     assert!(proposer.receive(2, refused.clone()).is_silent());
@@ -274,7 +274,7 @@ fn a_restarted_proposer_never_uses_a_ballot_again() {
 }
 
 #[test]
-fn a_restarted_acceptor_keeps_its_word() {
+fn a_restarted_acceptor_keeps_its_promise() {
     let records = [
         Record::Promise(ballot(1, 1)),
         Record::Accept(proposal("v", 1, 1)),
@@ -289,7 +289,7 @@ fn a_restarted_acceptor_keeps_its_word() {
 }
 
 #[test]
-fn a_restarted_node_that_knew_the_outcome_says_so_at_once_and_to_all_who_ask() {
+fn a_restarted_node_reports_a_known_outcome_at_once_and_on_request() {
     for record in [Record::Commit("v".into()), Record::Acknowledge(proposal("v", 1, 3))] {
         let mut node = Harness::restarted(three(2), [record]);
         let chosen = |own| Event::Chosen { value: "v".into(), own };
@@ -306,7 +306,7 @@ fn a_restarted_node_that_knew_the_outcome_says_so_at_once_and_to_all_who_ask() {
 }
 
 #[test]
-fn an_outcome_that_was_heard_is_durable_before_it_is_told_on() {
+fn a_received_outcome_is_durable_before_it_is_passed_on() {
     let mut node = proposer();
     node.receive(3, Message::Request { value: "other".into() });
     let outputs = node.receive(2, Message::Chosen { value: "v".into() });
@@ -359,7 +359,7 @@ fn a_client_without_an_outcome_turns_to_the_next_proposer() {
 }
 
 #[test]
-fn a_client_with_no_other_role_is_told_by_the_proposer_it_asked() {
+fn a_pure_client_gets_the_outcome_from_its_proposer() {
     let mut config = three(1);
     config.proposers = [NodeId(1)].into();
     let mut proposer = Harness::new(config.clone());
@@ -388,7 +388,7 @@ fn every_open_request_is_answered_by_the_one_outcome() {
 }
 
 #[test]
-fn what_exceeds_a_bound_is_refused_and_changes_nothing() {
+fn requests_beyond_a_limit_are_refused_without_effect() {
     let mut config = three(1);
     (config.max_value_bytes, config.max_open_requests) = (3, 1);
     let mut node = Harness::new(config);
@@ -402,7 +402,7 @@ fn what_exceeds_a_bound_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_learner_tells_the_outcome_to_a_proposer_that_is_no_learner() {
+fn a_learner_sends_the_outcome_to_a_proposer_that_is_no_learner() {
     let mut config = three(3);
     config.learners = [NodeId(3)].into();
     let mut learner = Harness::new(config);

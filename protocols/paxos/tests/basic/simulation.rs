@@ -40,7 +40,7 @@ const MISSED: [(&str, Mix, u64); 13] = [
 ];
 
 #[test]
-fn each_rule_taken_out_is_missed() {
+fn each_disabled_rule_is_detected() {
     assert_eq!(MISSED.map(|(rule, ..)| rule), *RULES, "all rules, in their order");
     for (rule, mix, seeds) in MISSED {
         let rules = Without::named(RULES, &[rule]).unwrap();
@@ -51,7 +51,7 @@ fn each_rule_taken_out_is_missed() {
 }
 
 #[test]
-fn every_invariant_holds_and_everybody_learns_whatever_the_faults() {
+fn invariants_hold_and_all_nodes_learn_under_faults() {
     let mut sometimes = Sometimes::default();
     for mix in [Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::SLOW_DISKS, DUELS, CRASHES] {
         for seed in 0..1000 {
@@ -77,7 +77,7 @@ fn every_invariant_holds_and_everybody_learns_whatever_the_faults() {
 }
 
 #[test]
-fn a_disk_that_lies_is_found_out() {
+fn a_disk_that_loses_synced_writes_is_detected() {
     let lying = Mix { lie: Mix::LYING_DISK.lie, ..CRASHES };
     let found =
         (0..20).filter(|seed| !run(*seed, lying.clone(), Without::default()).verdict.is_sound());

@@ -10,7 +10,7 @@ use crate::basic::harness::{accept, accepted, ballot, prepare, promise, proposal
 use crate::basic::paper::{node, three};
 
 #[test]
-fn messages_read_as_what_they_say_and_what_rests_on_memory_counts() {
+fn messages_are_displayed_and_those_that_depend_on_state_count() {
     let refused = Message::Refused { ballot: ballot(1, 1), promised: ballot(2, 3) };
     for (message, words, counts) in [
         (Message::Request { value: "v".into() }, "Request \"v\"", false),
@@ -28,7 +28,7 @@ fn messages_read_as_what_they_say_and_what_rests_on_memory_counts() {
 }
 
 #[test]
-fn records_and_events_read_as_what_they_say() {
+fn records_and_events_are_displayed_in_words() {
     for (record, words) in [
         (Record::Propose(ballot(1, 2)), "Propose 1.n2"),
         (Record::Promise(ballot(1, 2)), "Promise 1.n2"),
@@ -47,7 +47,7 @@ fn records_and_events_read_as_what_they_say() {
 }
 
 #[test]
-fn a_node_reads_as_what_it_knows_and_does() {
+fn a_view_displays_the_state_of_the_node() {
     let mut node = node(1);
     assert_eq!(node.view().to_string(), "open");
     node.asked(1, "v");
@@ -75,7 +75,7 @@ fn a_node_reads_as_what_it_knows_and_does() {
 }
 
 #[test]
-fn whatever_decides_what_a_node_does_next_is_in_its_fingerprint() {
+fn the_fingerprint_covers_all_state_that_affects_behaviour() {
     let history = || {
         let mut node = node(1);
         let mut prints = vec![node.fingerprint()];

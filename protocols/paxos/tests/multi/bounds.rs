@@ -38,7 +38,7 @@ fn accept(first: u64, words: &[&'static str], chosen: u64) -> Message {
 
 /// Each value has 9 bytes, so the limit is a little over two values.
 #[test]
-fn no_message_carries_more_values_than_it_may_by_much() {
+fn messages_stay_close_to_their_size_limit() {
     let mut cluster = Cluster::with(3, |config| config.bounds.max_append_bytes = 20);
     cluster.elect(1);
     cluster.isolate(&[3]);
@@ -78,7 +78,7 @@ fn no_message_carries_more_values_than_it_may_by_much() {
 }
 
 #[test]
-fn what_fits_into_one_promise_comes_in_one() {
+fn values_that_fit_are_reported_in_one_promise() {
     let mut node = follower(|_| {});
     for index in 1..=10 {
         node.receive(1, accept(index, &["x"], 0));
@@ -93,7 +93,7 @@ fn what_fits_into_one_promise_comes_in_one() {
 }
 
 #[test]
-fn what_lies_behind_a_gap_is_taken_within_bounds() {
+fn values_after_a_gap_are_accepted_within_limits() {
     let mut node = follower(|config| config.bounds.max_in_flight_bytes = 10);
     for index in [3, 5, 7, 9] {
         node.receive(1, accept(index, &["x"], 0));
@@ -118,7 +118,7 @@ fn a_follower_takes_no_more_while_its_state_machine_is_too_far_behind() {
 }
 
 #[test]
-fn a_gap_that_is_filled_before_the_flush_is_not_spoken_of() {
+fn a_gap_that_is_filled_before_the_flush_is_not_reported() {
     let mut node = follower(|_| {});
     for index in [2, 1] {
         let message = accept(index, &["x"], 0);
@@ -133,7 +133,7 @@ fn a_gap_that_is_filled_before_the_flush_is_not_spoken_of() {
 }
 
 #[test]
-fn who_has_everything_is_not_heard_of_beyond_the_answers_to_heartbeats() {
+fn an_up_to_date_follower_sends_only_heartbeat_replies() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.isolate(&[3]);
@@ -158,7 +158,7 @@ fn who_has_everything_is_not_heard_of_beyond_the_answers_to_heartbeats() {
 /// A follower that lacks 2 and has 3 after the gap must not take over. It needs exactly the
 /// leader's values.
 #[test]
-fn a_call_to_take_over_is_for_one_that_has_exactly_what_the_leader_has() {
+fn take_over_applies_only_to_a_follower_with_exactly_the_leaders_log() {
     let mut node = follower(|_| {});
     node.receive(1, accept(1, &["x"], 0));
     let call = Message::TakeOver { ballot: ballot(1, 1), last: Index(1) };
@@ -171,7 +171,7 @@ fn a_call_to_take_over_is_for_one_that_has_exactly_what_the_leader_has() {
 }
 
 #[test]
-fn a_lower_ballot_than_the_promised_one_is_refused_with_that() {
+fn a_lower_ballot_is_refused_with_the_promised_one() {
     let mut node = follower(|_| {});
     node.wait(SECOND);
     let asked = |round, proposer| {
@@ -217,7 +217,7 @@ fn a_node_campaigns_at_its_start_only_if_it_is_alone() {
 }
 
 #[test]
-fn who_may_not_lead_asks_around_as_long_as_it_has_a_part_in_it() {
+fn a_node_that_may_not_lead_polls_its_peers_while_it_is_involved() {
     let asks = |cluster: &mut Cluster| {
         cluster.isolate(&[3]);
         for _ in 0..2 {
@@ -242,7 +242,7 @@ fn who_may_not_lead_asks_around_as_long_as_it_has_a_part_in_it() {
 /// A node asks a peer for missed values, and is refused because of a higher ballot. It then
 /// promises that ballot too.
 #[test]
-fn who_asks_around_promises_as_much_as_who_refuses_it_and_nothing_twice() {
+fn a_polling_node_adopts_the_promise_of_a_refusal_once() {
     let mut cluster = Cluster::start(3);
     cluster.join(4, Sound);
     let node = cluster.node(4);
@@ -256,7 +256,7 @@ fn who_asks_around_promises_as_much_as_who_refuses_it_and_nothing_twice() {
 
 /// Each case lists the sender, the message, and its defect.
 #[test]
-fn what_nobody_can_have_said_changes_nothing() {
+fn impossible_messages_change_nothing() {
     let far = Ballot { round: 1 << 60, proposer: NodeId(3) };
     let beat = |ballot| heartbeat(ballot, 0);
     let scenarios = [
@@ -318,7 +318,7 @@ fn a_snapshot_is_sent_once_and_again_only_after_many_questions() {
 /// A newer snapshot would have to be sent again, and a slow follower would never finish installing
 /// one.
 #[test]
-fn while_a_follower_that_is_heard_installs_a_snapshot_the_next_one_waits() {
+fn the_next_snapshot_waits_while_a_responsive_follower_installs_one() {
     let mut cluster = with_snapshot();
     cluster.beat(1);
     cluster.node(1).tasks.clear();
@@ -342,7 +342,7 @@ fn while_a_follower_that_is_heard_installs_a_snapshot_the_next_one_waits() {
 /// One record of node 1 holds a, b and c. Only a and b were chosen, and z instead of c. Node 5,
 /// which was away, is served from node 1's disk.
 #[test]
-fn what_was_replaced_on_disk_is_not_told() {
+fn values_replaced_on_disk_are_not_served() {
     let mut cluster = Cluster::with(5, |config| {
         (config.bounds.max_append_bytes, config.bounds.max_cached_log_bytes) = (18, 0);
     });

@@ -23,7 +23,7 @@ fn is_in_flight(cluster: &Cluster, wanted: impl Fn(&Message) -> bool) -> bool {
 }
 
 #[test]
-fn a_follower_that_was_cut_off_is_sent_what_is_in_memory() {
+fn a_follower_that_was_cut_off_is_sent_values_from_memory() {
     let mut cluster = with_one_behind(|_| {});
     cluster.heal();
     cluster.beat(1);
@@ -52,7 +52,7 @@ fn values_that_left_memory_are_read_from_disk_piece_by_piece() {
 }
 
 #[test]
-fn values_that_were_given_up_come_as_a_snapshot_and_the_rest_behind_it() {
+fn compacted_values_come_as_a_snapshot_followed_by_the_rest() {
     let mut cluster = with_one_behind(|config| {
         (config.bounds.snapshot_every, config.bounds.keep_log_bytes) = (10, 0);
     });
@@ -73,7 +73,7 @@ fn values_that_were_given_up_come_as_a_snapshot_and_the_rest_behind_it() {
 /// Phase 1 shows a candidate with any log that more is chosen, and it learns those values before it
 /// leads.
 #[test]
-fn a_candidate_learns_what_others_know_to_be_chosen_before_it_leads() {
+fn a_candidate_learns_chosen_values_before_it_leads() {
     for compacted in [false, true] {
         let mut cluster = with_one_behind(|config| {
             (config.bounds.snapshot_every, config.bounds.keep_log_bytes) = (10, 0);
@@ -126,7 +126,7 @@ fn a_candidate_asks_for_every_piece_until_it_has_it() {
 }
 
 #[test]
-fn what_was_lost_with_a_link_is_sent_again_together_with_what_is_new() {
+fn values_lost_with_a_link_are_resent_with_new_ones() {
     use synod_engine::{Input, LinkState, NodeId};
     let mut cluster = Cluster::start(3);
     cluster.elect(1);

@@ -74,7 +74,7 @@ fn a_follower_asks_once_per_flush_for_any_number_of_reads() {
 }
 
 #[test]
-fn a_read_is_ready_once_the_follower_told_everything_up_to_its_index() {
+fn a_read_is_ready_once_the_follower_delivered_up_to_its_index() {
     let mut node = follower(Sound);
     node.read(7);
     let id = question(&mut node);
@@ -120,7 +120,7 @@ fn a_learner_serves_reads() {
 }
 
 #[test]
-fn an_answer_counts_for_its_question_and_earlier_ones_only() {
+fn an_answer_covers_only_its_request_and_earlier_ones() {
     let mut node = follower(Sound);
     node.read(7);
     let first = question(&mut node);
@@ -159,7 +159,7 @@ fn read_answer_is_fresh_without_it_a_late_answer_serves_later_reads() {
 }
 
 #[test]
-fn a_question_that_is_asked_again_is_for_no_read_that_came_since() {
+fn a_repeated_request_covers_no_later_read() {
     let mut node = follower(Sound);
     node.read(7);
     let first = question(&mut node);
@@ -180,7 +180,7 @@ fn a_question_that_is_asked_again_is_for_no_read_that_came_since() {
 }
 
 #[test]
-fn an_answer_to_an_earlier_life_is_not_taken() {
+fn an_answer_to_an_earlier_incarnation_is_ignored() {
     let mut node = follower(Sound);
     node.read(7);
     let id = question(&mut node);
@@ -239,7 +239,7 @@ fn reads_end_when_the_leader_or_the_ballot_changes_or_the_link_closes() {
 }
 
 #[test]
-fn reads_end_when_the_leader_says_that_it_is_none_or_busy() {
+fn reads_end_when_the_leader_answers_not_leader_or_busy() {
     for (result, refusal) in
         [(ReadResult::NotLeader, not_leader(None)), (ReadResult::Busy, Refusal::Busy)]
     {

@@ -60,7 +60,7 @@ fn forward(round: u64, proposer: u64, lane: u64, first: u64) -> Message {
 }
 
 #[test]
-fn what_a_follower_proposes_is_proposed_by_its_leader_and_ends_chosen_here() {
+fn a_followers_proposal_is_forwarded_and_reported_chosen_locally() {
     let mut cluster = group(Sound, |_| {});
     cluster.at(2, |node| node.propose(7, "x"));
     cluster.at(3, |node| node.propose(8, "y"));
@@ -72,7 +72,7 @@ fn what_a_follower_proposes_is_proposed_by_its_leader_and_ends_chosen_here() {
 }
 
 #[test]
-fn nothing_is_forwarded_unless_that_is_wanted_and_a_leader_is_known() {
+fn proposals_are_forwarded_only_if_enabled_and_a_leader_is_known() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.at(2, |node| node.propose(1, "x"));
@@ -84,7 +84,7 @@ fn nothing_is_forwarded_unless_that_is_wanted_and_a_leader_is_known() {
 }
 
 #[test]
-fn what_is_too_large_is_refused_here_or_by_the_leader() {
+fn oversized_proposals_are_refused_locally_or_by_the_leader() {
     let mut cluster = group(Sound, |config| {
         config.bounds.max_command_bytes = if config.part.node == NodeId(1) { 5 } else { 10 };
     });
@@ -100,7 +100,7 @@ fn what_is_too_large_is_refused_here_or_by_the_leader() {
 }
 
 #[test]
-fn a_leader_that_is_busy_says_so_of_each() {
+fn a_busy_leader_refuses_each_forwarded_proposal() {
     let mut cluster = group(Sound, |config| {
         (config.bounds.max_command_bytes, config.bounds.max_uncommitted_bytes) = (10, 30);
     });
@@ -118,7 +118,7 @@ fn a_leader_that_is_busy_says_so_of_each() {
 }
 
 #[test]
-fn who_does_not_lead_refuses_and_is_not_believed() {
+fn a_non_leader_refuses_and_its_answers_are_ignored() {
     let mut cluster = group(Sound, |_| {});
     cluster.at(2, |node| node.propose(2, "x"));
     let sent = cluster.network.pop().expect("it is forwarded").message;
@@ -145,13 +145,13 @@ fn doubled(rules: Without) -> usize {
 }
 
 #[test]
-fn forwarded_once_without_it_what_the_network_doubles_is_applied_again() {
+fn forwarded_once_without_it_duplicates_are_applied_again() {
     assert_eq!(doubled(Without::named(RULES, &[]).expect("no rule")), 1);
     assert_eq!(doubled(Without::named(RULES, &["forwarded_once"]).expect("a rule")), 3);
 }
 
 #[test]
-fn a_parcel_that_comes_late_is_not_taken_after_later_ones() {
+fn a_late_parcel_is_ignored_after_later_ones() {
     let mut cluster = group(Sound, |_| {});
     cluster.at(2, |node| node.propose(1, "first"));
     cluster.at(2, |node| node.propose(2, "second"));
@@ -165,7 +165,7 @@ fn a_parcel_that_comes_late_is_not_taken_after_later_ones() {
 }
 
 #[test]
-fn when_leader_link_or_answer_are_lost_the_fate_is_unknown_and_what_was_not_sent_is_refused() {
+fn losing_leader_link_or_answer_leaves_sent_proposals_unknown_and_refuses_the_rest() {
     let lost = |case: fn(&mut Cluster)| {
         let mut cluster = group(Sound, |_| {});
         cluster.at(2, |node| node.propose(7, "x"));
@@ -219,7 +219,7 @@ fn forwarded(lane: u64, index: u64) -> Message {
 /// The leader's notifications of other chosen values do not age a forwarded proposal. Only time
 /// does.
 #[test]
-fn an_answer_is_taken_to_be_lost_after_a_time_and_not_after_so_many_messages() {
+fn an_answer_times_out_by_time_and_not_by_message_count() {
     let (mut node, lane) = forwarder();
     (1..=30).for_each(|chosen| node.receive(1, heartbeat(ballot(1, 1), chosen)));
     let mut waits = node.clone();
@@ -242,7 +242,7 @@ fn an_answer_is_taken_to_be_lost_after_a_time_and_not_after_so_many_messages() {
 }
 
 #[test]
-fn an_answer_that_comes_after_its_value_was_told_leaves_the_proposal_unknown() {
+fn an_answer_after_its_value_was_delivered_leaves_the_proposal_unknown() {
     let (mut node, lane) = forwarder();
     node.receive(1, heartbeat(ballot(1, 1), 30));
     node.receive(1, forwarded(lane, 30));
@@ -265,7 +265,7 @@ fn a_value_that_a_snapshot_covers_leaves_its_proposal_unknown() {
 /// The next leader may get values chosen that a node proposed as leader, so that node does not
 /// refuse even a late copy of their proposal.
 #[test]
-fn who_may_have_led_a_ballot_refuses_nothing_that_was_forwarded_in_it() {
+fn a_possible_former_leader_refuses_nothing_forwarded_in_its_ballot() {
     let mut node = alone(1);
     assert!(matches!(node.answer(2, forward(1, 1, 7, 0))[..], [Message::Forwarded { .. }, ..]));
     node.fire(Timer::Election);
@@ -295,7 +295,7 @@ fn a_follower_that_took_many_lanes_in_a_ballot_still_forwards() {
 }
 
 #[test]
-fn strangers_forward_nothing() {
+fn proposals_forwarded_by_non_members_are_ignored() {
     let mut node = alone(1);
     assert_eq!(node.answer(9, forward(1, 1, 7, 0)), []);
     assert_eq!(node.view().last, Index(0));
@@ -303,7 +303,7 @@ fn strangers_forward_nothing() {
 
 /// Proposals made together take one message to the leader and one back.
 #[test]
-fn what_is_forwarded_together_is_answered_together() {
+fn proposals_forwarded_together_are_answered_together() {
     let mut cluster = group(Sound, |_| {});
     cluster.at(2, |node| {
         for token in 1..=3 {
@@ -327,7 +327,7 @@ fn what_is_forwarded_together_is_answered_together() {
 }
 
 #[test]
-fn what_waits_to_be_forwarded_is_bounded() {
+fn the_forwarding_queue_is_bounded() {
     let mut cluster = group(Sound, |config| config.bounds.max_forwarded_bytes = 144);
     (1..=4).for_each(|token| cluster.at(2, |node| node.propose(token, "12345678")));
     let is_busy = |token| endings(&cluster.nodes[&2], token) == [Refusal::Busy.to_string()];

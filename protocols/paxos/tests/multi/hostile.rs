@@ -81,7 +81,7 @@ fn nonsense(random: &mut Random, from: u64) -> Message {
 }
 
 #[test]
-fn nonsense_harms_nobody() {
+fn arbitrary_messages_break_no_node() {
     let mut random = Random::new(1);
     let nodes = one_of_each();
     for _ in 0..5_000 {

@@ -73,7 +73,7 @@ fn a_follower_with_a_fast_clock_is_free_while_a_lease_that_ignores_drift_lasts()
 }
 
 #[test]
-fn a_broken_link_frees_nobody_from_a_promise() {
+fn a_broken_link_does_not_end_a_promise() {
     for (sound, rules) in [(true, Without::default()), (false, without("lease_is_kept"))] {
         let (mut cluster, since) = leased(rules);
         links_close(&mut cluster);
@@ -83,7 +83,7 @@ fn a_broken_link_frees_nobody_from_a_promise() {
 }
 
 #[test]
-fn a_restart_frees_nobody_from_a_promise() {
+fn a_restart_does_not_end_a_promise() {
     for (sound, rules) in [(true, Without::default()), (false, without("lease_outlives_restart"))] {
         let (mut cluster, since) = leased(rules);
         cluster.reboot(2);
@@ -96,7 +96,7 @@ fn a_restart_frees_nobody_from_a_promise() {
 /// The answers to a heartbeat take 200 ms. A leader that counts from their arrival relies on
 /// expired promises.
 #[test]
-fn a_lease_counts_from_when_it_was_asked_for() {
+fn a_lease_counts_from_when_its_round_was_sent() {
     for (sound, rules) in [(true, Without::default()), (false, without("lease_counts_from_send"))] {
         let (mut cluster, _) = leased(rules);
         cluster.nodes.values_mut().for_each(|node| node.wait(Duration::from_secs(1)));
@@ -118,7 +118,7 @@ fn a_lease_counts_from_when_it_was_asked_for() {
 /// Node 1 is cut off from a majority that follows node 2 and has promised it a lease. Node 1 still
 /// believes that it leads, and starts a transfer to node 5.
 #[test]
-fn who_was_overtaken_releases_nobody_from_a_promise_to_another() {
+fn a_deposed_leader_cannot_end_a_promise_to_another_leader() {
     let mut cluster = Cluster::with(5, |config| {
         config.timing.lease = Some(Lease { max_drift_percent: 10 });
     });
@@ -143,7 +143,7 @@ fn who_was_overtaken_releases_nobody_from_a_promise_to_another() {
 }
 
 #[test]
-fn a_leader_that_wishes_for_a_successor_holds_no_lease() {
+fn a_leader_that_hands_over_holds_no_lease() {
     for (sound, rules) in [(true, Without::default()), (false, without("handover_ends_lease"))] {
         let (mut cluster, since) = leased(rules);
         cluster.at(1, |node| node.transfer(5, 2));

@@ -51,7 +51,7 @@ fn a_learner_catches_up_and_becomes_a_voter() {
 }
 
 #[test]
-fn a_learner_that_lacks_much_is_not_promoted_and_nonsense_is_refused() {
+fn a_lagging_learner_is_not_promoted_and_invalid_changes_are_refused() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.join(4, Sound);
@@ -100,7 +100,7 @@ fn the_window_is_closed_behind_a_change_and_opens_again() {
 /// change. Then 3 leads with 1. Neither knows that the change is chosen, so 3 decides on it with
 /// the old members, and must not forget the later value that it accepted.
 #[test]
-fn a_value_chosen_behind_a_change_by_who_knew_of_it_is_not_lost() {
+fn a_value_chosen_after_a_change_by_the_new_members_is_not_lost() {
     let broken = Without::named(RULES, &["values_behind_change_are_asked_for_again"]);
     for (sound, rules) in [(true, Without::default()), (false, broken.expect("a rule"))] {
         let mut cluster = Cluster::keeping(rules, 3, |_| {});
@@ -144,7 +144,7 @@ fn a_value_chosen_behind_a_change_by_who_knew_of_it_is_not_lost() {
 /// others choose another change, which removes 3. When 1 leads again, its change must have no
 /// effect, because it was derived from another membership.
 #[test]
-fn a_change_behind_a_value_that_is_not_chosen_comes_to_nothing() {
+fn a_change_after_an_unchosen_value_has_no_effect() {
     let broken = Without::named(RULES, &["change_follows_chosen"]).expect("a rule");
     for (sound, rules) in [(true, Without::default()), (false, broken)] {
         let mut cluster = Cluster::keeping(rules, 3, |_| {});
@@ -178,7 +178,7 @@ fn a_change_behind_a_value_that_is_not_chosen_comes_to_nothing() {
 /// 3 is dead and removed, so 1 and 2 must both know of the change. 1 loses leadership while it
 /// announces the change, and leads again without a restart.
 #[test]
-fn a_change_is_finished_by_a_leader_that_began_it_in_an_earlier_reign() {
+fn a_leader_finishes_a_change_that_it_began_in_an_earlier_ballot() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.isolate(&[3]);
@@ -207,7 +207,7 @@ fn a_change_is_finished_by_a_leader_that_began_it_in_an_earlier_reign() {
 /// Snapshots erase the index at which the membership took effect. An idle leader must still find
 /// out that the members know it.
 #[test]
-fn members_are_settled_for_every_later_leader_though_nothing_happens() {
+fn members_are_settled_for_later_leaders_in_an_idle_group() {
     let mut cluster = with_learner(Sound);
     for id in [1, 2, 3] {
         cluster.at(id, |node| {
@@ -230,7 +230,7 @@ fn members_are_settled_for_every_later_leader_though_nothing_happens() {
 /// change, but learned of neither that it is chosen. 1, which did not learn it either, campaigns,
 /// finds out, and then may not lead. By then the others have promised a higher ballot than 4 has.
 #[test]
-fn the_one_who_may_lead_finds_out_from_those_who_may_not() {
+fn the_only_eligible_node_learns_from_ineligible_ones() {
     let mut cluster = with_learner(Sound);
     let changes = [1, 2, 3].map(|id| Change::Remove(NodeId(id)));
     let changes = [vec![Change::Promote(NodeId(4))], changes.to_vec()].concat();

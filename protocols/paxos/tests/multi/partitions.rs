@@ -92,7 +92,7 @@ fn chained_the_leader_stays() {
 }
 
 #[test]
-fn a_leader_that_nobody_hears_steps_down() {
+fn an_unreachable_leader_steps_down() {
     let mut cluster = Cluster::start(5);
     cluster.elect(1);
     cluster.run_but(SECOND, only(&[(2, 3), (3, 4), (4, 5), (5, 2)]));

@@ -47,7 +47,7 @@ fn a_leader_asks_once_and_then_proposes_instance_after_instance() {
 }
 
 #[test]
-fn values_are_accepted_in_whatever_order_and_told_in_order() {
+fn values_are_accepted_in_any_order_and_delivered_in_order() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.isolate(&[3]);
@@ -72,7 +72,7 @@ fn values_are_accepted_in_whatever_order_and_told_in_order() {
 /// Each value is counted by itself: 2 has the one, 3 the other, and together with the leader each is
 /// chosen.
 #[test]
-fn what_is_chosen_needs_no_follower_that_has_it_all() {
+fn values_are_chosen_without_any_follower_holding_them_all() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.at(1, |node| node.propose(1, "a"));
@@ -89,7 +89,7 @@ fn what_is_chosen_needs_no_follower_that_has_it_all() {
 }
 
 #[test]
-fn a_new_leader_proposes_again_what_may_be_chosen_and_fills_gaps_with_no_ops() {
+fn a_new_leader_proposes_possibly_chosen_values_again_and_fills_gaps_with_no_ops() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     for (token, word) in [(1, "a"), (2, "b"), (3, "c")] {
@@ -167,7 +167,7 @@ fn a_follower_does_not_take_its_own_value_for_the_chosen_one() {
 }
 
 #[test]
-fn a_promise_is_durable_before_it_is_told() {
+fn a_promise_is_durable_before_it_is_sent() {
     let mut cluster = Cluster::start(3);
     cluster.node(2).disk = Disk::Manual;
     cluster.isolate(&[3]);
@@ -219,7 +219,7 @@ fn two_followers_are_a_majority_while_the_leaders_disk_stalls() {
 }
 
 #[test]
-fn who_hears_a_leader_promises_nobody_else() {
+fn a_node_with_a_live_leader_promises_no_other() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.input(3, Input::Timer(Timer::Election));
@@ -252,7 +252,7 @@ fn a_leader_that_a_member_refuses_takes_a_higher_ballot_at_once() {
 }
 
 #[test]
-fn a_bounded_leader_refuses_what_is_too_much_and_ends_every_proposal() {
+fn a_leader_refuses_excess_proposals_and_ends_every_proposal() {
     let mut cluster = Cluster::with(3, |config| {
         (config.bounds.max_command_bytes, config.bounds.max_uncommitted_bytes) = (10, 30);
     });

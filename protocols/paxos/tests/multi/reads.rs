@@ -90,7 +90,7 @@ fn read_is_confirmed_without_it_a_leader_that_was_overtaken_answers() {
 }
 
 #[test]
-fn a_question_joins_the_leaders_next_round() {
+fn a_read_request_joins_the_leaders_next_round() {
     let mut node = leader(Sound, 10);
     node.read(7);
     node.receive(3, ask(1, 1));
@@ -124,7 +124,7 @@ fn answers_before_what_was_adopted_is_chosen<R: Rules>(rules: R) -> bool {
 }
 
 #[test]
-fn read_after_adopted_is_chosen_without_it_a_new_leader_misses_what_was_acknowledged() {
+fn read_after_adopted_is_chosen_without_it_a_new_leader_misses_acknowledged_writes() {
     assert!(!answers_before_what_was_adopted_is_chosen(Sound));
     let rules = Without::named(RULES, &["read_after_adopted_is_chosen"]).expect("a rule");
     assert!(answers_before_what_was_adopted_is_chosen(rules));
@@ -148,7 +148,7 @@ fn no_more_reads_wait_than_the_bound_allows_here_and_at_the_leader() {
 }
 
 #[test]
-fn questions_die_with_the_leadership_and_strangers_ask_in_vain() {
+fn read_requests_end_with_the_leadership_and_non_members_are_ignored() {
     let mut node = leader(Sound, 10);
     node.receive(9, ask(1, 1));
     node.receive(3, ask(1, 1));
@@ -165,7 +165,7 @@ fn questions_die_with_the_leadership_and_strangers_ask_in_vain() {
 
 /// A late reply from the old leader does not answer a request once another node leads.
 #[test]
-fn a_question_under_way_while_the_leader_changes_yields_no_old_index() {
+fn a_read_request_in_flight_during_a_leader_change_yields_no_old_index() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.at(3, |node| node.read(7));

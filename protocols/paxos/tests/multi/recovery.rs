@@ -28,7 +28,7 @@ fn an_acceptor_comes_back_with_its_promise_and_all_that_it_accepted_gaps_include
 }
 
 #[test]
-fn what_was_not_durable_was_not_told_and_may_be_forgotten() {
+fn unsynced_state_was_not_sent_and_may_be_lost() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.node(2).disk = Disk::Manual;
@@ -64,7 +64,7 @@ fn a_restart_of_all_does_not_propose_the_log_again() {
 }
 
 #[test]
-fn a_snapshot_takes_the_place_of_what_was_accepted_before_it() {
+fn a_snapshot_replaces_the_values_before_it() {
     let mut cluster = Cluster::with(3, |config| {
         (config.bounds.snapshot_every, config.bounds.keep_log_bytes) = (10, 0);
     });

@@ -46,7 +46,7 @@ fn chosen_without_3(cluster: &mut Cluster<Without>) {
 }
 
 #[test]
-fn majority_promises_without_it_a_leader_has_not_heard_of_what_is_chosen() {
+fn majority_promises_without_it_a_leader_misses_a_chosen_value() {
     let broken = without("majority_promises", |cluster| {
         chosen_without_3(cluster);
         cluster.at(3, |node| node.fire(Timer::Election));
@@ -125,7 +125,7 @@ fn gaps_are_noops_without_it_values_move_down_into_the_gap() {
 }
 
 #[test]
-fn majority_accepts_without_it_what_one_node_accepted_is_told() {
+fn majority_accepts_without_it_a_value_accepted_by_one_node_is_delivered() {
     let broken = without("majority_accepts", |cluster| {
         cluster.elect(1);
         cluster.isolate(&[1]);
@@ -157,7 +157,7 @@ fn promises_are_kept_without_it_a_deposed_leader_is_still_obeyed() {
 }
 
 #[test]
-fn accept_is_durable_without_it_what_is_told_may_be_lost() {
+fn accept_is_durable_without_it_a_delivered_value_may_be_lost() {
     let broken = without("accept_is_durable", |cluster| {
         cluster.elect(1);
         cluster.node(2).disk = Disk::Manual;
@@ -181,7 +181,7 @@ fn ballot_is_unique_across_restarts_without_it_a_leader_leads_its_ballot_again()
 
 /// 1 accepted x in its own ballot, and y was chosen in a higher one.
 #[test]
-fn chosen_in_own_ballot_only_without_it_a_follower_tells_a_value_that_lost() {
+fn chosen_in_own_ballot_only_without_it_a_follower_delivers_a_value_that_lost() {
     let broken = without("chosen_in_own_ballot_only", |cluster| {
         cluster.elect(1);
         cluster.isolate(&[1]);

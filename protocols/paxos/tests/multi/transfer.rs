@@ -9,7 +9,7 @@ use synod_paxos::multi::{Message, Timer};
 use crate::multi::cluster::{Cluster, Founded as _};
 
 #[test]
-fn a_successor_takes_over_and_what_waited_is_refused_with_its_name() {
+fn a_successor_takes_over_and_waiting_proposals_are_redirected_to_it() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.at(1, |node| node.propose(1, "x"));
@@ -26,7 +26,7 @@ fn a_successor_takes_over_and_what_waited_is_refused_with_its_name() {
 }
 
 #[test]
-fn a_transfer_that_nobody_takes_ends_and_the_leader_goes_on() {
+fn a_transfer_that_no_node_takes_times_out_and_the_leader_continues() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.isolate(&[3]);
@@ -45,7 +45,7 @@ fn a_transfer_that_nobody_takes_ends_and_the_leader_goes_on() {
 }
 
 #[test]
-fn a_late_call_to_one_that_was_sent_more_since_is_void() {
+fn a_take_over_is_ignored_after_more_values_were_sent() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.at(1, |node| node.transfer(1, 2));
@@ -64,7 +64,7 @@ fn a_late_call_to_one_that_was_sent_more_since_is_void() {
 }
 
 #[test]
-fn leadership_goes_to_the_voter_of_the_highest_priority_once_it_is_there_for_long() {
+fn leadership_moves_to_the_highest_priority_voter_after_a_delay() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.at(1, |node| node.change(1, [Change::Prioritise { node: NodeId(2), priority: 5 }]));

@@ -47,7 +47,7 @@ fn campaign(cluster: &mut Cluster, id: u64) {
 }
 
 #[test]
-fn an_arbiter_is_heard_and_gets_no_entry() {
+fn an_arbiter_responds_and_gets_no_entries() {
     let mut cluster = group(2, Sound);
     cluster.at(1, |node| node.propose(7, "x"));
     let mut received = Vec::new();
@@ -68,7 +68,7 @@ fn an_arbiter_is_heard_and_gets_no_entry() {
 /// In a group of primary, secondary and arbiter, the secondary is lost: reads continue, writes
 /// wait.
 #[test]
-fn a_leader_with_its_arbiter_reads_and_commits_nothing() {
+fn a_leader_with_only_its_arbiter_reads_and_commits_nothing() {
     let mut cluster = group(2, Sound);
     cluster.isolate(&[2]);
     cluster.run(Duration::from_secs(3));
@@ -113,7 +113,7 @@ fn a_successor_is_elected_by_an_arbiter_and_waits_for_a_second_log() {
 }
 
 #[test]
-fn who_lacks_what_is_committed_never_leads_by_an_arbiters_vote() {
+fn an_arbiters_vote_elects_no_node_that_lacks_committed_entries() {
     let mut cluster = group(4, Sound);
     cluster.isolate(&[4]);
     cluster.at(1, |node| node.propose(7, "x"));
@@ -167,7 +167,7 @@ fn an_arbiter_that_held_the_log_before_still_answers_for_it() {
 }
 
 #[test]
-fn whoever_asks_an_arbiter_is_sent_to_the_leader() {
+fn an_arbiter_redirects_requests_to_the_leader() {
     let mut cluster = group(2, Sound);
     cluster.beat(1);
     cluster.at(3, |node| {

@@ -47,7 +47,7 @@ fn constrained(logs: &[&[u64]], term: u64, max_append_bytes: usize) -> Cluster {
 }
 
 #[test]
-fn the_only_node_that_is_heard_catches_up_and_leads() {
+fn the_only_reachable_node_catches_up_and_leads() {
     let mut cluster =
         constrained(&[&[1, 1, 1], &[1, 1, 1], &[1, 1, 1], &[1, 1, 1], &[1]], 1, 1 << 20);
     cluster.run(LONG);
@@ -155,7 +155,7 @@ fn a_piece_counts_only_for_a_log_that_is_behind() {
 
 /// Committed entries are never truncated, whatever a peer sends.
 #[test]
-fn a_piece_that_contradicts_what_is_committed_is_ignored() {
+fn a_piece_that_contradicts_committed_entries_is_ignored() {
     let mut node = crate::driver::Node::with_log(1, 3, 3, &[1, 1]);
     node.receive(2, append(3, entry(2, 1), &[3], 3));
     assert_eq!(node.view().commit.0, 3);
@@ -166,7 +166,7 @@ fn a_piece_that_contradicts_what_is_committed_is_ignored() {
 
 /// Once a leader appears, pieces still in flight are ignored.
 #[test]
-fn a_pull_ends_when_a_leader_is_heard() {
+fn a_pull_ends_when_a_leader_appears() {
     let mut node = crate::driver::Node::with_log(1, 3, 3, &[1]);
     node.fire(Timer::Election);
     node.receive(2, heartbeat(3, 0));
@@ -186,7 +186,7 @@ fn group_where_2_never_leads() -> Cluster<Sound> {
 
 /// The only up-to-date node may not lead, so another node pulls its entries.
 #[test]
-fn what_only_a_node_of_priority_0_has_is_not_lost_and_stops_nobody() {
+fn entries_that_only_a_priority_0_node_has_are_kept_and_block_no_election() {
     let mut cluster = group_where_2_never_leads();
     cluster.isolate(&[3]);
     cluster.at(1, |node| node.propose(21, "x"));
@@ -226,7 +226,7 @@ fn a_node_of_priority_0_in_an_earlier_term_is_pulled_from() {
 
 /// A healthy group never pulls, because a node with an up-to-date log campaigns a moment later.
 #[test]
-fn nobody_pulls_where_a_good_candidate_is_heard() {
+fn no_node_pulls_while_a_good_candidate_is_reachable() {
     let mut cluster = Cluster::with_logs(1, &[&[1, 1], &[1, 1], &[1]], |id| config(id, 3));
     let mut pulls = 0;
     cluster.isolate(&[1]);
@@ -303,7 +303,7 @@ pub(crate) fn a_leader_lives_on_while_its_follower_pulls(rules: Without) -> Opti
 
 /// The node rejects its old leader, and the next leader finds where their logs diverge.
 #[test]
-fn a_log_that_cut_what_it_acknowledged_is_repaired() {
+fn a_log_that_truncated_acknowledged_entries_is_repaired() {
     let mut cluster = pulled_what_was_acknowledged(Sound);
     assert_eq!(cluster.sometimes.count("a pull cut entries"), 1);
     assert_eq!(cluster.nodes[&4].view().commit, Index(0));

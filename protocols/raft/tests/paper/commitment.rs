@@ -165,7 +165,7 @@ fn a_cluster_of_one_commits_when_its_disk_has_it_and_not_before() {
 /// §5.3: "The leader keeps track of the highest index it knows to be committed, and it includes that
 /// index in future AppendEntries RPCs (including heartbeats)"; here also at once.
 #[test]
-fn followers_learn_at_once_what_was_committed() {
+fn followers_learn_the_commit_index_at_once() {
     let mut node = leader(3);
     node.sent.clear();
     node.receive(2, matches(2, 3));
@@ -187,7 +187,7 @@ fn the_first_entry_of_a_leader_is_a_no_op_of_its_term() {
 }
 
 #[test]
-fn a_command_is_committed_under_the_token_of_who_proposed_it_and_nobody_elses() {
+fn a_committed_command_carries_only_its_proposers_token() {
     let mut node = leader(3);
     node.propose(7, "x");
     node.propose(8, "y");

@@ -18,7 +18,7 @@ fn with_a_stalled_disk() -> Node {
 }
 
 #[test]
-fn a_vote_is_told_once_it_is_durable_and_asking_again_does_not_hasten_it() {
+fn a_vote_is_sent_once_it_is_durable_even_if_requested_again() {
     let mut node = with_a_stalled_disk();
     for _ in 0..3 {
         assert_eq!(node.answer(2, vote(3, entry(2, 2))), []);

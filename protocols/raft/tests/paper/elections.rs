@@ -49,7 +49,7 @@ fn when_servers_start_up_they_begin_as_followers() {
 
 /// Figure 2, all servers.
 #[test]
-fn a_higher_term_makes_anyone_a_follower_in_that_term() {
+fn a_higher_term_makes_any_node_a_follower_in_that_term() {
     for mut node in [follower(), candidate(), leader()] {
         let messages = [
             wished_vote(9, entry(0, 0)),
@@ -261,7 +261,7 @@ fn a_split_vote_ends_in_another_election() {
 /// §5.2: the winner "sends heartbeat messages to all of the other servers to establish its authority";
 /// figure 2: "repeat during idle periods".
 #[test]
-fn a_leader_is_heard_at_once_and_then_regularly() {
+fn a_leader_sends_heartbeats_at_once_and_then_regularly() {
     let mut node = candidate();
     node.sent.clear();
     node.receive(2, vote_reply(3, true));
@@ -280,7 +280,7 @@ fn a_leader_is_heard_at_once_and_then_regularly() {
 /// Thesis §6.2: "a leader steps down if an election timeout elapses without a successful round of
 /// heartbeats to a majority of its cluster".
 #[test]
-fn a_leader_that_hears_no_majority_for_an_election_timeout_steps_down() {
+fn a_leader_without_a_majority_for_an_election_timeout_steps_down() {
     let mut node = leader();
     for _ in 0..3 {
         node.receive(2, Message::HeartbeatReply { term: Epoch(3), round: 0, promise_ms: 0 });
@@ -335,7 +335,7 @@ fn an_uncontested_election_takes_two_messages_for_each_other_node_and_pre_vote_a
 }
 
 #[test]
-fn a_pre_vote_changes_nothing_at_the_one_who_is_asked() {
+fn a_pre_vote_changes_nothing_at_its_receiver() {
     for mut node in [follower(), candidate(), leader()] {
         let before = (node.view(), node.records.clone(), node.timers.clone());
         node.receive(2, pre_vote(7, entry(9, 6)));
@@ -346,7 +346,7 @@ fn a_pre_vote_changes_nothing_at_the_one_who_is_asked() {
 /// Thesis §9.6: the others answer yes only "if they have not received heartbeats from a valid leader
 /// for at least a baseline election timeout".
 #[test]
-fn who_hears_a_leader_and_who_leads_would_not_vote() {
+fn a_leader_and_a_node_with_a_live_leader_refuse_pre_votes() {
     let mut node = follower();
     let would_vote = |node: &mut Node| node.answer(3, pre_vote(3, entry(2, 2)));
     node.receive(2, heartbeat(2, 0));
@@ -382,7 +382,7 @@ fn a_late_pre_vote_reply_starts_no_second_election() {
 /// hearing from a current leader, it does not update its term or grant its vote"; and a leader counts as
 /// hearing itself.
 #[test]
-fn a_vote_that_no_leader_wished_for_changes_nothing_where_one_is_heard() {
+fn a_vote_request_without_a_transfer_is_ignored_while_a_leader_is_live() {
     let mut with_leader = follower();
     with_leader.receive(2, heartbeat(2, 0));
     for mut node in [with_leader.clone(), leader()] {
@@ -412,7 +412,7 @@ fn a_sticky_node_still_votes_in_its_own_term() {
 /// Sticky followers must not permanently exclude a node whose term is higher than the leader's. Its
 /// reply makes the leader step down.
 #[test]
-fn a_candidate_that_nobody_listens_to_gets_back_in_by_its_answers() {
+fn an_ignored_candidate_rejoins_through_its_replies() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.beat(1);
@@ -429,7 +429,7 @@ fn a_candidate_that_nobody_listens_to_gets_back_in_by_its_answers() {
 
 /// Thesis §9.6: the purpose of pre-vote.
 #[test]
-fn a_node_that_was_cut_off_disturbs_nobody_when_it_comes_back() {
+fn a_node_that_was_cut_off_causes_no_election_when_it_returns() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.isolate(&[3]);

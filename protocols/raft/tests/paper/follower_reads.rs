@@ -87,7 +87,7 @@ fn a_follower_asks_once_per_flush_for_any_number_of_reads() {
 /// Steps 1 to 3 at the leader: the commit index, current and confirmed in a round that began after
 /// the request.
 #[test]
-fn a_question_joins_the_leaders_next_round() {
+fn a_read_request_joins_the_leaders_next_round() {
     let mut node = leader(3);
     node.read(7);
     node.receive(3, ask(1, 1));
@@ -101,7 +101,7 @@ fn a_question_joins_the_leaders_next_round() {
 }
 
 #[test]
-fn a_new_leader_answers_no_question_before_it_committed_an_entry_of_its_term() {
+fn a_new_leader_answers_no_read_request_before_it_committed_in_its_term() {
     let mut node = Node::with_log(1, 3, 1, &[1, 1]);
     node.win(&[2]);
     node.receive(3, ask(2, 1));
@@ -115,7 +115,7 @@ fn a_new_leader_answers_no_question_before_it_committed_an_entry_of_its_term() {
 /// Steps 4 and 5 at the follower: "wait for its state machine to advance at least as far as the
 /// readIndex".
 #[test]
-fn a_read_is_ready_once_the_follower_told_everything_up_to_its_index() {
+fn a_read_is_ready_once_the_follower_delivered_up_to_its_index() {
     let mut node = follower();
     node.read(7);
     let id = question(&mut node);
@@ -162,7 +162,7 @@ fn a_learner_serves_reads() {
 /// raft PR #397 and etcd #21399: the answer to a request does not apply to later reads, however
 /// often the request is resent.
 #[test]
-fn raft_397_a_question_that_is_asked_again_is_for_no_read_that_came_since() {
+fn raft_397_a_repeated_request_covers_no_later_read() {
     let mut node = follower();
     node.read(7);
     let first = question(&mut node);
@@ -183,7 +183,7 @@ fn raft_397_a_question_that_is_asked_again_is_for_no_read_that_came_since() {
 }
 
 #[test]
-fn an_answer_counts_for_its_question_and_earlier_ones_only() {
+fn an_answer_covers_only_its_request_and_earlier_ones() {
     let mut node = follower();
     node.read(7);
     let first = question(&mut node);
@@ -205,7 +205,7 @@ fn an_answer_counts_for_its_question_and_earlier_ones_only() {
 }
 
 #[test]
-fn an_answer_to_an_earlier_life_is_not_taken() {
+fn an_answer_to_an_earlier_incarnation_is_ignored() {
     let mut node = follower();
     node.read(7);
     let id = question(&mut node);
@@ -260,7 +260,7 @@ fn reads_end_when_the_leader_or_the_term_changes_or_the_link_closes() {
 }
 
 #[test]
-fn reads_end_when_the_leader_says_that_it_is_none_or_busy() {
+fn reads_end_when_the_leader_answers_not_leader_or_busy() {
     for (result, refusal) in
         [(ReadResult::NotLeader, not_leader(None)), (ReadResult::Busy, Refusal::Busy)]
     {
@@ -329,7 +329,7 @@ fn no_more_reads_wait_than_the_bound_allows_here_and_at_the_leader() {
 }
 
 #[test]
-fn questions_die_with_the_leadership_and_strangers_ask_in_vain() {
+fn read_requests_end_with_the_leadership_and_non_members_are_ignored() {
     let mut node = leader(3);
     node.receive(9, ask(1, 1));
     node.receive(3, ask(1, 1));
@@ -346,7 +346,7 @@ fn questions_die_with_the_leadership_and_strangers_ask_in_vain() {
 /// etcd #21375 (3.6.9): a request sent to one leader is not answered by the next leader before it
 /// has committed in its own term, nor by a late reply from the first.
 #[test]
-fn etcd_21375_a_question_under_way_while_the_leader_changes_yields_no_old_index() {
+fn etcd_21375_a_read_request_during_a_leader_change_yields_no_old_index() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.at(3, |node| node.read(7));
@@ -372,7 +372,7 @@ fn etcd_21375_a_question_under_way_while_the_leader_changes_yields_no_old_index(
 /// etcd #20418: a follower is paused while others write, and a leader is paused while another is
 /// elected. Both resume a read-index request from before the pause.
 #[test]
-fn etcd_20418_a_question_asked_before_a_pause_yields_no_old_index_after_it() {
+fn etcd_20418_a_read_request_from_before_a_pause_yields_no_old_index() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.at(3, |node| node.read(7));

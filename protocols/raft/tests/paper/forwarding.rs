@@ -50,7 +50,7 @@ fn effects<R: Rules>(node: &Node<R>, command: &str) -> usize {
 }
 
 #[test]
-fn what_a_follower_proposes_is_appended_by_its_leader_and_ends_committed_here() {
+fn a_followers_proposal_is_forwarded_and_reported_committed_locally() {
     let mut cluster = group(synod_engine::Sound);
     cluster.at(2, |node| node.propose(7, "x"));
     cluster.at(3, |node| node.propose(8, "y"));
@@ -62,7 +62,7 @@ fn what_a_follower_proposes_is_appended_by_its_leader_and_ends_committed_here() 
 }
 
 #[test]
-fn nothing_is_forwarded_unless_that_is_wanted_and_a_leader_is_known() {
+fn proposals_are_forwarded_only_if_enabled_and_a_leader_is_known() {
     let mut node = Node::founder(2, 3);
     node.receive(1, heartbeat(1, 0));
     node.propose(1, "x");
@@ -75,7 +75,7 @@ fn nothing_is_forwarded_unless_that_is_wanted_and_a_leader_is_known() {
 }
 
 #[test]
-fn what_a_leader_refuses_is_refused_here() {
+fn a_leaders_refusal_is_passed_on_locally() {
     let mut cluster = group(synod_engine::Sound);
     cluster.isolate(&[1, 2]);
     cluster.nodes.get_mut(&2).unwrap().events.clear();
@@ -116,7 +116,7 @@ pub(crate) fn a_forward_is_doubled(rules: Without) -> Option<String> {
 }
 
 #[test]
-fn a_parcel_that_comes_late_is_not_taken_after_later_ones() {
+fn a_late_parcel_is_ignored_after_later_ones() {
     let mut cluster = group(synod_engine::Sound);
     cluster.at(2, |node| node.propose(1, "first"));
     cluster.at(2, |node| node.propose(2, "second"));
@@ -132,7 +132,7 @@ fn a_parcel_that_comes_late_is_not_taken_after_later_ones() {
 }
 
 #[test]
-fn when_leader_link_or_answer_are_lost_the_fate_is_unknown_and_what_was_not_sent_is_refused() {
+fn losing_leader_link_or_answer_leaves_sent_proposals_unknown_and_refuses_the_rest() {
     let lost = |case: fn(&mut Cluster)| {
         let mut cluster = group(synod_engine::Sound);
         cluster.at(2, |node| node.propose(7, "x"));
@@ -182,7 +182,7 @@ fn forwarder() -> (Node, u64) {
 /// The leader's commit notifications for other proposals do not age a forwarded proposal. Only time
 /// does.
 #[test]
-fn an_answer_is_taken_to_be_lost_after_a_time_and_not_after_so_many_messages() {
+fn an_answer_times_out_by_time_and_not_by_message_count() {
     let (mut node, lane) = forwarder();
     (1..=30).for_each(|commit| node.receive(1, heartbeat(1, commit)));
     let mut waits = node.clone();
@@ -207,7 +207,7 @@ fn an_answer_is_taken_to_be_lost_after_a_time_and_not_after_so_many_messages() {
 /// The next leader may commit entries that a node appended as leader, so that node does not refuse
 /// even a late copy of their proposal.
 #[test]
-fn who_may_have_led_a_term_refuses_nothing_that_was_forwarded_in_it() {
+fn a_possible_former_leader_refuses_nothing_forwarded_in_its_term() {
     let mut config = config(1, 3);
     config.forward_proposals = true;
     let mut node = Node::recover(config, []);
@@ -268,7 +268,7 @@ fn an_entry_that_a_snapshot_covers_leaves_its_proposal_unknown() {
 
 /// Proposals made together take one message to the leader and one back.
 #[test]
-fn what_is_forwarded_together_is_answered_together() {
+fn proposals_forwarded_together_are_answered_together() {
     let mut cluster = group(synod_engine::Sound);
     cluster.at(2, |node| {
         for token in 1..=3 {
@@ -292,7 +292,7 @@ fn what_is_forwarded_together_is_answered_together() {
 }
 
 #[test]
-fn what_waits_to_be_forwarded_is_bounded() {
+fn the_forwarding_queue_is_bounded() {
     let mut config = config(2, 3);
     (config.forward_proposals, config.bounds.max_forwarded_bytes) = (true, 144);
     let mut node = Node::recover(config, []);

@@ -52,7 +52,7 @@ fn is_committed(cluster: &Cluster, token: u64) -> bool {
 }
 
 #[test]
-fn an_idle_group_says_nothing_and_its_leader_stays() {
+fn an_idle_group_sends_nothing_and_keeps_its_leader() {
     let mut cluster = asleep();
     let mut sent = 0;
     cluster.run_but(HOUR, |_| {
@@ -65,7 +65,7 @@ fn an_idle_group_says_nothing_and_its_leader_stays() {
 }
 
 #[test]
-fn nobody_rests_by_default() {
+fn hibernation_is_off_by_default() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     let mut heartbeats = 0;
@@ -89,7 +89,7 @@ fn a_proposal_wakes_the_group_and_it_rests_again() {
 }
 
 #[test]
-fn a_snapshot_wakes_nobody() {
+fn a_snapshot_wakes_no_node() {
     let mut cluster = asleep();
     for id in 1..=3 {
         let request = Request::Compact;
@@ -145,7 +145,7 @@ fn a_group_with_a_member_that_is_away_or_behind_does_not_rest() {
 
 /// Closed links reveal that the leader died.
 #[test]
-fn a_leader_that_dies_in_its_sleep_is_replaced() {
+fn a_leader_that_crashes_while_hibernating_is_replaced() {
     let mut cluster = asleep();
     cluster.isolate(&[1]);
     for id in [2, 3] {
@@ -159,7 +159,7 @@ fn a_leader_that_dies_in_its_sleep_is_replaced() {
 /// No link closes, so no node notices until a request arrives. The node that receives it wakes the
 /// others by campaigning, and they eventually stop refusing it.
 #[test]
-fn a_leader_that_stands_still_in_its_sleep_is_replaced_once_somebody_asks() {
+fn a_leader_that_pauses_while_hibernating_is_replaced_after_a_request() {
     let mut cluster = asleep();
     cluster.isolate(&[1]);
     cluster.run(HOUR);
@@ -193,7 +193,7 @@ fn a_lost_call_to_rest_costs_no_leadership() {
 
 /// A restarted node finds its leader without disrupting the group.
 #[test]
-fn a_follower_that_restarts_among_sleepers_is_brought_up_to_date() {
+fn a_follower_that_restarts_in_a_hibernating_group_is_brought_up_to_date() {
     let mut cluster = asleep();
     cluster.reboot(3);
     cluster.run(ELECTION);
@@ -204,7 +204,7 @@ fn a_follower_that_restarts_among_sleepers_is_brought_up_to_date() {
 
 /// A follower that lacks an entry, or does not know that it is committed, ignores `Rest`.
 #[test]
-fn a_follower_rests_only_with_all_there_is() {
+fn a_follower_hibernates_only_with_the_complete_log() {
     let mut cluster = sleepy();
     let call = |index, term| Message::Rest { term: Epoch(1), last: entry(index, term) };
     for wrong in [call(0, 0), call(2, 1)] {
@@ -238,7 +238,7 @@ fn a_follower_whose_user_waits_for_its_leader_does_not_rest() {
 /// A reply normally wakes no node, but one with a later term ends the leadership under which the
 /// node hibernated.
 #[test]
-fn a_follower_that_rests_and_hears_of_a_later_term_waits_for_a_leader() {
+fn a_hibernating_follower_that_sees_a_later_term_waits_for_a_leader() {
     let mut config = config(3, 3);
     config.hibernate_after_heartbeats = Some(10);
     let mut node = Node::recover(config, []);

@@ -118,7 +118,7 @@ fn a_snapshot_without_voters_or_of_an_impossible_term_is_ignored() {
 /// An unknown sender may be a member that the node's log does not list yet, so its requests are
 /// handled (thesis §4.1). Its replies are ignored.
 #[test]
-fn the_answers_of_strangers_count_for_nothing() {
+fn replies_of_non_members_are_ignored() {
     assert_ignored(&matches(5, 9), 4);
     assert_ignored(&conflict(5, 3, 1, (1, 1)), 4);
     assert_ignored(&Message::HeartbeatReply { term: Epoch(5), round: 1, promise_ms: 0 }, 4);
@@ -132,7 +132,7 @@ fn the_answers_of_strangers_count_for_nothing() {
 }
 
 #[test]
-fn what_claims_to_come_from_oneself_but_only_a_peer_says_is_ignored() {
+fn peer_messages_that_claim_to_come_from_the_node_itself_are_ignored() {
     let last = entry(9, 9);
     assert_ignored(&Message::Vote { term: Epoch(6), last, transfer: true }, 1);
     assert_ignored(&Message::TimeoutNow { term: Epoch(6), last }, 1);
@@ -154,7 +154,7 @@ fn is_accepted(message: &Message) -> bool {
 /// For each consistency limit of a message, a value just within it is handled, and one beyond it is
 /// ignored.
 #[test]
-fn what_contradicts_itself_is_not_even_heard() {
+fn malformed_messages_are_dropped() {
     let term = Epoch(5);
     let forward = |first, count: usize| {
         let commands = vec![Bytes::from_static(b"x"); count];
@@ -199,7 +199,7 @@ fn what_contradicts_itself_is_not_even_heard() {
 /// After any invalid input the log stays valid, committed entries stay, and a restart can read the
 /// log.
 #[test]
-fn no_nonsense_breaks_a_node() {
+fn arbitrary_messages_break_no_node() {
     for seed in 0..3_000 {
         let mut random = Random::new(seed);
         let mut node = one_of_each()[seed as usize % 3].clone();

@@ -55,7 +55,7 @@ fn followers() -> [Node; 3] {
 }
 
 #[test]
-fn two_leaders_of_a_term_are_seen() {
+fn two_leaders_of_a_term_are_detected() {
     let [mut one, mut two, mut three] = followers();
     [&mut one, &mut two].into_iter().for_each(|node| node.win(&[3]));
     three.receive(1, crate::driver::vote(1, crate::driver::entry(0, 0)));
@@ -68,7 +68,7 @@ fn two_leaders_of_a_term_are_seen() {
 }
 
 #[test]
-fn a_leader_that_replaces_an_entry_is_seen() {
+fn a_leader_that_replaces_an_entry_is_detected() {
     let [mut one, two, _] = followers();
     one.win(&[3]);
     let mut watch = Watch::default();
@@ -80,7 +80,7 @@ fn a_leader_that_replaces_an_entry_is_seen() {
 }
 
 #[test]
-fn entries_of_one_name_that_differ_in_what_they_say_or_follow_are_seen() {
+fn entries_with_one_id_but_different_content_or_prefix_are_detected() {
     let [one, two, three] = followers();
     let mut watch = Watch::default();
     assert_eq!(watch.sees(&one, writes(1, &[1, 1, 1])), None);
@@ -100,7 +100,7 @@ fn entries_of_one_name_that_differ_in_what_they_say_or_follow_are_seen() {
 }
 
 #[test]
-fn a_leader_that_lacks_a_committed_entry_is_seen() {
+fn a_leader_that_lacks_a_committed_entry_is_detected() {
     let [one, _, _] = followers();
     for (log, expected) in [(&[1, 1][..], None), (&[1], Some("Leader Completeness"))] {
         let mut watch = Watch::default();
@@ -114,7 +114,7 @@ fn a_leader_that_lacks_a_committed_entry_is_seen() {
 }
 
 #[test]
-fn users_that_are_told_different_entries_or_miss_one_are_seen() {
+fn different_or_skipped_deliveries_are_detected() {
     let [one, two, three] = followers();
     let mut watch = Watch::default();
     assert_eq!(watch.sees(&one, commits(1, &[1])), Some("State Machine Safety"), "not in its log");
@@ -130,7 +130,7 @@ fn users_that_are_told_different_entries_or_miss_one_are_seen() {
 }
 
 #[test]
-fn a_committed_entry_that_is_lost_or_a_snapshot_of_what_is_not_committed_are_seen() {
+fn lost_committed_entries_and_uncommitted_snapshots_are_detected() {
     let [one, two, _] = followers();
     let mut watch = Watch::default();
     assert_eq!(watch.sees(&one, writes(1, &[1, 1, 1])), None);
@@ -153,7 +153,7 @@ fn a_committed_entry_that_is_lost_or_a_snapshot_of_what_is_not_committed_are_see
 /// A node that was not counted may lose a committed entry to a deposed leader that has not noticed
 /// yet.
 #[test]
-fn a_log_that_may_have_been_counted_keeps_what_is_committed() {
+fn a_log_that_may_have_been_counted_keeps_committed_entries() {
     let [one, two, mut three] = followers();
     three.receive(1, vote_reply(3, false));
     three.win(&[1]);
@@ -170,7 +170,7 @@ fn a_log_that_may_have_been_counted_keeps_what_is_committed() {
 
 /// A vote that was sent stays binding across crashes, but not after the voter's directory is wiped.
 #[test]
-fn a_second_vote_in_a_term_is_seen() {
+fn a_second_vote_in_a_term_is_detected() {
     let mut invariants = Invariants::default();
     let votes = |invariants: &mut Invariants, candidate, term, granted| {
         let (to, message) = (To::Node(NodeId(candidate)), vote_reply(term, granted));
@@ -188,7 +188,7 @@ fn a_second_vote_in_a_term_is_seen() {
 
 /// Acknowledged entries count towards that leader's commits.
 #[test]
-fn an_acknowledged_entry_that_is_replaced_or_lost_is_seen() {
+fn an_acknowledged_entry_that_is_replaced_or_lost_is_detected() {
     let one = Node::with_log(1, 3, 1, &[]);
     let mut watch = Watch::default();
     let acknowledge = |watch: &mut Watch, index| {
@@ -206,7 +206,7 @@ fn an_acknowledged_entry_that_is_replaced_or_lost_is_seen() {
 
 /// The checker follows the nodes' effects, and periodically compares the result with their state.
 #[test]
-fn a_log_that_no_step_wrote_is_seen() {
+fn a_log_that_no_step_wrote_is_detected() {
     let node = Node::with_log(1, 3, 2, &[1, 1, 2]);
     let mut watch = Watch::default();
     assert!(watch.checkpoint(&node).is_some());
@@ -219,7 +219,7 @@ fn a_log_that_no_step_wrote_is_seen() {
 /// Each coverage point is counted once when it happens, so that a run that never reaches it can be
 /// identified.
 #[test]
-fn what_happened_is_counted_when_it_happens() {
+fn coverage_points_are_counted_when_they_occur() {
     let mut cluster = Cluster::with_one_behind();
     cluster.heal();
     cluster.beat(1);

@@ -172,7 +172,7 @@ fn etcd_20418_a_leader_that_was_paused_reads_by_no_old_lease() {
 }
 
 #[test]
-fn a_question_of_a_follower_is_answered_by_lease_at_once() {
+fn a_followers_read_request_is_answered_by_lease_at_once() {
     let mut node = leader(&[(2, PROMISE_MS)]);
     let id = synod_raft::ReadId { life: 9, number: 1 };
     let answer = node.answer(3, Message::ReadIndex { term: Epoch(1), id });
@@ -182,7 +182,7 @@ fn a_question_of_a_follower_is_answered_by_lease_at_once() {
 /// "servers … deny their votes": a node that answered a heartbeat neither votes nor campaigns for
 /// an election timeout by its own clock.
 #[test]
-fn a_follower_that_answered_votes_for_nobody_while_its_promise_lasts() {
+fn a_follower_grants_no_vote_while_its_promise_lasts() {
     let mut node = bound();
     node.input(Input::Link { peer: NodeId(1), state: LinkState::Closed });
     node.wait(ms(PROMISE_MS - 1));
@@ -200,7 +200,7 @@ fn a_follower_that_answered_votes_for_nobody_while_its_promise_lasts() {
 /// A restarted node does not remember its promise, but no promise lasts longer than an election
 /// timeout.
 #[test]
-fn a_node_that_starts_again_votes_for_nobody_for_an_election_timeout() {
+fn a_restarted_node_grants_no_vote_for_an_election_timeout() {
     let mut node = bound();
     node.reboot();
     node.wait(ms(PROMISE_MS - 1));
@@ -216,7 +216,7 @@ fn a_node_that_starts_again_votes_for_nobody_for_an_election_timeout() {
 }
 
 #[test]
-fn where_leases_are_off_nobody_promises_and_nobody_reads_by_them() {
+fn without_leases_no_node_promises_or_reads_by_lease() {
     let mut node = Node::founder(2, 3);
     node.receive(1, append(1, entry(0, 0), &[], 0));
     let answer = node.answer(1, heartbeat(1, 0));
@@ -234,7 +234,7 @@ fn where_leases_are_off_nobody_promises_and_nobody_reads_by_them() {
 /// "the leader would need to expire its lease before transferring leadership". It gets no new lease
 /// in that term, since its successor may campaign at any time.
 #[test]
-fn a_leader_that_wished_for_a_successor_holds_no_lease_any_more() {
+fn a_leader_that_handed_over_holds_no_lease() {
     let mut cluster = group(Sound);
     renew(&mut cluster);
     assert_eq!(read(&mut cluster), [(1, vec![7])]);
@@ -253,7 +253,7 @@ fn a_leader_that_wished_for_a_successor_holds_no_lease_any_more() {
 
 /// Nodes that promised still vote for the successor, because the leader released them.
 #[test]
-fn a_promise_does_not_keep_from_voting_for_whom_the_leader_wishes() {
+fn a_promise_allows_a_vote_for_the_transfer_target() {
     let mut cluster = group(Sound);
     renew(&mut cluster);
     let request = Request::Transfer(Some(NodeId(2)));

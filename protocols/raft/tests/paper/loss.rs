@@ -62,7 +62,7 @@ fn a_follower_that_restarted_while_nothing_is_proposed_learns_the_commit_index()
 }
 
 #[test]
-fn a_follower_that_campaigned_in_vain_learns_the_commit_index() {
+fn a_follower_that_lost_an_election_learns_the_commit_index() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.at(1, |node| node.propose(1, "x"));
@@ -80,7 +80,7 @@ fn a_follower_that_campaigned_in_vain_learns_the_commit_index() {
 
 /// Drops every `n`th message of each kind in turn during proposals, then stops dropping.
 #[test]
-fn whatever_is_lost_is_made_good_once_the_network_is() {
+fn lost_messages_are_repaired_once_the_network_recovers() {
     for n in 1..=5 {
         for kind in 0..17 {
             let mut cluster = Cluster::start(3);

@@ -222,7 +222,7 @@ fn a_removed_leader_steps_down_when_its_removal_is_committed() {
 
 /// Thesis §4.2.3: a node that is unaware of its removal does not disrupt the group.
 #[test]
-fn a_removed_node_disturbs_nobody() {
+fn a_removed_node_causes_no_election() {
     let mut cluster = group(3, 0, Sound);
     cluster.isolate(&[3]);
     cluster.at(1, |node| node.change(7, [remove(3)]));
@@ -260,7 +260,7 @@ fn a_learner_and_a_removed_node_forget_a_leader_that_is_silent() {
 /// A node that lost its data is removed and added again in one change, so the leader knows nothing
 /// about its log. Seed 1590 of the store's simulation probed forever where the lost log had ended.
 #[test]
-fn who_lost_its_data_is_sent_the_log_from_scratch() {
+fn a_node_that_lost_its_data_is_sent_the_whole_log() {
     let mut cluster = group(3, 0, Sound);
     let Change::Add { node, mut contact } = add(3) else { panic!("an add") };
     contact.incarnation = Incarnation(99);
@@ -276,7 +276,7 @@ fn who_lost_its_data_is_sent_the_log_from_scratch() {
 /// A voter that is only cut off could form a quorum with one other node, and its new incarnation
 /// one with the leader.
 #[test]
-fn a_voter_is_not_exchanged_for_another_life_in_one_step() {
+fn a_voter_is_not_replaced_by_its_next_incarnation_in_one_step() {
     let mut cluster = group(3, 1, Sound);
     cluster.beat(1);
     let exchange = [remove(3), add(3)];
@@ -293,7 +293,7 @@ fn a_voter_is_not_exchanged_for_another_life_in_one_step() {
 /// A node that lost its data finds its old member entry while it catches up, but does not inherit
 /// its rights. Seed 1689 of the store's simulation had two leaders.
 #[test]
-fn who_lost_its_data_does_not_campaign_as_the_member_that_it_was() {
+fn a_node_that_lost_its_data_does_not_campaign_as_its_old_incarnation() {
     let cluster = group(3, 0, Sound);
     let campaigns = |incarnation| {
         let mut config = config_with(3, 3, Sound);
@@ -311,7 +311,7 @@ fn who_lost_its_data_does_not_campaign_as_the_member_that_it_was() {
 /// and so the only electable node. Seed 75 of the store's simulation stalled like this, after a
 /// joint change.
 #[test]
-fn who_is_removed_by_an_entry_that_only_it_has_can_still_be_elected() {
+fn a_node_removed_by_an_entry_that_only_it_has_can_still_be_elected() {
     let mut cluster = group(2, 0, Sound);
     cluster.at(1, |node| node.change(7, [remove(1)]));
     cluster.settle_but(|_| true);
@@ -396,7 +396,7 @@ fn a_node_of_no_group_cannot_be_forced_alone() {
 
 /// Forcing such a node would create a group that no node can lead.
 #[test]
-fn a_node_that_its_log_does_not_name_in_this_life_cannot_be_forced_alone() {
+fn a_node_whose_incarnation_is_not_in_its_log_cannot_be_forced_alone() {
     let mut config = config_with(3, 3, Sound);
     (config.part.initial_voters, config.part.incarnation) = (None, Some(Incarnation(7)));
     let records = lived(3, 1, None, &[1]);

@@ -90,7 +90,7 @@ fn elections_and_consistency_checks_need_no_entries() {
 }
 
 #[test]
-fn a_late_follower_is_asked_without_entries_and_sent_what_was_read() {
+fn a_late_follower_is_probed_without_entries_and_sent_entries_from_disk() {
     let mut node = leader();
     node.receive(3, conflict(3, 4, 1));
     assert_eq!(appends_to(&mut node, 3), [None], "a question needs no entries");
@@ -120,7 +120,7 @@ fn only_entries_of_the_terms_that_the_log_has_are_sent() {
 }
 
 #[test]
-fn what_is_read_too_late_is_sent_to_nobody() {
+fn entries_that_are_read_too_late_are_not_sent() {
     let deposes = Input::Message { from: NodeId(2), message: append(4, entry(5, 3), &[], 0) };
     for (event, goes_on) in
         [(Input::Link { peer: NodeId(3), state: LinkState::Closed }, true), (deposes, false)]
@@ -159,7 +159,7 @@ fn a_window_that_is_full_takes_no_more_than_it_has_room_for() {
 
 /// Evicted entries that are not durable yet are read once they are.
 #[test]
-fn a_read_begins_once_all_that_was_evicted_is_durable() {
+fn a_disk_read_begins_once_all_evicted_entries_are_durable() {
     let mut node = leader();
     node.disk = Disk::Manual;
     node.propose(1, "x");
@@ -187,7 +187,7 @@ fn a_leader_evicts_nothing_that_its_own_disk_lacks() {
 }
 
 #[test]
-fn what_the_state_machine_has_to_take_in_is_bounded_in_bytes() {
+fn unapplied_entries_are_bounded_in_bytes() {
     let mut config = config(1, 3);
     config.bounds.max_unapplied_bytes = 40;
     let mut node = Node::recover(config, []);

@@ -70,7 +70,7 @@ fn a_read_waits_for_a_majority_that_confirms_the_leader() {
 
 /// Thesis §6.4, step 3: the round is one that began after the read was asked for.
 #[test]
-fn a_confirmation_of_what_was_asked_before_the_read_does_not_count() {
+fn a_confirmation_of_a_round_before_the_read_does_not_count() {
     let mut node = leader(3);
     node.fire(Timer::Heartbeat);
     let old = round_asked(&mut node, 2).unwrap();
@@ -109,7 +109,7 @@ fn a_read_is_of_the_commit_index_when_its_round_began() {
 }
 
 #[test]
-fn a_read_is_ready_only_after_the_entries_that_it_must_see_were_told() {
+fn a_read_is_ready_only_after_the_entries_that_it_must_see_are_delivered() {
     let mut node = leader(3);
     node.propose(1, "x");
     node.input(Input::Message { from: NodeId(2), message: matches(1, 2) });

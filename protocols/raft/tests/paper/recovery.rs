@@ -132,7 +132,7 @@ fn records_that_no_node_could_have_written_are_corrupt() {
 /// The explorer treats nodes with equal fingerprints as equal. Different future behaviour must
 /// change the fingerprint, and absolute time must not.
 #[test]
-fn a_fingerprint_is_of_what_a_node_will_do_and_not_of_when_it_came_there() {
+fn a_fingerprint_depends_on_state_and_not_on_absolute_time() {
     let fingerprint = |node: &Node| {
         let mut hasher = std::hash::DefaultHasher::new();
         node.engine.fingerprint(node.now, &mut hasher);

@@ -52,7 +52,7 @@ fn entries_are_refused_unless_the_entry_before_them_is_shared() {
 /// different terms), delete the existing entry and all that follow it"; "Append any new entries not
 /// already in the log".
 #[test]
-fn a_conflicting_entry_goes_with_all_that_follow_it_and_no_other_does() {
+fn a_conflict_truncates_exactly_the_entries_from_it_on() {
     for (previous, new, expected) in [
         (entry(3, 2), &[3, 3][..], &[1, 1, 2, 3, 3][..]),
         (entry(2, 1), &[3], &[1, 1, 3]),
@@ -82,7 +82,7 @@ fn an_old_append_that_arrives_late_takes_nothing_away() {
 }
 
 #[test]
-fn only_what_is_new_is_written() {
+fn only_new_entries_are_written() {
     let mut node = follower();
     node.receive(2, append(3, entry(1, 1), &[1], 0));
     node.receive(2, append(3, entry(2, 1), &[2, 2], 0));
@@ -121,7 +121,7 @@ fn the_commit_index_never_falls() {
 
 /// A follower's agreement with one leader does not carry over to the next.
 #[test]
-fn what_is_shared_with_one_leader_is_not_taken_to_be_shared_with_the_next() {
+fn the_prefix_shared_with_one_leader_does_not_carry_over_to_the_next() {
     let mut node = follower();
     node.receive(2, append(3, entry(3, 2), &[3, 3], 0));
     node.receive(3, heartbeat(4, 5));
@@ -271,7 +271,7 @@ fn no_append_exceeds_its_bound_in_bytes_unless_one_entry_does() {
 }
 
 #[test]
-fn the_window_is_bounded_in_bytes_too_and_opens_with_what_is_acknowledged() {
+fn the_window_is_bounded_in_bytes_and_opens_on_acknowledgement() {
     let mut config = config(1, 3);
     (config.bounds.max_in_flight_bytes, config.bounds.max_append_bytes) = (36, 18);
     let mut leader = Node::recover(config, []);
@@ -292,7 +292,7 @@ fn the_window_is_bounded_in_bytes_too_and_opens_with_what_is_acknowledged() {
 
 /// An acknowledgement of less than was probed for: the rest is sent from there on.
 #[test]
-fn an_acknowledgement_tells_where_to_go_on_whatever_was_probed() {
+fn an_acknowledgement_sets_the_next_index_whatever_was_probed() {
     let mut leader = Node::with_log(1, 3, 5, &[1, 1, 4, 4, 5, 5]);
     leader.win(&[2]);
     leader.sent.clear();
@@ -324,7 +324,7 @@ fn after_a_broken_link_everything_unacknowledged_is_sent_again() {
 
 /// A silent loss is detected between two heartbeats.
 #[test]
-fn a_follower_that_does_not_get_on_is_asked_and_one_that_does_is_not() {
+fn only_a_stalled_follower_is_probed_again() {
     let mut leader = Node::founder(1, 3);
     leader.win(&[2, 3]);
     leader.receive(2, matches(1, 1));

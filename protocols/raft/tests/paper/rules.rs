@@ -48,7 +48,7 @@ const SCENARIOS: [(&str, &str, Scenario); 22] = [
 ];
 
 #[test]
-fn every_rule_prevents_what_its_story_tells() {
+fn every_rule_prevents_the_violation_in_its_scenario() {
     assert_eq!(SCENARIOS.map(|(rule, ..)| rule), RULES, "each rule has its story");
     for (rule, expected, scenario) in SCENARIOS {
         assert_eq!(scenario(Without::default()), None, "with all rules kept: {rule}");

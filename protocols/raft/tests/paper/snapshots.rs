@@ -134,7 +134,7 @@ fn an_installed_snapshot_is_acknowledged_once_its_checkpoint_is_durable() {
 /// §7: "the leader must occasionally send snapshots to followers that lag behind … when the leader
 /// has already discarded the next log entry that it needs to send".
 #[test]
-fn a_follower_that_lacks_what_is_compacted_gets_the_snapshot_and_then_the_rest() {
+fn a_follower_that_lacks_compacted_entries_gets_the_snapshot_and_then_the_rest() {
     let mut node = compacted_leader(0);
     node.propose(1, "x");
     node.sent.clear();
@@ -225,7 +225,7 @@ fn a_probe_before_the_compacted_part_of_a_log_agrees_with_it() {
 
 /// §7: "each server takes snapshots independently, covering just the committed entries in its log".
 #[test]
-fn a_snapshot_is_due_after_so_many_applied_entries_and_one_at_a_time() {
+fn a_snapshot_is_due_by_applied_entries_and_one_runs_at_a_time() {
     let mut config = config(1, 3);
     (config.bounds.snapshot_every, config.bounds.keep_log_bytes) = (3, 0);
     let mut node = Node::recover(config, []);
@@ -245,7 +245,7 @@ fn a_snapshot_is_due_after_so_many_applied_entries_and_one_at_a_time() {
 /// A snapshot is also due by bytes, including those of unapplied entries. It still needs at least
 /// one entry applied since the last snapshot.
 #[test]
-fn a_snapshot_is_due_after_so_many_bytes_once_something_new_is_applied() {
+fn a_snapshot_is_due_by_bytes_once_something_new_is_applied() {
     let mut config = config(1, 3);
     config.bounds.snapshot_every_bytes = 60;
     let mut node = Node::recover(config, []);
@@ -289,7 +289,7 @@ fn the_next_snapshot_waits_while_a_follower_installs_the_last_one() {
 
 /// Streaming takes time, so a snapshot counts as lost only after many heartbeats without an answer.
 #[test]
-fn a_snapshot_that_nobody_acknowledges_is_sent_again_after_20_heartbeats() {
+fn an_unacknowledged_snapshot_is_resent_after_20_heartbeats() {
     let mut node = compacted_leader(0);
     let lacks = synod_raft::AppendResult::Conflict {
         previous: Index(4),

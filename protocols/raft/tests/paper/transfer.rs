@@ -62,7 +62,7 @@ fn endings(node: &Node, token: u64) -> Vec<Event> {
 /// Thesis §3.10: "The prior leader fully updates the target server's log to match its own … The prior
 /// leader sends a TimeoutNow request to the target server."
 #[test]
-fn the_successor_is_told_to_campaign_once_its_log_is_the_leaders_and_durable() {
+fn timeout_now_is_sent_once_the_successors_log_matches_and_is_durable() {
     let mut node = leader();
     node.transfer(7, 3);
     assert!(!node.sent_to(3).contains(&timeout_now(1, 4)), "it has nothing yet");
@@ -78,7 +78,7 @@ fn the_successor_is_told_to_campaign_once_its_log_is_the_leaders_and_durable() {
 /// Thesis §3.10: it "starts a new election (incrementing its term and becoming a candidate)", and
 /// §4.2.3: nodes with a live leader vote anyway.
 #[test]
-fn who_is_told_campaigns_at_once_and_wins_although_the_leader_is_heard() {
+fn the_successor_campaigns_at_once_and_wins_despite_a_live_leader() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.beat(1);
@@ -97,7 +97,7 @@ fn who_is_told_campaigns_at_once_and_wins_although_the_leader_is_heard() {
 
 /// The successor marks its vote requests as a transfer, and persists its term and vote first.
 #[test]
-fn a_wished_campaign_begins_with_a_durable_vote_for_oneself() {
+fn a_transfer_campaign_begins_with_a_durable_vote_for_oneself() {
     let mut node = Node::with_log(2, 3, 1, &[1]);
     node.receive(1, heartbeat(1, 1));
     node.sent.clear();
@@ -112,7 +112,7 @@ fn a_wished_campaign_begins_with_a_durable_vote_for_oneself() {
 
 /// Thesis §3.10: "The prior leader stops accepting new client requests." Here they wait.
 #[test]
-fn what_is_proposed_meanwhile_is_refused_with_the_successors_name_if_it_takes_over() {
+fn proposals_during_a_successful_transfer_are_redirected_to_the_successor() {
     let mut cluster = Cluster::start(3);
     cluster.elect(1);
     cluster.at(1, |node| {
@@ -150,7 +150,7 @@ fn a_leader_whose_successor_does_not_take_over_goes_on() {
 
 /// Proposals that wait for a transfer count against the limit on uncommitted bytes.
 #[test]
-fn what_waits_for_a_transfer_is_bounded() {
+fn proposals_waiting_for_a_transfer_are_bounded() {
     let mut config = crate::driver::config(1, 3);
     (config.bounds.max_uncommitted_bytes, config.bounds.max_command_bytes) = (1_000, 1_000);
     let mut node = Node::recover(config, []);
@@ -206,7 +206,7 @@ fn a_transfer_that_another_node_wins_is_refused_with_its_name() {
 }
 
 #[test]
-fn a_transfer_after_which_nobody_is_heard_is_refused_in_time() {
+fn a_transfer_without_any_response_is_refused_in_time() {
     let mut node = leader();
     node.transfer(7, 2);
     node.receive(2, wished_vote(2, entry(4, 1)));
@@ -237,7 +237,7 @@ fn a_cancelled_transfer_ends_once_and_the_leader_goes_on() {
 
 /// Learners, non-members and nodes of priority 0 are refused. A transfer to oneself is a no-op.
 #[test]
-fn leadership_goes_only_to_those_who_may_lead() {
+fn leadership_goes_only_to_eligible_nodes() {
     let mut cluster = group(3, 1, Sound);
     let never = Change::Prioritise { node: NodeId(3), priority: 0 };
     cluster.at(1, |node| node.change(20, [never]));
@@ -362,7 +362,7 @@ fn a_removed_leader_hands_over_at_once() {
 }
 
 #[test]
-fn a_removed_leader_that_nobody_replaces_steps_down() {
+fn a_removed_leader_without_a_successor_steps_down() {
     let mut cluster = group(3, 0, Sound);
     cluster.at(1, |node| node.change(7, [remove(1)]));
     cluster.settle_but(is_call);
@@ -417,7 +417,7 @@ fn of_two_that_come_back_the_higher_leads_and_leadership_moves_once() {
 
 /// A failing takeover pauses writes after 5, 15, 35, … seconds, not all the time.
 #[test]
-fn an_heir_that_cannot_lead_is_tried_less_and_less() {
+fn a_takeover_target_that_cannot_lead_is_tried_ever_more_rarely() {
     let mut cluster = with_priorities([1, 1, 2]);
     let mut calls = Vec::new();
     for second in 0..100 {
@@ -436,7 +436,7 @@ fn an_heir_that_cannot_lead_is_tried_less_and_less() {
 }
 
 #[test]
-fn equal_priorities_move_nothing_and_no_knob_no_takeover() {
+fn no_takeover_with_equal_priorities_or_without_the_setting() {
     let mut equal = with_priorities([7, 7, 7]);
     equal.run(Duration::from_secs(60));
     assert_eq!((equal.leader(), equal.nodes[&1].view().term), (Some(1), Epoch(1)));

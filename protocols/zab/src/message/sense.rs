@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn proposals_follow_on_their_entry_in_epochs_that_do_not_fall() {
+    fn proposals_follow_their_previous_entry_in_non_decreasing_epochs() {
         assert!(
             propose(id(7, 3), 8, 3).is_well_formed() && propose(id(7, 3), 8, 4).is_well_formed()
         );
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_leader_says_of_a_history_is_of_its_epoch_or_an_earlier_one() {
+    fn a_leader_refers_only_to_its_own_or_earlier_epochs() {
         let (epoch, began) = (EPOCH, Index(5));
         for (entry, fits) in [(id(9, 4), true), (id(9, 5), false)] {
             let messages = [
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_lies_beyond_what_can_be_counted() {
+    fn indexes_beyond_the_countable_range_are_malformed() {
         let (epoch, began, base) = (EPOCH, Index(5), id(2, 1));
         let command = || vec![bytes::Bytes::new()];
         let message_at = |index: Index| {
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_an_election_names_its_epoch() {
+    fn messages_after_an_election_name_their_epoch() {
         assert_eq!(Message::Look { epoch: EPOCH }.epoch(), Some(EPOCH));
         assert_eq!(propose(id(7, 3), 8, 3).epoch(), Some(EPOCH), "its leader's, not its entries'");
         assert_eq!(Message::FollowerInfo { accepted: EPOCH }.epoch(), None);

@@ -72,7 +72,7 @@ fn l_3_2_the_leaders_own_acknowledgement_is_that_of_its_disk() {
 }
 
 #[test]
-fn l_3_2_acknowledgements_of_another_epoch_or_of_nobody_count_for_nothing() {
+fn l_3_2_acknowledgements_of_another_epoch_or_a_non_member_do_not_count() {
     let mut node = established();
     node.propose(1, "a");
     node.receive(2, ack(0, 1));
@@ -88,7 +88,7 @@ fn l_3_2_acknowledgements_of_another_epoch_or_of_nobody_count_for_nothing() {
 }
 
 #[test]
-fn l_3_3_a_late_follower_gets_the_epoch_and_then_all_that_was_proposed_committed_or_not() {
+fn l_3_3_a_late_follower_gets_the_epoch_and_then_all_proposals() {
     let mut node = established();
     node.propose(1, "a");
     node.receive(2, ack(1, 1));
@@ -103,7 +103,7 @@ fn l_3_3_a_late_follower_gets_the_epoch_and_then_all_that_was_proposed_committed
 }
 
 #[test]
-fn l_3_3_what_is_proposed_since_follows_newleader_in_order() {
+fn l_3_3_later_proposals_follow_newleader_in_order() {
     let mut node = established();
     node.receive(3, follower_info(0));
     node.sent.clear();
@@ -116,7 +116,7 @@ fn l_3_3_what_is_proposed_since_follows_newleader_in_order() {
 }
 
 #[test]
-fn l_3_4_a_late_follower_that_acknowledged_newleader_is_told_to_serve_and_counts() {
+fn l_3_4_a_late_follower_that_acknowledged_newleader_gets_uptodate_and_counts() {
     let mut node = established();
     node.receive(3, follower_info(0));
     node.receive(3, ack_epoch(1, 0, &[]));
@@ -178,7 +178,7 @@ fn f_3_3_a_commit_delivers_all_before_it_in_order_and_nothing_that_is_not_there(
 /// Section III: a new primary's first proposal follows all delivered proposals of earlier
 /// primaries, and has a higher epoch.
 #[test]
-fn a_new_leader_goes_on_behind_what_the_old_one_committed() {
+fn a_new_leader_continues_after_the_old_leaders_commits() {
     let mut cluster = Cluster::start(3);
     assert_eq!(cluster.establish(), 3);
     cluster.write(1, "a");

@@ -13,7 +13,7 @@ fn epochs(node: &Node) -> (u64, u64) {
 }
 
 #[test]
-fn f_1_1_a_follower_tells_its_prospective_leader_the_last_epoch_that_it_accepted() {
+fn f_1_1_a_follower_sends_its_prospective_leader_its_last_accepted_epoch() {
     let past = Past { accepted: 5, ..took_part(&[1, 4]) };
     let mut node = Node::lived(1, 3, &past);
     node.called_by(2, 6);
@@ -22,7 +22,7 @@ fn f_1_1_a_follower_tells_its_prospective_leader_the_last_epoch_that_it_accepted
 }
 
 #[test]
-fn l_1_1_nobody_is_asked_to_accept_an_epoch_before_a_quorum_follows() {
+fn l_1_1_no_epoch_is_proposed_before_a_quorum_follows() {
     let mut node = elected(1, 5, &Past::default());
     node.receive(2, follower_info(0));
     assert_eq!((node.sent_to(2), epochs(&node)), (vec![], (0, 0)));
@@ -43,7 +43,7 @@ fn l_1_1_the_new_epoch_is_later_than_any_that_its_quorum_accepted() {
 
 /// A leader is one of its own followers.
 #[test]
-fn l_1_1_the_leader_has_accepted_its_epoch_durably_before_anyone_hears_of_it() {
+fn l_1_1_the_leader_persists_its_epoch_before_it_sends_it() {
     let mut node = elected(1, 3, &Past::default());
     node.disk = Disk::Manual;
     node.receive(2, follower_info(0));
@@ -54,7 +54,7 @@ fn l_1_1_the_leader_has_accepted_its_epoch_durably_before_anyone_hears_of_it() {
 }
 
 #[test]
-fn f_1_2_a_later_epoch_is_accepted_durably_and_answered_with_what_the_follower_knows() {
+fn f_1_2_a_later_epoch_is_accepted_durably_and_answered_with_the_history() {
     let past = Past { accepted: 3, current: 3, snapshot: None, began: 0, history: &[1, 1, 3] };
     let mut node = Node::lived(1, 3, &past);
     node.called_by(2, 5);
@@ -136,7 +136,7 @@ fn l_1_2_an_answer_for_another_epoch_does_not_count() {
 /// The paper's leader adopts the newest history of its quorum. In ZooKeeper and here, a leader
 /// keeps its own history, so it may lead only if that is the newest.
 #[test]
-fn l_1_2_who_knows_less_than_one_of_its_quorum_does_not_lead() {
+fn l_1_2_a_node_with_an_older_history_than_one_of_its_quorum_does_not_lead() {
     let mine = [1, 1, 2];
     let newer: [(u64, &[u64]); 2] = [(3, &[1]), (2, &[1, 1, 2, 2])];
     let older: [(u64, &[u64]); 4] = [(2, &mine), (2, &[1, 1]), (1, &[1, 1, 1, 1]), (0, &[])];
@@ -180,7 +180,7 @@ fn two_leaders_that_choose_the_same_epoch_do_not_both_lead_it() {
 }
 
 #[test]
-fn a_leader_that_hears_of_nobody_in_time_looks_again() {
+fn a_leader_without_followers_in_time_looks_again() {
     let mut node = elected(1, 3, &Past::default());
     node.fire(Timer::Limit);
     assert_eq!(node.view().phase, Phase::Election);

@@ -40,7 +40,7 @@ fn an_entry_of_the_leader_takes_the_place_of_another_one() {
 }
 
 #[test]
-fn newleader_that_comes_again_cuts_nothing_of_what_its_leader_proposed_since() {
+fn a_repeated_newleader_truncates_no_later_proposals() {
     let mut node = following(&[1]);
     node.receive(2, diff(2, entry(1, 1)));
     node.receive(2, new_leader(2, entry(1, 1)));
@@ -71,7 +71,7 @@ fn a_snapshot_that_comes_twice_is_installed_once() {
 }
 
 #[test]
-fn what_would_follow_another_end_of_a_snapshot_is_not_taken() {
+fn entries_that_follow_a_different_snapshot_end_are_refused() {
     let mut node = called();
     let snap = Message::Snap {
         epoch: EPOCH,
@@ -89,7 +89,7 @@ fn what_would_follow_another_end_of_a_snapshot_is_not_taken() {
 /// A node that accepted this very epoch is sent it again. A node that accepted a later one needs a
 /// still later epoch.
 #[test]
-fn a_candidate_chooses_another_epoch_only_for_who_accepted_a_later_one() {
+fn a_candidate_chooses_another_epoch_only_if_a_follower_accepted_a_later_one() {
     let mut node = elected(1, 3, &Past::default());
     node.receive(2, follower_info(0));
     assert_eq!(node.view().accepted, Epoch(1));
@@ -111,7 +111,7 @@ fn an_established_leader_yields_to_a_later_epoch_and_to_no_earlier_one() {
 }
 
 #[test]
-fn only_its_leader_tells_a_follower_to_look() {
+fn a_follower_obeys_look_only_from_its_leader() {
     let mut node = following(&[1]);
     node.receive(3, Message::Look { epoch: EPOCH });
     assert_eq!(node.view().phase, Phase::Synchronisation);
@@ -122,7 +122,7 @@ fn only_its_leader_tells_a_follower_to_look() {
 }
 
 #[test]
-fn an_answer_to_an_earlier_epoch_synchronises_nobody() {
+fn an_answer_to_an_earlier_epoch_starts_no_synchronisation() {
     let mut node = leading(&took_part(&[1]), &[1]);
     node.receive(2, ack_new_leader(2, 1));
     assert_eq!(node.view().phase, Phase::Broadcast);
@@ -137,7 +137,7 @@ fn an_answer_to_an_earlier_epoch_synchronises_nobody() {
 }
 
 #[test]
-fn no_more_is_under_way_to_a_follower_than_it_may_be() {
+fn proposals_in_flight_to_a_follower_are_bounded() {
     let mut config = config(1, 3);
     config.bounds.max_in_flight_appends = 2;
     let mut node = recover(config, []);

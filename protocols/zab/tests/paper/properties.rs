@@ -9,7 +9,7 @@ use crate::cluster::ZabCluster as _;
 use crate::paper::chaos::{calm, chaos};
 
 #[test]
-fn the_properties_hold_whatever_happens_and_all_agree_when_it_ends() {
+fn the_properties_hold_over_random_schedules_and_all_nodes_converge() {
     let mut sometimes = Sometimes::default();
     for seed in 0..60 {
         let mut cluster = chaos(seed, 6000, Sound);

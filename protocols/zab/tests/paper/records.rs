@@ -54,7 +54,7 @@ fn records_that_contradict_each_other_stop_the_node() {
 /// A summary lists the history's epochs, newest first. A leader would reject more than 256 as
 /// invalid.
 #[test]
-fn a_history_of_many_epochs_is_told_as_far_as_a_message_may_tell() {
+fn the_summary_of_a_history_with_many_epochs_is_bounded() {
     let history: Vec<u64> = (1..=300).collect();
     let mut node = Node::lived(1, 3, &took_part(&history));
     node.called_by_and_asked(2, 301);

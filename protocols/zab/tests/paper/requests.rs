@@ -66,7 +66,7 @@ fn requested((lane, first): (u64, u64), index: u64) -> Message {
 }
 
 #[test]
-fn a_follower_forwards_and_ends_a_proposal_by_what_it_sees_committed() {
+fn a_follower_forwards_a_proposal_and_ends_it_on_commit() {
     let mut node = serving();
     node.propose(1, "a");
     let which = forwarded(&mut node);
@@ -83,7 +83,7 @@ fn a_follower_forwards_and_ends_a_proposal_by_what_it_sees_committed() {
 /// The leader led another epoch in between, in which the same index may hold another entry. Seed
 /// 24657 of the simulation reported the proposal as committed.
 #[test]
-fn what_was_placed_in_an_epoch_that_is_over_is_unknown() {
+fn a_proposal_placed_in_a_finished_epoch_is_unknown() {
     let mut node = serving();
     node.propose(1, "a");
     let which = forwarded(&mut node);
@@ -95,7 +95,7 @@ fn what_was_placed_in_an_epoch_that_is_over_is_unknown() {
 }
 
 #[test]
-fn what_was_sent_on_a_link_that_broke_is_unknown_and_reads_are_refused() {
+fn a_broken_link_leaves_sent_proposals_unknown_and_refuses_reads() {
     let mut node = serving();
     node.propose(1, "a");
     ask(&mut node, 2, Request::Read);
@@ -111,7 +111,7 @@ fn what_was_sent_on_a_link_that_broke_is_unknown_and_reads_are_refused() {
 }
 
 #[test]
-fn who_looks_or_is_not_established_refuses() {
+fn a_looking_or_unestablished_node_refuses_requests() {
     let mut looking = serving();
     looking.fire(Timer::Limit);
     let mut leading = leading(&Past::default(), &[]);
@@ -126,14 +126,14 @@ fn who_looks_or_is_not_established_refuses() {
 }
 
 #[test]
-fn who_forwards_nothing_names_the_leader() {
+fn a_follower_that_does_not_forward_names_the_leader() {
     let mut node = serving();
     ask(&mut node, 1, Request::Change(Vec::new()));
     assert_eq!(ends(&mut node), [(1, "ask the leader")], "changes are not forwarded");
 }
 
 #[test]
-fn bounds_are_told_by_leaders_and_followers() {
+fn leaders_and_followers_refuse_requests_beyond_their_limits() {
     let large = Bytes::from(vec![0; (2 << 20) + 1]);
     let full = Bytes::from(vec![0; 2 << 20]);
     let (mut leader, mut follower) = (established(), serving());
@@ -149,7 +149,7 @@ fn bounds_are_told_by_leaders_and_followers() {
 }
 
 #[test]
-fn what_is_cancelled_before_it_is_sent_never_takes_effect() {
+fn a_request_cancelled_before_it_is_sent_never_takes_effect() {
     let (mut leader, mut follower) = (established(), serving());
     for node in [&mut leader, &mut follower] {
         let request = Request::Propose(Bytes::from_static(b"a"));
@@ -189,7 +189,7 @@ fn a_leader_reads_once_a_quorum_has_answered_a_ping_that_came_after() {
 }
 
 #[test]
-fn a_follower_reads_once_it_has_what_its_leader_names() {
+fn a_follower_reads_once_it_has_the_leaders_read_index() {
     let mut node = serving();
     ask(&mut node, 1, Request::Read);
     let id = node.sent_to(2).iter().find_map(|message| match message {
@@ -215,7 +215,7 @@ fn a_follower_reads_once_it_has_what_its_leader_names() {
 
 /// A lost read-index request is resent, for as long as a leader may be silent.
 #[test]
-fn a_read_that_nobody_answers_is_asked_again_and_refused_in_the_end() {
+fn an_unanswered_read_is_repeated_and_finally_refused() {
     let mut node = serving();
     ask(&mut node, 1, Request::Read);
     let asked = |node: &mut Node| {
@@ -237,7 +237,7 @@ fn a_read_that_nobody_answers_is_asked_again_and_refused_in_the_end() {
 /// A node that may have led and appended the proposals does not answer, so that the follower does
 /// not consider them refused.
 #[test]
-fn who_never_led_refuses_what_is_forwarded_and_who_may_have_led_is_silent() {
+fn only_a_node_that_never_led_refuses_forwarded_proposals() {
     let request = |epoch| Message::Request {
         epoch: Epoch(epoch),
         lane: 7,

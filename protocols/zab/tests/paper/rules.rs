@@ -60,7 +60,7 @@ const SHOWN: [(&str, Shown); 18] = [
 ];
 
 #[test]
-fn every_rule_prevents_what_happens_without_it() {
+fn every_rule_prevents_its_violation() {
     assert_eq!(SHOWN.map(|(rule, _)| rule), RULES, "each rule is shown");
     for (rule, shown) in SHOWN {
         let without = Without::named(RULES, &[rule]).unwrap();

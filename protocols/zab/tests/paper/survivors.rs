@@ -81,7 +81,7 @@ fn expendable(cluster: &Cluster, random: &mut Random) -> Vec<u64> {
 }
 
 #[test]
-fn who_is_left_of_a_group_whose_members_changed_goes_on() {
+fn the_survivors_of_a_membership_change_continue() {
     let mut dead = 0;
     // The seeds beyond the first sixty found the defects in regressions/elections.rs.
     for seed in (0..60).chain(740..760).chain(900..920).chain(1340..1350).chain(12930..12940) {

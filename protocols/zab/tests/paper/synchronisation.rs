@@ -19,7 +19,7 @@ fn sent_to(mine: &[u64], theirs: &[u64]) -> Vec<Message> {
 }
 
 #[test]
-fn l_2_1_newleader_comes_behind_all_that_the_follower_lacks() {
+fn l_2_1_newleader_follows_all_entries_that_the_follower_lacks() {
     let mine = [1, 1, 3, 3];
     assert_eq!(
         sent_to(&mine, &[1]),
@@ -36,7 +36,7 @@ fn l_2_1_newleader_comes_behind_all_that_the_follower_lacks() {
 
 /// The paper leaves out how; ZooKeeper sends TRUNC to the last zxid that both have.
 #[test]
-fn l_2_1_what_the_follower_has_and_the_leader_has_not_is_cut() {
+fn l_2_1_entries_that_only_the_follower_has_are_truncated() {
     let mine = [1, 1, 3, 3];
     let cut = |last, to| trunc(5, last, to);
     let theirs: [(&[u64], Message); 4] = [
@@ -53,7 +53,7 @@ fn l_2_1_what_the_follower_has_and_the_leader_has_not_is_cut() {
 }
 
 #[test]
-fn l_2_1_who_lacks_what_is_compacted_gets_the_snapshot() {
+fn l_2_1_a_follower_that_lacks_compacted_entries_gets_the_snapshot() {
     let past = Past {
         accepted: 4,
         current: 3,
@@ -119,7 +119,7 @@ fn f_2_1_the_whole_history_is_the_leaders_before_newleader_is_acknowledged() {
 }
 
 #[test]
-fn f_2_1_what_departs_from_the_leaders_history_goes() {
+fn f_2_1_entries_that_diverge_from_the_leaders_history_are_removed() {
     let past = Past { accepted: 3, current: 3, snapshot: None, began: 0, history: &[1, 3, 3] };
     let mut node = Node::lived(1, 3, &past);
     node.called_by(2, 5);

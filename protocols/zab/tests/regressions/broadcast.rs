@@ -31,7 +31,7 @@ fn joining() -> Cluster {
 /// Issue 1: if proposals go only to nodes that acknowledged NEWLEADER, a follower misses those
 /// committed between NEWLEADER and its acknowledgement.
 #[test]
-fn what_is_proposed_and_committed_before_newleader_is_acknowledged_reaches_the_late_follower() {
+fn commits_before_newleader_is_acknowledged_reach_the_late_follower() {
     let mut cluster = joining();
     for (token, command) in [(2, "a"), (3, "b")] {
         cluster.at(3, |node| node.propose(token, command));
@@ -49,7 +49,7 @@ fn what_is_proposed_and_committed_before_newleader_is_acknowledged_reaches_the_l
 
 /// Issue 1 again, with the proposals of that interval lost in the network.
 #[test]
-fn what_was_lost_before_newleader_was_acknowledged_is_sent_again() {
+fn proposals_lost_before_newleader_was_acknowledged_are_resent() {
     let mut cluster = joining();
     cluster.at(3, |node| node.propose(2, "a"));
     cluster.settle_but(|envelope| envelope.to == 1);
@@ -64,7 +64,7 @@ fn what_was_lost_before_newleader_was_acknowledged_is_sent_again() {
 /// Issue 3: COMMIT-LD with the zxid that the follower acknowledged leaves out what was committed since;
 /// the next COMMIT then seems to skip.
 #[test]
-fn uptodate_names_what_is_committed_not_what_was_acknowledged() {
+fn uptodate_names_the_commit_index_and_not_the_acknowledged_one() {
     let mut cluster = joining();
     cluster.at(3, |node| node.propose(2, "a"));
     cluster.settle();
@@ -86,7 +86,7 @@ fn uptodate_names_what_is_committed_not_what_was_acknowledged() {
 /// Issue 2: a proposal that arrives twice, with the synchronisation and by itself, is not an error.
 /// It has one index, and is acknowledged again.
 #[test]
-fn a_proposal_that_comes_twice_has_one_place() {
+fn a_duplicated_proposal_has_one_index() {
     let mut node = called();
     node.receive(2, diff(2, entry(0, 0)));
     node.receive(2, propose(2, entry(0, 0), &[1, 1], 0));
@@ -104,7 +104,7 @@ fn a_proposal_that_comes_twice_has_one_place() {
 
 /// The network duplicates every message.
 #[test]
-fn nothing_happens_twice_where_every_message_comes_twice() {
+fn duplicating_every_message_has_no_effect() {
     let mut cluster = Cluster::start(3);
     cluster.doubles = true;
     assert_eq!(cluster.establish(), 3);

@@ -35,7 +35,7 @@ fn a_history_that_came_as_a_snapshot_has_its_true_zxid() {
 /// other did not vote for it, since it knew no such voter, and the third voted only for it. No node
 /// led, though all were up again.
 #[test]
-fn a_voter_that_left_and_one_that_remains_with_equal_histories_agree_on_who_leads() {
+fn a_removed_and_a_remaining_voter_with_equal_histories_agree_on_the_leader() {
     for leave in [Change::Demote(NodeId(3)), remove(3)] {
         let mut cluster = Cluster::start(3);
         assert_eq!(cluster.establish(), 3);
@@ -57,7 +57,7 @@ fn a_voter_that_left_and_one_that_remains_with_equal_histories_agree_on_who_lead
 /// changes no longer knows that candidate, and starts in a low round. It ignored the rounds of
 /// votes for unknown nodes, so its own votes never counted.
 #[test]
-fn who_votes_in_a_lower_round_than_those_who_lag_behind_a_change_of_members_catches_up() {
+fn a_voter_in_a_lower_round_catches_up_with_voters_of_an_old_membership() {
     let mut cluster = Cluster::start(2);
     assert_eq!(cluster.establish(), 2);
     let mut late = config(3, 3);
@@ -85,7 +85,7 @@ fn who_votes_in_a_lower_round_than_those_who_lag_behind_a_change_of_members_catc
 /// newest membership. The node that has it needs this vote, but reaches the voter only during its
 /// brief elections.
 #[test]
-fn who_hears_of_a_better_stranger_before_the_elected_answers_looks_again_and_tells_its_round() {
+fn a_node_that_sees_a_better_non_voter_during_discovery_looks_again_and_sends_its_round() {
     let looks = |node: u64| {
         let vote = Vote { epoch: 0, zxid: Zxid::ZERO, leader: NodeId(node) };
         notification(State::Looking, vote)
@@ -111,7 +111,7 @@ fn who_hears_of_a_better_stranger_before_the_elected_answers_looks_again_and_tel
 /// elected again and needs this very follower. Its pings were answered, but neither node noticed
 /// that the other was in a different phase.
 #[test]
-fn a_follower_of_an_epoch_that_was_given_up_follows_who_is_elected_again() {
+fn a_follower_of_an_abandoned_epoch_follows_the_next_elected_leader() {
     let past = Past { accepted: 2, ..took_part(&[1]) };
     let mut node = elected(1, 3, &past);
     let answer = node.answer(2, Message::Pong { epoch: Epoch(2), round: 0 });
@@ -123,7 +123,7 @@ fn a_follower_of_an_epoch_that_was_given_up_follows_who_is_elected_again() {
 /// The voter stayed with the first until its timeout, and missed the better node's election and
 /// pings.
 #[test]
-fn who_follows_a_call_leaves_when_its_own_poll_comes_to_a_better_one() {
+fn a_node_that_follows_a_call_leaves_when_its_election_finds_a_better_leader() {
     let votes = |node: u64, epoch: u32| {
         let vote = Vote { epoch, zxid: Zxid::new(epoch, 0), leader: NodeId(node) };
         notification(State::Looking, vote)

@@ -61,7 +61,7 @@ fn led_by_a_caretaker() -> Cluster {
 /// A leader that attempted a transfer because of its priority appended nothing for the rest of its
 /// epoch. It still accepted proposals once it had a priority again.
 #[test]
-fn a_leader_that_may_lead_again_appends_what_it_takes() {
+fn a_leader_that_becomes_eligible_again_appends_its_proposals() {
     let mut cluster = led_by_a_caretaker();
     cluster.crash(2);
     cluster.run(2 * SECOND);
@@ -89,7 +89,7 @@ fn a_leader_that_finds_no_successor_can_be_made_one_that_may_lead() {
 
 /// The rights of a node's id belong to the incarnation from before it lost its data.
 #[test]
-fn another_life_of_a_voter_elects_nobody_and_is_not_elected() {
+fn a_new_incarnation_of_a_voter_neither_votes_nor_is_elected() {
     let mut config = config(1, 3);
     config.part = config.part.reborn(Incarnation(2));
     let mut node = recover(config, lived(3, &took_part(&[1, 1])));
@@ -112,7 +112,7 @@ fn another_life_of_a_voter_elects_nobody_and_is_not_elected() {
 /// The successor, which has not received `HandOver` yet, assumed that such a follower had elected
 /// it on its own, and sent it `Look`.
 #[test]
-fn a_follower_that_hears_of_a_handover_before_the_successor_does_not_look() {
+fn a_follower_that_receives_a_handover_before_the_successor_does_not_look() {
     let mut cluster = led_by_3();
     cluster.write(1, "x");
     cluster.at(3, |node| {

@@ -88,7 +88,7 @@ fn replayed(records: impl IntoIterator<Item = Record>) -> Result<Zab, Corrupt> {
 /// its logs were the whole history. (The driver checks that the first record and the snapshot that
 /// it names exist: `drivers/runtime/tests/one_node.rs`, "a missing log or snapshot is refused".)
 #[test]
-fn what_lies_behind_a_snapshot_is_nothing_without_it() {
+fn entries_after_a_snapshot_are_unusable_without_it() {
     let past = Past { snapshot: Some(snapshot(5, 1)), ..took_part(&[1, 1]) };
     let records = lived(3, &past);
     let whole = replayed(records.clone()).expect("these belong together");

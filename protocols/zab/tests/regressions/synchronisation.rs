@@ -38,7 +38,7 @@ fn newleader_is_not_acknowledged_before_the_diff_is_durable() {
 /// The early acknowledgement of NEWLEADER, with three nodes: the leader relies on entries that a
 /// follower then loses.
 #[test]
-fn what_a_leader_established_on_is_not_lost_with_a_follower() {
+fn the_history_that_a_leader_established_is_not_lost_with_a_follower() {
     fn scenario(rules: Without) -> Option<String> {
         let pasts = [Past::default(), Past::default(), took_part(&[1, 1])];
         let mut cluster = Cluster::keeping(rules, &pasts);

@@ -8,7 +8,7 @@ fn raft() -> Model {
 }
 
 #[test]
-fn a_scenario_is_read_as_it_is_written() {
+fn a_scenario_round_trips() {
     let (model, size) = (raft(), raft().sizes[0]);
     let commands = vec!["timeout n1 Election".to_owned(), "crash n2".to_owned()];
     let end = synod_explore::End::Stuck;
@@ -19,7 +19,7 @@ fn a_scenario_is_read_as_it_is_written() {
 }
 
 #[test]
-fn a_mistake_is_told_with_its_line() {
+fn a_parse_error_names_its_line() {
     let read = |text: &str| History::read(&raft(), raft().sizes[0], text).unwrap_err();
     assert_eq!(read("# nothing\n").line, None);
     assert_eq!(read("engine zab").line, Some(1));
@@ -27,7 +27,7 @@ fn a_mistake_is_told_with_its_line() {
 }
 
 #[test]
-fn who_leads_in_the_end_is_told() {
+fn the_final_leaders_are_reported() {
     let steps = |steps: &[(&str, &[&str])]| {
         let lines = |lines: &[&str]| lines.iter().map(|line| (*line).to_owned()).collect();
         let steps: Vec<_> =

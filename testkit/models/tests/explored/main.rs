@@ -56,7 +56,7 @@ fn each(look: impl Fn(Model) + Sync) {
 }
 
 #[test]
-fn a_broken_rule_is_missed_where_nothing_else_is() {
+fn a_disabled_rule_is_detected_only_where_expected() {
     each(|model| {
         let planted = PLANTED.iter().find(|planted| planted.protocol == model.name);
         let Planted { rule, invariant, size, .. } = planted.expect("every protocol has one");
@@ -75,7 +75,7 @@ fn a_broken_rule_is_missed_where_nothing_else_is() {
 }
 
 #[test]
-fn what_is_taken_for_the_same_has_the_same_future() {
+fn states_with_equal_fingerprints_have_the_same_future() {
     each(|model| {
         for size in model.sizes {
             let twins = model.cluster(*size, Without::default()).twins(3000);

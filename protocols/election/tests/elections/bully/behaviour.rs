@@ -40,7 +40,7 @@ fn led(leader: u64, epoch: u64) -> Event {
 }
 
 #[test]
-fn who_starts_asks_the_higher_ones_and_leads_if_none_answers() {
+fn a_starting_node_asks_the_higher_ones_and_leads_if_none_answers() {
     let mut node = node(2, &[]);
     let outputs = node.step(Input::Start);
     assert_eq!(outputs.sent(), [(3, election(0)), (4, election(0))]);
@@ -54,13 +54,13 @@ fn who_starts_asks_the_higher_ones_and_leads_if_none_answers() {
 }
 
 #[test]
-fn the_highest_asks_nobody() {
+fn the_highest_node_sends_no_election_message() {
     let mut node = node(4, &[]);
     assert_eq!(node.step(Input::Start).sent(), [1, 2, 3].map(|other| (other, coordinator(4))));
 }
 
 #[test]
-fn who_is_answered_yields_and_asks_again_if_nothing_comes_of_it() {
+fn an_answered_node_yields_and_retries_without_an_announcement() {
     let mut node = node(2, &[]);
     node.step(Input::Start);
     let outputs = node.receive(3, ok(0));
@@ -74,7 +74,7 @@ fn who_is_answered_yields_and_asks_again_if_nothing_comes_of_it() {
 }
 
 #[test]
-fn who_is_asked_answers_and_takes_over() {
+fn an_asked_node_answers_and_takes_over() {
     let mut node = node(2, &[]);
     node.step(Input::Start);
     node.receive(4, coordinator(4));
@@ -85,7 +85,7 @@ fn who_is_asked_answers_and_takes_over() {
 }
 
 #[test]
-fn a_leader_that_is_asked_says_that_it_leads() {
+fn an_asked_leader_announces_itself() {
     let mut node = node(4, &[]);
     node.step(Input::Start);
     assert_eq!(node.receive(1, election(3)).sent(), [(1, ok(4)), (1, coordinator(4))]);
@@ -95,7 +95,7 @@ fn a_leader_that_is_asked_says_that_it_leads() {
 }
 
 #[test]
-fn a_heartbeat_is_as_good_as_an_announcement_that_was_lost() {
+fn a_heartbeat_replaces_a_lost_announcement() {
     let mut node = node(2, &[]);
     node.step(Input::Start);
     assert_eq!(node.receive(4, heartbeat(4)).events(), [led(4, 4)]);
@@ -118,7 +118,7 @@ fn a_late_announcement_does_not_win_even_after_a_restart() {
 }
 
 #[test]
-fn a_lower_leader_is_overthrown_and_one_that_has_not_noticed_is_told() {
+fn a_lower_leader_is_deposed_and_a_stale_one_is_notified() {
     let mut node = node(4, &[]);
     let outputs = node.receive(2, heartbeat(10));
     assert!(outputs.sent().is_empty(), "it has not started yet, and will");

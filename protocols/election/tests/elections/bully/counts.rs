@@ -3,7 +3,7 @@
 use synod_elections::bully::messages;
 
 #[test]
-fn where_the_lowest_misses_the_leader_everybody_asks_everybody_above() {
+fn if_the_lowest_node_starts_every_node_asks_all_higher_ones() {
     for (n, total) in [(3, 5), (5, 19), (7, 41), (10, 89), (100, 9899)] {
         let [election, ok, coordinator] = messages(n, 1);
         assert_eq!(election, n * (n - 1) / 2, "{n} nodes");
@@ -14,7 +14,7 @@ fn where_the_lowest_misses_the_leader_everybody_asks_everybody_above() {
 }
 
 #[test]
-fn where_the_next_highest_misses_it_one_question_and_the_announcements_are_enough() {
+fn if_the_next_highest_node_starts_it_asks_once_and_announces() {
     for n in [3, 5, 7, 10, 100] {
         assert_eq!(messages(n, n - 1), [1, 0, n - 2], "{n} nodes");
     }

@@ -11,12 +11,12 @@ use synod_sim::{Mix, Plan, Sim, Transport, Verdict};
 use crate::elections::swarm;
 
 #[test]
-fn what_it_promises_holds_and_the_highest_leads_in_the_end_whatever_the_faults() {
+fn invariants_hold_and_the_highest_node_eventually_leads_under_faults() {
     swarm::holds("bully", 1000);
 }
 
 #[test]
-fn each_rule_taken_out_is_missed() {
+fn each_disabled_rule_is_detected() {
     let missed = [
         ("epoch_is_durable", 20),
         ("own_epochs", 20),
@@ -34,7 +34,7 @@ fn equal_seeds_give_equal_runs() {
 
 /// Demonstrates the limitation that the guide describes.
 #[test]
-fn in_a_parted_network_two_lead_at_once_each_in_its_own_epoch() {
+fn a_partition_has_two_leaders_in_different_epochs() {
     let plan = Plan { mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };
     let engines = (1..=5).map(|id| (NodeId(id), Config::new(NodeId(id), (1..=5).map(NodeId))));
     let mut sim = Sim::<Bully, (), _, ()>::new(plan, engines, (), Safety::default(), ());

@@ -59,7 +59,7 @@ fn fails<R: Rules>(node: &mut Harness<Failover<R>>, primary: u64) -> Outputs<Fai
 }
 
 #[test]
-fn a_replica_stands_once_a_majority_misses_its_primary_and_leads_once_a_majority_votes() {
+fn a_replica_campaigns_once_a_majority_suspects_its_primary_and_leads_on_a_majority() {
     let mut node = node(4, &[]);
     assert_eq!(node.is_led(), Some((1, 1)));
     node.asks(Request::Reached(wrote(1, 10)));
@@ -81,7 +81,7 @@ fn a_replica_stands_once_a_majority_misses_its_primary_and_leads_once_a_majority
 }
 
 #[test]
-fn a_primary_that_is_heard_again_is_followed_again() {
+fn a_primary_that_responds_again_is_followed_again() {
     let mut node = node(4, &[]);
     fails(&mut node, 1);
     let outputs = node.receive(2, heartbeat(2, Progress::default(), &[]));
@@ -89,7 +89,7 @@ fn a_primary_that_is_heard_again_is_followed_again() {
 }
 
 #[test]
-fn who_has_more_of_the_data_goes_first() {
+fn the_replica_with_more_data_campaigns_first() {
     let shards = [vec![1, 4, 5, 6], vec![2], vec![3]];
     let shards = shards.map(|shard| shard.into_iter().map(NodeId).collect());
     let mut node = Harness::new(Config::new(NodeId(4), shards), []);
@@ -108,7 +108,7 @@ fn who_has_more_of_the_data_goes_first() {
 }
 
 #[test]
-fn whose_data_is_too_old_does_not_stand() {
+fn a_replica_with_stale_data_does_not_campaign() {
     fn stands<R: Rules>(rules: R) -> bool {
         let mut node = Harness::new(config(4, rules), []);
         node.step(Input::Start);
@@ -140,7 +140,7 @@ fn a_primary_votes_once_per_epoch_and_remembers_it() {
 }
 
 #[test]
-fn a_primary_votes_for_nobody_without_need_and_for_one_replica_of_a_shard_at_a_time() {
+fn a_primary_votes_only_after_a_failure_and_for_one_replica_per_shard() {
     let shards = [vec![1, 4, 5], vec![2], vec![3]];
     let shards = shards.map(|shard| shard.into_iter().map(NodeId).collect());
     let mut node = Harness::<Failover>::new(Config::new(NodeId(2), shards), []);
@@ -163,7 +163,7 @@ fn replicas_have_no_vote() {
 }
 
 #[test]
-fn who_does_not_know_the_latest_primary_is_told_and_gets_no_vote() {
+fn a_candidate_with_a_stale_primary_gets_an_update_and_no_vote() {
     let mut node = node(2, &[]);
     let news = Message::Update(leadership(4, 10));
     assert!(node.receive(4, news.clone()).events().is_empty(), "it is another shard's");
@@ -174,7 +174,7 @@ fn who_does_not_know_the_latest_primary_is_told_and_gets_no_vote() {
 }
 
 #[test]
-fn a_primary_leads_while_it_hears_a_majority_and_returns_unless_it_was_replaced() {
+fn a_primary_leads_while_it_reaches_a_majority_and_returns_unless_replaced() {
     let mut node = node(1, &[]);
     assert_eq!(node.is_led(), None, "it may have been replaced while it was down");
     let outputs = node.receive(2, heartbeat(2, Progress::default(), &[]));

@@ -81,7 +81,7 @@ fn epochs<R: Rules>(rules: R) -> [u64; 2] {
 }
 
 #[test]
-fn two_replicas_may_win_at_once_and_only_epochs_of_their_own_tell_them_apart() {
+fn two_replicas_may_win_at_once_and_differ_only_by_their_own_epochs() {
     assert_eq!(epochs(Sound), [26, 27]);
     let shared = Without::named(RULES, &["own_epochs"]).expect("its name");
     assert_eq!(epochs(shared), [22, 22]);

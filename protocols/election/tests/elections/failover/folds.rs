@@ -49,7 +49,7 @@ fn steps(
 }
 
 #[test]
-fn who_leads_without_votes_from_most_shards_is_found() {
+fn a_leader_without_votes_from_most_shards_is_detected() {
     let mut safety = safety();
     assert_eq!(is_led(&mut safety, 1, 1, 1), None, "in the beginning");
     assert_eq!(votes(&mut safety, 2, 4, 10), None);
@@ -62,7 +62,7 @@ fn who_leads_without_votes_from_most_shards_is_found() {
 }
 
 #[test]
-fn who_votes_for_two_in_one_block_of_epochs_is_found() {
+fn two_votes_in_one_block_of_epochs_are_detected() {
     let mut safety = safety();
     assert_eq!(votes(&mut safety, 2, 4, 10), None);
     assert_eq!(votes(&mut safety, 2, 4, 10), None, "the same again");
@@ -72,7 +72,7 @@ fn who_votes_for_two_in_one_block_of_epochs_is_found() {
 }
 
 #[test]
-fn who_stands_although_few_miss_its_primary_is_found() {
+fn a_candidate_whose_primary_no_majority_suspects_is_detected() {
     let mut safety = safety();
     let (replica, failed) = (node(4, &[]), Some(Cause::Failed));
     assert_eq!(steps(&mut safety, 4, &replica, None), None, "it does not stand");
@@ -86,7 +86,7 @@ fn who_stands_although_few_miss_its_primary_is_found() {
 }
 
 #[test]
-fn who_takes_over_from_a_primary_that_still_leads_or_has_more_is_found() {
+fn a_takeover_from_a_primary_that_leads_or_has_more_data_is_detected() {
     let (replica, hands_over) = (node(4, &[]), Some(Cause::HandOver));
     let mut primary = node(1, &[]);
     let mut safety = safety();

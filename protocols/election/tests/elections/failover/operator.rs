@@ -36,7 +36,7 @@ fn the_primary_stops_and_does_not_lead_again_even_after_a_restart() {
 }
 
 #[test]
-fn the_heir_waits_until_it_has_everything_and_stands_at_once() {
+fn the_successor_waits_for_all_data_and_then_campaigns_at_once() {
     let mut successor = node(4, &[]);
     let outputs = successor.asks(Request::TakeOver);
     assert_eq!(outputs.sent(), [(1, Message::HandOver)]);
@@ -53,7 +53,7 @@ fn the_heir_waits_until_it_has_everything_and_stands_at_once() {
 
 /// Found by seed 8878: n3 had stopped, was elected again, and wrote more.
 #[test]
-fn a_late_word_of_an_earlier_end_hands_nothing_over() {
+fn a_late_stop_message_of_an_earlier_epoch_is_ignored() {
     let mut successor = node(4, &[]);
     successor.receive(1, Message::Update(leadership(1, 7)));
     successor.asks(Request::TakeOver);
@@ -63,7 +63,7 @@ fn a_late_word_of_an_earlier_end_hands_nothing_over() {
 }
 
 #[test]
-fn what_an_operator_wants_is_not_tried_for_ever() {
+fn an_operator_request_expires() {
     let mut successor = node(4, &[]);
     successor.asks(Request::TakeOver);
     successor.step(Input::Timer(Timer::Mandate));
@@ -78,7 +78,7 @@ fn what_an_operator_wants_is_not_tried_for_ever() {
 }
 
 #[test]
-fn nobody_takes_over_from_itself_or_for_another_shard() {
+fn a_node_takes_over_neither_from_itself_nor_for_another_shard() {
     let mut primary = node(1, &[]);
     assert!(primary.asks(Request::Force).sent().is_empty());
     primary.receive(NodeId(2).0, heartbeat(2, Progress::default(), &[]));

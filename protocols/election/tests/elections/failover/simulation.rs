@@ -11,12 +11,12 @@ use synod_sim::{Mix, Plan, Sim, Transport, Verdict};
 use crate::elections::swarm;
 
 #[test]
-fn what_it_promises_holds_and_each_shard_has_a_primary_in_the_end_whatever_the_faults() {
+fn invariants_hold_and_each_shard_eventually_has_a_primary_under_faults() {
     swarm::holds("failover", 1000);
 }
 
 #[test]
-fn each_rule_taken_out_is_missed() {
+fn each_disabled_rule_is_detected() {
     let missed = [
         ("reign_is_durable", 50),
         ("vote_is_durable", 200),
@@ -38,7 +38,7 @@ fn equal_seeds_give_equal_runs() {
 
 /// Demonstrates the limitation that the guide describes.
 #[test]
-fn a_primary_that_is_cut_off_leads_until_it_misses_the_majority_and_gives_way_when_it_is_back() {
+fn an_isolated_primary_leads_until_its_timeout_and_yields_when_it_returns() {
     let plan = Plan { mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };
     let shards = [[1, 4], [2, 5], [3, 6]].map(|shard| shard.map(NodeId).to_vec());
     let config = Config { data_age_ms: None, ..Config::new(NodeId(1), shards) };

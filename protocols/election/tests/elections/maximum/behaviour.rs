@@ -40,7 +40,7 @@ fn sent_message(outputs: &Outputs<Maximum>) -> Message {
 }
 
 #[test]
-fn each_round_it_tells_or_asks_one_other() {
+fn each_round_pushes_to_or_pulls_from_one_peer() {
     let first_message =
         |direction| sent_message(&node(direction, &[]).step(Input::Timer(Timer::Round)));
     let own = claim(2, 1, None);
@@ -54,7 +54,7 @@ fn each_round_it_tells_or_asks_one_other() {
 }
 
 #[test]
-fn who_hears_of_nobody_higher_leads() {
+fn a_node_that_knows_no_higher_one_leads() {
     let mut node = node(Direction::Push, &[]);
     node.receive(1, gossip(0, claim(1, 50, None), NEW));
     let outputs = node.step(Input::Timer(Timer::Patience));
@@ -76,7 +76,7 @@ fn a_higher_one_is_waited_for_and_followed_once_it_leads() {
 }
 
 #[test]
-fn a_claim_grows_old_wherever_it_is() {
+fn a_claim_ages_on_every_node() {
     let mut node = node(Direction::Push, &[]);
     let silence = Duration::from_millis(config(Direction::Push).silence_ms);
     let old = Duration::from_secs(1);
@@ -105,7 +105,7 @@ fn a_late_announcement_does_not_win_even_after_a_restart() {
 }
 
 #[test]
-fn a_leader_that_hears_of_a_later_epoch_begins_another() {
+fn a_leader_that_sees_a_later_epoch_begins_another() {
     let mut node = node(Direction::Push, &[]);
     node.step(Input::Timer(Timer::Patience));
     assert_eq!(node.receive(1, gossip(5, claim(1, 9, Some(5)), NEW)).events(), [led(2, 10)]);

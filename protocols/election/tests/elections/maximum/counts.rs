@@ -46,7 +46,7 @@ fn assert_near<const N: usize>(direction: Direction, found: [u64; N], expected: 
 
 /// Push takes slightly more than log2 n + ln n rounds, as Pittel proved for rumor spreading.
 #[test]
-fn it_takes_some_rounds_more_each_time_that_the_cluster_grows_tenfold() {
+fn rounds_grow_logarithmically_with_the_cluster() {
     for (direction, expected) in
         DIRECTIONS.into_iter().zip([[61, 119, 180], [52, 98, 137], [32, 60, 80]])
     {
@@ -57,7 +57,7 @@ fn it_takes_some_rounds_more_each_time_that_the_cluster_grows_tenfold() {
 }
 
 #[test]
-fn where_nodes_do_not_call_at_the_same_moment_it_takes_fewer() {
+fn staggered_calls_need_fewer_rounds() {
     for (direction, expected) in DIRECTIONS.into_iter().zip([[43, 99], [36, 69], [19, 43]]) {
         let found = [10, 100].map(|nodes| mean(20, |seed| spread(direction, nodes, seed).tenths));
         assert_near(direction, found, expected);

@@ -11,12 +11,12 @@ use synod_sim::{Mix, Plan, Sim, Transport, Verdict};
 use crate::elections::swarm;
 
 #[test]
-fn what_it_promises_holds_and_the_highest_leads_in_the_end_whatever_the_faults() {
+fn invariants_hold_and_the_highest_node_eventually_leads_under_faults() {
     swarm::holds("maximum", 1000);
 }
 
 #[test]
-fn each_rule_taken_out_is_missed() {
+fn each_disabled_rule_is_detected() {
     let missed = [
         ("epoch_is_durable", 50),
         ("own_epochs", 50),
@@ -35,7 +35,7 @@ fn equal_seeds_give_equal_runs() {
 
 /// Demonstrates the limitation that the guide describes, which needs no fault.
 #[test]
-fn while_news_of_a_higher_node_spreads_some_follow_another_leader() {
+fn some_nodes_follow_another_leader_while_a_higher_claim_spreads() {
     let plan = Plan { mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };
     let engines = (1..=50).map(|id| (NodeId(id), Config::new(NodeId(id), (1..=50).map(NodeId))));
     let mut sim = Sim::<Maximum, (), _, ()>::new(plan, engines, (), Safety::default(), ());

@@ -28,7 +28,7 @@ fn heartbeat(epoch: u64) -> Message {
 }
 
 #[test]
-fn who_starts_gives_a_leader_time_before_it_begins_a_round() {
+fn a_starting_node_waits_for_a_leader_before_it_begins_a_round() {
     let mut node = node(2);
     assert_eq!(node.is_led(), None);
     let outputs = node.step(Input::Timer(Timer::Patience));
@@ -49,7 +49,7 @@ fn a_higher_candidate_is_passed_on_and_a_lower_one_stopped() {
 }
 
 #[test]
-fn who_gets_its_own_token_leads_and_tells_the_ring() {
+fn a_node_whose_token_returns_leads_and_announces_it() {
     let mut node = node(4);
     node.elects();
     let outputs = node.receive(3, Message::Pass(candidate(1, 4)));
@@ -65,7 +65,7 @@ fn who_gets_its_own_token_leads_and_tells_the_ring() {
 }
 
 #[test]
-fn a_token_that_comes_home_after_a_higher_one_passed_elects_nobody() {
+fn a_token_that_returns_after_a_higher_one_passed_elects_no_leader() {
     let mut node = node(2);
     node.elects();
     node.receive(1, Message::Pass(candidate(1, 4)));
@@ -73,7 +73,7 @@ fn a_token_that_comes_home_after_a_higher_one_passed_elects_nobody() {
 }
 
 #[test]
-fn a_successor_that_takes_nothing_is_skipped_until_it_is_heard() {
+fn an_unresponsive_successor_is_skipped_until_it_responds() {
     let mut node = node(2);
     node.elects();
     let offered = |to| vec![(to, Message::Pass(candidate(1, 2)))];
@@ -97,7 +97,7 @@ fn a_successor_whose_link_closes_is_skipped_at_once() {
 }
 
 #[test]
-fn who_is_left_alone_leads_itself() {
+fn the_only_remaining_node_leads_itself() {
     let mut node = node(2);
     node.elects();
     for peer in [3, 4, 1] {
@@ -107,7 +107,7 @@ fn who_is_left_alone_leads_itself() {
 }
 
 #[test]
-fn what_is_past_convinces_nobody() {
+fn stale_tokens_are_ignored() {
     let mut node = node(2);
     node.receive(4, heartbeat(8));
     assert_eq!(node.is_led(), Some((4, 8)));

@@ -4,7 +4,7 @@ use synod_election::ring::Variant;
 use synod_elections::ring::{falling, orders, passes, passes_of_all, rising, some_orders};
 
 #[test]
-fn with_chang_roberts_it_depends_on_the_order_when_all_begin() {
+fn with_chang_roberts_the_cost_depends_on_the_ring_order() {
     for n in [2, 3, 5, 10, 50] {
         let all = rising(n);
         let best = passes(Variant::ChangRoberts, &rising(n), &all);

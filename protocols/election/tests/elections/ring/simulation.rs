@@ -11,12 +11,12 @@ use synod_sim::{Mix, Plan, Sim, Transport, Verdict};
 use crate::elections::swarm;
 
 #[test]
-fn what_they_promise_holds_and_all_follow_one_in_the_end_whatever_the_faults() {
+fn invariants_hold_and_all_nodes_eventually_follow_one_leader_under_faults() {
     swarm::holds("ring", 1000);
 }
 
 #[test]
-fn each_rule_taken_out_is_missed() {
+fn each_disabled_rule_is_detected() {
     let missed = [
         ("epoch_is_durable", 100),
         ("own_epochs", 100),
@@ -35,7 +35,7 @@ fn equal_seeds_give_equal_runs() {
 
 /// Demonstrates the limitation that the guide describes.
 #[test]
-fn a_ring_that_is_parted_closes_on_both_sides_and_has_two_leaders_until_it_heals() {
+fn a_partitioned_ring_closes_on_both_sides_and_has_two_leaders_until_it_heals() {
     let plan = Plan { mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };
     let engines = (1..=5).map(|id| (NodeId(id), Config::new(NodeId(id), (1..=5).map(NodeId))));
     let mut sim = Sim::<Ring, (), _, ()>::new(plan, engines, (), Safety::default(), ());

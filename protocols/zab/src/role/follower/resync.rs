@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_asks_in_vain_asks_less_and_less_often_until_something_comes() {
+    fn unanswered_resync_requests_back_off_until_entries_arrive() {
         let mut resync = Resync::default();
         assert!(!resync.ask(), "nothing is missing");
         let mut asked_at = Vec::new();
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_synchronisation_that_says_nothing_for_long_is_asked_for_again() {
+    fn a_silent_synchronisation_is_requested_again() {
         let mut resync = Resync::default();
         resync.asked();
         let asked_at: Vec<_> = (1..=60)
