@@ -1,4 +1,4 @@
-//! Versioned, bounded, checksummed bytes.
+//! Encoding of values, and frames with a version, a size limit and a checksum.
 //!
 //! [`encode`] and [`decode`] use [postcard](https://postcard.jamesmunns.com)'s format. Traffic
 //! between processes is split into [`frame`]s. A frame's length is checked against a limit before

@@ -26,11 +26,11 @@ pub struct Health {
 pub struct Problem {
     /// A stable name for alert rules, such as `chunks_lost`.
     pub kind: String,
-    /// How urgent the problem is.
+    /// The urgency of the problem.
     pub severity: Severity,
-    /// What is wrong. Names a node if the problem is local, but no files, keys or apps.
+    /// A description of the problem. Names a node if the problem is local, but no files, keys or apps.
     pub what: String,
-    /// What to do.
+    /// Advice for the operator.
     pub advice: String,
     /// The first [`MAX_AFFECTED`] files, keyspaces or apps. Empty for callers who may not read them.
     pub affected: Vec<String>,
@@ -38,7 +38,7 @@ pub struct Problem {
     pub affected_count: u64,
 }
 
-/// How urgent a [`Problem`] is.
+/// The urgency of a [`Problem`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
@@ -119,7 +119,7 @@ impl Problem {
     }
 }
 
-/// What is wrong and what is affected, without the advice. Control characters in names are escaped.
+/// Formats the problem and the affected names, without the advice. Control characters in names are escaped.
 impl Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.what)?;

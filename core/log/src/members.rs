@@ -204,7 +204,7 @@ mod tests {
         assert_eq!((members.quorum().incoming().len(), members.since()), (4, Index(8)));
         assert!(members.truncate(Index(6)));
         assert_eq!(members.current(), &founded(3));
-        assert!(!members.truncate(Index(1)), "what a snapshot says is never gone");
+        assert!(!members.truncate(Index(1)), "a snapshot's membership stays");
     }
 
     /// Nodes 1 to 3 are voters, node 3 with priority 0. Node 4 is a learner.

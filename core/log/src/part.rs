@@ -90,7 +90,7 @@ mod tests {
         let founder = Part::founder(NodeId(1), [NodeId(1)]);
         let is =
             |part: &Part| [part.is_this_incarnation(&founded), part.is_this_incarnation(&admitted)];
-        assert_eq!(is(&founder), [true, true], "nobody keeps account of lives");
+        assert_eq!(is(&founder), [true, true], "incarnations are not tracked");
         assert_eq!(is(&founder.reborn(Incarnation(7))), [false, true]);
         assert_eq!(is(&founder.reborn(Incarnation(8))), [false, false]);
         let first = Part { incarnation: Some(Incarnation(6)), ..founder };

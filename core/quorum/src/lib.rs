@@ -1,4 +1,4 @@
-//! Quorums: which sets of nodes may decide, and what a set of acknowledgements proves.
+//! Majority and joint quorums, and the counting of votes and acknowledgements.
 //!
 //! Any two majorities of the same voters share a node, which carries a decision from one leader to
 //! the next. [`Voters`] is a set of voters, and [`Tally`] counts their votes. [`Voters::reached`]

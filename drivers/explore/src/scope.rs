@@ -53,7 +53,7 @@ impl<E: Engine, I: Invariants<E> + Clone + Hash + Send + Sync + 'static> Folds<E
 /// A small cluster, and everything that may happen to it.
 #[derive(Clone, Debug)]
 pub struct Scope<E: Engine, I> {
-    /// Its nodes.
+    /// The cluster's nodes.
     pub nodes: Vec<(NodeId, E::Config)>,
     /// The invariant checker in its initial state.
     pub invariants: I,

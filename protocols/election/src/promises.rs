@@ -74,7 +74,7 @@ mod tests {
         assert_eq!(leaderships.check_event(NodeId(1), Event::Leaderless), Ok(()));
         assert_eq!(check_event(&mut leaderships, 1, 3, 5), None, "led again");
         assert_eq!(check_event(&mut leaderships, 2, 4, 5), Some("One leader per epoch"));
-        assert_eq!(check_event(&mut leaderships, 2, 2, 4), None, "another node may hear late");
+        assert_eq!(check_event(&mut leaderships, 2, 2, 4), None, "another node may learn it late");
         assert_eq!(check_event(&mut leaderships, 1, 2, 4), Some("Epochs rise"));
     }
 

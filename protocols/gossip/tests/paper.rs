@@ -124,7 +124,7 @@ fn push_calls_only_with_a_hot_rumor_and_pull_always_calls() {
     let mut pulling = Hand::new(Direction::Pull, Judgement::Blind, Stop::Coin(2));
     assert_eq!(pulling.round().called(), []);
     pulling.receive(2, Message::Answer { rumors: vec![rumor(7)] });
-    assert_eq!(pulling.round().called(), [], "a pulling caller tells nothing");
+    assert_eq!(pulling.round().called(), [], "a pulling caller sends no rumor");
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn a_call_that_was_lost_is_neither_useful_nor_useless() {
 fn a_blind_counter_ends_after_k_rounds_and_a_blind_coin_after_k_on_average() {
     let mut node = Hand::new(Direction::Push, Judgement::Blind, Stop::Counter(4));
     node.starts(b"news");
-    assert_eq!(node.rounds_until_cold(), 5, "it is told in four rounds");
+    assert_eq!(node.rounds_until_cold(), 5, "the rumor is sent in four rounds");
     let mut sent = 0;
     for number in 0..1000 {
         let mut node = Hand::new(Direction::Push, Judgement::Blind, Stop::Coin(4));
@@ -162,7 +162,7 @@ fn a_blind_counter_ends_after_k_rounds_and_a_blind_coin_after_k_on_average() {
         node.starts(b"news");
         sent += node.rounds_until_cold() - 1;
     }
-    assert!((3700..4300).contains(&sent), "{sent} rounds in 1000 lives");
+    assert!((3700..4300).contains(&sent), "{sent} rounds in 1000 runs");
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn a_source_that_answers_many_pulls_counts_once_a_round_and_any_need_resets_it()
     let mut node = Hand::new(Direction::Pull, Judgement::Feedback, Stop::Counter(2));
     node.receive(2, Message::Answer { rumors: vec![rumor(7)] });
     let pull = Message::Call { rumors: vec![], pull: true };
-    assert!(node.receive(2, pull.clone()).is_silent(), "heard in this round, told in the next");
+    assert!(node.receive(2, pull.clone()).is_silent(), "received in this round, sent in the next");
     for verdicts in [&[false, false, false][..], &[true, false], &[false, false], &[]] {
         node.round();
         for news in verdicts {

@@ -69,6 +69,6 @@ fn a_rumor_reaches_nearly_all_of_a_thousand_nodes_under_faults() {
     let views: Vec<_> = sim.engines().map(|(_, engine)| engine.view()).collect();
     let informed = views.iter().filter(|view| view.hot + view.cold > 0).count();
     assert!(informed * 100 > views.len() * 97, "{informed} of {}", views.len());
-    assert!(views.iter().all(|view| view.hot == 0), "nobody tells it any more");
+    assert!(views.iter().all(|view| view.hot == 0), "no node spreads the rumor any more");
     assert_eq!(sim.report().verdict, Verdict::Sound);
 }

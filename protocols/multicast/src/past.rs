@@ -19,7 +19,7 @@ use crate::{Event, Member, Rules};
 /// Maximum number of senders that are tracked. The least recently active ones are forgotten.
 const MAX_SENDERS: usize = 1024;
 
-/// Maximum number of senders in a summary. Far below [`MAX_SENDERS`], so that a forgotten sender does not return as news.
+/// Maximum number of senders in a summary. Far below [`MAX_SENDERS`], so that a forgotten sender does not reappear as new.
 const MAX_SUMMARY_SENDERS: usize = 256;
 
 /// The messages that this member has received, across views.
@@ -41,7 +41,7 @@ struct Recorded {
     payload: Bytes,
 }
 
-/// How many messages each sender has sent, least recently active sender first.
+/// The number of messages of each sender, least recently active sender first.
 #[derive(Serialize, Deserialize)]
 struct Summary {
     /// Always 0. Older versions read this as an empty list of messages with trailing bytes, and ignore the summary.

@@ -222,7 +222,7 @@ fn a_member_that_joins_later_receives_the_right_messages() {
         cluster.cast(1, Order::Total, &["new"]);
         cluster.run(50);
         assert_eq!(cluster.delivered(3), expected);
-        assert_eq!(cluster.delivered(2), ["n1: a", "n2: b", "n1: c", "n1: new"], "told once");
+        assert_eq!(cluster.delivered(2), ["n1: a", "n2: b", "n1: c", "n1: new"], "delivered once");
     }
 }
 

@@ -39,22 +39,23 @@
 //!
 //! # Where it departs from the paper
 //!
-//! * The commit index is never persisted; a restarted node learns it anew.
-//! * A leader's records become durable while its appends are under way; it counts itself when its own
-//!   disk acknowledges, like any follower's (thesis §10.2.1).
-//! * Heartbeats carry no consistency check: their commit index counts up to where the follower, or by
-//!   its acknowledgements the leader, knows the logs to agree. A follower that did not get on between two heartbeats is asked by an
-//!   empty `Append`, and the answer repairs whatever was lost.
-//! * A broken link to the leader shortens the election timeout; the pre-vote keeps this harmless, and a
-//!   promise that a lease rests on goes before it (thesis §6.4.1).
+//! * The commit index is never persisted; a restarted node learns it again.
+//! * A leader's records become durable while its appends are in flight. The leader counts itself
+//!   once its own disk acknowledges, like a follower (thesis §10.2.1).
+//! * Heartbeats carry no consistency check. Their commit index applies only to the prefix in which
+//!   the logs are known to agree. A follower that made no progress between two heartbeats is probed
+//!   with an empty `Append`, and its reply triggers a retransmission.
+//! * A broken link to the leader shortens the election timeout. The pre-vote keeps this harmless,
+//!   and a lease promise takes precedence (thesis §6.4.1).
 //! * Votes that arrive after the election timeout lengthen it until there is a leader ([`synod_log::Backoff`]).
-//! * A leader that hears no majority for an election timeout steps down (thesis §6.2).
-//! * Who hears a leader, or leads, ignores votes that no leader wished for (thesis §4.2.3).
+//! * A leader that gets no response from a majority for an election timeout steps down (thesis §6.2).
+//! * A leader, or a follower of a live leader, ignores vote requests that are not part of a
+//!   leadership transfer (thesis §4.2.3).
 //! * A leader that was removed hands over instead of falling silent (thesis §4.2.2, §3.10); so does one
 //!   that finds a voter of higher priority up to date.
-//! * An arbiter votes and is sent no entries; `progress` says why that is safe.
-//! * A candidate that could win but for its log pulls what it lacks, and campaigns again.
-//! * Idle groups may fall quiet: no heartbeats and no timers, until something happens.
+//! * An arbiter votes and is sent no entries; `progress` explains why that is safe.
+//! * A candidate that would lose only because of its log pulls the missing entries, and campaigns again.
+//! * Idle groups may hibernate: they have no heartbeats and no timers until the next input.
 //! * Acknowledgements, commits and read rounds are gathered until the flush that ends a batch of
 //!   inputs: one message per peer and batch.
 //!

@@ -223,7 +223,7 @@ mod tests {
         progress.presence.leave(Index(8));
         let mut silent = progress.clone();
         progress.matches(Index(8));
-        assert!(!progress.has_left(Index(8)), "it was not told that this is committed");
+        assert!(!progress.has_left(Index(8)), "the follower was not sent this commit index");
         progress.sent_commit = Index(8);
         assert!(!progress.has_left(Index(7)) && progress.has_left(Index(8)));
         assert!((1..100).any(|_| silent.has_left(Index(8))));

@@ -114,7 +114,7 @@ impl<R: Rules> State<R> {
         random.duration(timing.election_timeout_min(), max)
     }
 
-    /// Who decides.
+    /// The quorum of the current membership.
     pub(crate) fn quorum(&self) -> &Quorum {
         self.members.quorum()
     }

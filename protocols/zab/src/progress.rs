@@ -212,7 +212,7 @@ mod tests {
         assert!(!progress.syncs(Index(4)), "a doubled acknowledgement");
         assert!(progress.syncs(Index(5)), "more entries are news");
         progress.enter(Stage::Announced);
-        assert!(progress.syncs(Index(5)), "synchronised anew");
+        assert!(progress.syncs(Index(5)), "synchronised again");
     }
 
     /// A removed member should learn of its removal, within a time limit.
@@ -223,7 +223,7 @@ mod tests {
         progress.presence.leave(Index(8));
         let mut silent = progress.clone();
         progress.matches(Index(8));
-        assert!(!progress.has_left(Index(8)), "it was not told that this is committed");
+        assert!(!progress.has_left(Index(8)), "the follower was not sent this commit index");
         progress.sent_commit = Some(Index(8));
         assert!(!progress.has_left(Index(7)) && progress.has_left(Index(8)));
         assert!((1..100).any(|_| silent.has_left(Index(8))));

@@ -102,7 +102,7 @@ impl<R: Rules> State<R> {
         self.backoff.answered(epoch, epoch);
     }
 
-    /// Who decides.
+    /// The quorum of the current membership.
     pub(crate) fn quorum(&self) -> &Quorum {
         self.members.quorum()
     }

@@ -12,7 +12,7 @@ use synod_sim::{Mix, Odds, Plan, Sim, Transport};
 /// The size of the group.
 pub const MEMBERS: u64 = 32;
 
-/// In a large group somebody probes a given member in a period with probability 1 - 1/e.
+/// In a large group some node probes a given member in a period with probability 1 - 1/e.
 pub const EXPECTED_PERIODS: f64 = E / (E - 1.0);
 
 const PERIOD: Duration = Duration::from_millis(200);

@@ -111,10 +111,10 @@ impl Timeouts {
     /// Advances the timeouts by one check interval, and restarts the election at nodes that timed
     /// out.
     fn update<R: Rules>(&mut self, sim: &mut Cluster<R>, world: &World) {
-        let (seated, vain): (Vec<_>, Vec<_>) =
+        let (settled, unsettled): (Vec<_>, Vec<_>) =
             sim.engines().map(|(node, _)| node).partition(|node| is_settled(sim, world, *node));
-        self.0.retain(|node, _| !seated.contains(node));
-        for node in vain {
+        self.0.retain(|node, _| !settled.contains(node));
+        for node in unsettled {
             let waited = self.0.entry(node).or_default();
             *waited += GLANCE;
             if *waited >= Self::ENDS {

@@ -31,7 +31,7 @@ pub enum Change {
     Prioritise {
         /// The member.
         node: NodeId,
-        /// Its new priority.
+        /// The member's new priority.
         priority: u8,
     },
     /// Adds a node as an arbiter. An arbiter cannot change its role until it is removed.

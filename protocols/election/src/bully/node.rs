@@ -140,7 +140,7 @@ impl<R: Rules> Bully<R> {
         }
     }
 
-    /// Holds an election. The highest node need not ask anybody.
+    /// Holds an election. The highest node sends no message.
     fn ask(&mut self, context: &mut Context<'_, Self>) {
         if self.reign().is_some() {
             context.emit(Event::Leaderless);

@@ -174,12 +174,12 @@ impl<R: Rules> Failover<R> {
     /// Updates the node's role after an input.
     fn review(&mut self, context: &mut Context<'_, Self>) {
         match self.role {
-            Role::Leading if !self.hears_majority() => {
+            Role::Leading if !self.reaches_majority() => {
                 context.emit(Event::Leaderless);
                 self.role = Role::Returning { hears_majority: false };
             }
             Role::Returning { hears_majority: before } => {
-                let hears_majority = self.hears_majority();
+                let hears_majority = self.reaches_majority();
                 self.role = Role::Returning { hears_majority };
                 match (before, hears_majority) {
                     // Wait long enough to learn of a successor: peers answer an outdated heartbeat
@@ -313,7 +313,7 @@ impl<R: Rules> Failover<R> {
         })
     }
 
-    fn hears_majority(&self) -> bool {
+    fn reaches_majority(&self) -> bool {
         let voters = self.memory.voters(&self.config);
         voters.is_quorum(|voter| voter == self.config.node || self.peers.is_alive(voter))
     }

@@ -52,21 +52,21 @@ impl<R: Rules> Failover<R> {
     }
 
     /// Handles a replica's request to take over.
-    pub(super) fn hand_over(&mut self, context: &mut Context<'_, Self>, heir: NodeId) {
+    pub(super) fn hand_over(&mut self, context: &mut Context<'_, Self>, successor: NodeId) {
         if self.latest().leader != self.config.node
-            || self.config.shard_of(heir) != Some(self.shard)
+            || self.config.shard_of(successor) != Some(self.shard)
         {
             return;
         }
         let epoch = self.latest().epoch;
         if let Some(progress) = self.memory.stopped {
-            context.send(heir, Message::Stopped { epoch, progress });
+            context.send(successor, Message::Stopped { epoch, progress });
         } else if self.role == Role::Leading {
             if self.config.rules.primary_stops() {
-                self.role = Role::Stopping { heir };
+                self.role = Role::Stopping { heir: successor };
                 context.emit(Event::Stop);
             } else {
-                context.send(heir, Message::Stopped { epoch, progress: self.data.progress });
+                context.send(successor, Message::Stopped { epoch, progress: self.data.progress });
             }
         }
     }

@@ -71,9 +71,9 @@ impl<R> Config<R> {
         Duration::from_millis(self.finalize_ms)
     }
 
-    /// The interval before the next repetition, after `vain` repetitions without a change.
-    pub(crate) fn notify(&self, vain: u32) -> Duration {
-        let factor = 1_u64.checked_shl(vain).unwrap_or(u64::MAX);
+    /// The interval before the next repetition, after `unchanged` repetitions without a change.
+    pub(crate) fn notify(&self, unchanged: u32) -> Duration {
+        let factor = 1_u64.checked_shl(unchanged).unwrap_or(u64::MAX);
         Duration::from_millis(self.notify_min_ms.saturating_mul(factor).min(self.notify_max_ms))
     }
 }
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn the_interval_doubles_up_to_its_bound() {
-        let waits = [0, 1, 4, 5, 64].map(|vain| config().notify(vain).as_millis());
+        let waits = [0, 1, 4, 5, 64].map(|unchanged| config().notify(unchanged).as_millis());
         assert_eq!(waits, [200, 400, 3200, 5000, 5000]);
     }
 }

@@ -92,7 +92,8 @@ impl<R: Rules> Fle<R> {
         }
     }
 
-    /// Its present vote, or its leader as it was elected. `None`: it looks, and has no vote.
+    /// The node's current vote, or the vote that elected its leader. `None` while it looks without
+    /// a vote.
     #[must_use]
     pub fn vote(&self) -> Option<Vote> {
         match &self.role {

@@ -27,7 +27,7 @@ pub enum Request {
     Settle {
         /// The leader.
         leader: NodeId,
-        /// Its epoch.
+        /// The leader's epoch.
         epoch: u32,
     },
 }

@@ -13,7 +13,7 @@ pub struct View {
     pub state: State,
     /// The round it votes in, or in which its leader was elected; 0 if it never looked.
     pub round: Round,
-    /// Its vote, or its leader.
+    /// The node's vote, or its leader.
     pub vote: Option<Vote>,
     /// Whether a quorum votes as it does and it waits for a better vote.
     pub is_closing: bool,

@@ -37,7 +37,7 @@ pub struct Config<R = Sound> {
 pub enum Variant {
     /// A token is stopped by a higher id: few messages.
     ChangRoberts,
-    /// All tokens go all the way round: every node sees all who take part.
+    /// All tokens go all the way round: every node sees all participants.
     LeLann,
 }
 

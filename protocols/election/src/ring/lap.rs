@@ -10,7 +10,7 @@ use super::{Config, Variant};
 /// The latest round that a node took part in.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Lap {
-    /// Its number.
+    /// The round's number.
     pub(crate) round: Epoch,
     /// The candidates whose tokens this node has sent, including itself. No token is sent twice, so
     /// a dead node's token does not circulate forever.

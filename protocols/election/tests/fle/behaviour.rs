@@ -142,7 +142,11 @@ fn better_vote_reopens_without_it_the_best_node_rejects_the_elected_leader() {
     assert!(better.cancelled(Timer::Finalize));
     assert_eq!(better.receivers(), [1, 3]);
     let wait = better.set(Timer::Finalize);
-    assert_eq!(wait, Some(Duration::from_millis(200)), "2 and 3 are a quorum, and wait anew");
+    assert_eq!(
+        wait,
+        Some(Duration::from_millis(200)),
+        "2 and 3 are a quorum, so the wait restarts"
+    );
     assert_eq!(sound.fires(Timer::Finalize).elected(), Some((FOLLOWING, 3, 1)));
     let mut broken = Harness::without("better_vote_reopens", 2, 3);
     broken.looks(5);

@@ -59,7 +59,7 @@ fn a_decreasing_round_is_detected_unless_the_node_restarted() {
     assert_eq!(found(step(&mut safety.clone(), 1, &earlier)), Some("Votes rise"));
     safety.recovered(NodeId(1), earlier.engine()).unwrap();
     assert_eq!(step(&mut safety, 1, &earlier), Ok(()));
-    assert_eq!(step(&mut safety, 1, &voting(1, 4, 3, 2)), Ok(()), "anew in a later round");
+    assert_eq!(step(&mut safety, 1, &voting(1, 4, 3, 2)), Ok(()), "a later round starts over");
 }
 
 #[test]

@@ -102,7 +102,7 @@ impl<R: Rules> Outputs<R> {
     pub(crate) fn sent(&self) -> Vec<(u64, Notification)> {
         let sent = self.0.iter().filter_map(|effect| match effect {
             Effect::Send { to: To::Node(to), message, when } => {
-                assert_eq!(*when, When::Held, "a vote may tell what is not durable yet");
+                assert_eq!(*when, When::Held, "a vote may reveal state that is not durable yet");
                 Some((to.0, *message))
             }
             Effect::Send { to: To::Others, .. } => panic!("not all others are voters"),

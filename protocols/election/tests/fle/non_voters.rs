@@ -16,7 +16,11 @@ const OBSERVING: State = State::Observing;
 fn voters_only_without_it_worse_non_voters_are_considered() {
     let mut sound = Harness::new(1, 3);
     sound.looks(5);
-    assert_eq!(sound.receive(9, looking(1, vote(2, 4))).receivers(), [9], "told, but not heard");
+    assert_eq!(
+        sound.receive(9, looking(1, vote(2, 4))).receivers(),
+        [9],
+        "answered, but not considered"
+    );
     assert_eq!(sound.receive(9, following(1, vote(2, 4))).sent(), []);
     sound.receive(2, looking(1, vote(9, 4)));
     assert_eq!(sound.is(), (LOOKING, 1, Some(1)), "no candidate");
@@ -24,7 +28,7 @@ fn voters_only_without_it_worse_non_voters_are_considered() {
     broken.looks(5);
     sound.receive(9, looking(4, vote(9, 4)));
     broken.receive(9, looking(4, vote(9, 4)));
-    assert_eq!((sound.is().1, broken.is().1), (1, 4), "a stranger's round is begun");
+    assert_eq!((sound.is().1, broken.is().1), (1, 4), "a non-voter's round is joined");
 }
 
 /// The unknown node may be the only one with the entry that removes it, so it still votes under the
@@ -59,11 +63,7 @@ fn a_better_non_voter_is_voted_for_but_not_counted() {
     node.looks(5);
     let outcome = node.receive(9, looking(4, vote(9, 6)));
     assert_eq!(node.is(), (LOOKING, 4, Some(9)));
-    assert_eq!(
-        outcome.receivers(),
-        [2, 3, 9],
-        "the stranger is answered with the vote as it is then"
-    );
+    assert_eq!(outcome.receivers(), [2, 3, 9], "the non-voter is answered with the current vote");
     assert_eq!(outcome.sent()[2].1, answer(4, vote(9, 6)));
     assert!(!node.is_closing(), "9 is counted nowhere");
     node.receive(2, looking(4, vote(9, 6)));
@@ -82,7 +82,11 @@ fn a_voters_round_is_joined_whatever_its_vote() {
     assert_eq!(outcome.receivers(), [1, 3]);
     node.receive(1, looking(4, vote(2, 5)));
     assert!(node.is_closing());
-    assert_eq!(node.receive(3, looking(3, vote(9, 4))).receivers(), [3], "it lags, and is told");
+    assert_eq!(
+        node.receive(3, looking(3, vote(9, 4))).receivers(),
+        [3],
+        "the lagging node is answered"
+    );
     assert_eq!((node.is(), node.is_closing()), ((LOOKING, 4, Some(2)), true));
 }
 
@@ -97,7 +101,7 @@ fn an_unknown_leader_is_joined_if_it_and_a_quorum_of_known_voters_confirm() {
 }
 
 /// Voter 4 was added while 3 was away; then 1 died. Three of four are up. 2 and 4 have equal histories, so
-/// both vote for 4, of whom 3 has never heard.
+/// both vote for 4, which 3 does not know.
 #[test]
 fn a_voter_with_an_old_membership_votes_for_an_unknown_candidate() {
     let mut nodes =

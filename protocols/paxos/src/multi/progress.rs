@@ -1,4 +1,4 @@
-//! What a leader knows of one follower.
+//! A leader's replication state for one follower.
 
 use alloc::vec::Vec;
 

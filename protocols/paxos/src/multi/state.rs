@@ -293,9 +293,9 @@ impl<R: Rules> State<R> {
         self.backoff.answered(ballot.epoch(), self.highest_seen.epoch());
     }
 
-    /// How long to wait for a leader, or for the own phase 1 to end. Proposers whose phase 1 takes longer than
-    /// the others leave them alone would overtake each other for ever (§2.4), so who campaigned twice in vain
-    /// waits for up to two, and then four, times as long. Late answers lengthen the wait further.
+    /// The time to wait for a leader, or for this node's phase 1 to end. Proposers would preempt
+    /// each other for ever if phase 1 outlasted the timeout (§2.4). After two failed campaigns the
+    /// upper limit therefore doubles, and then doubles again. Late answers raise it further.
     pub(crate) fn election_timeout(&self, random: &mut Random) -> Duration {
         let timing = &self.config.timing;
         let factor = self.backoff.factor() << self.campaigns.saturating_sub(1).min(2);

@@ -172,17 +172,17 @@ fn promises_are_kept() {
     const BROKEN: Judged = Err("Promises are kept");
     let mut fold = Fold::new();
     assert_eq!(fold.performed(1, &sent(promise(2, 2, None))), Ok(()));
-    assert_eq!(fold.performed(1, &sent(promise(1, 2, None))), Ok(()), "told again, late");
+    assert_eq!(fold.performed(1, &sent(promise(1, 2, None))), Ok(()), "a late duplicate");
     assert_eq!(fold.performed(1, &sent(accepted("a", 1, 1))), BROKEN);
     assert_eq!(fold.performed(1, &sent(accepted("a", 2, 2))), Ok(()));
     assert_eq!(fold.performed(1, &sent(promise(3, 3, None))), Ok(()));
-    assert_eq!(fold.performed(1, &sent(accepted("a", 2, 2))), Ok(()), "told again, to who asks");
+    assert_eq!(fold.performed(1, &sent(accepted("a", 2, 2))), Ok(()), "repeated on request");
     let accepted = Record::Accept(proposal("a", 2, 2));
     assert_eq!(fold.recovered(1, std::slice::from_ref(&accepted)), BROKEN);
     let promised = |round| [accepted.clone(), Record::Promise(ballot(round, 3))];
     assert_eq!(fold.recovered(1, &promised(3)), Ok(()));
-    assert_eq!(fold.recovered(1, &promised(4)), Ok(()), "what it told nobody");
-    assert_eq!(fold.recovered(2, &[]), Ok(()), "it has told nothing");
+    assert_eq!(fold.recovered(1, &promised(4)), Ok(()), "unrevealed state may be lost");
+    assert_eq!(fold.recovered(2, &[]), Ok(()), "the node has revealed nothing");
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn the_outcome_is_stable() {
     for effect in [reported("a"), sent(chosen)] {
         let mut fold = Fold::chosen();
         let accepted = Record::Accept(proposal("a", 1, 1));
-        assert_eq!(fold.recovered(1, std::slice::from_ref(&accepted)), Ok(()), "told nobody");
+        assert_eq!(fold.recovered(1, std::slice::from_ref(&accepted)), Ok(()), "not revealed");
         assert_eq!(fold.performed(1, &effect), Ok(()));
         let knowing = |record| [accepted.clone(), record];
         assert_eq!(fold.recovered(1, std::slice::from_ref(&accepted)), FORGOTTEN);

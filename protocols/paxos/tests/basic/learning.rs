@@ -43,7 +43,7 @@ fn the_loss_of_the_distinguished_learner_costs_time_and_not_the_outcome() {
     net.lose(5);
     net.ask(Duration::ZERO, 1, "v");
     net.run_for(Duration::from_millis(100));
-    assert!(net.outcomes.is_empty(), "nobody tells");
+    assert!(net.outcomes.is_empty(), "no outcome is reported");
     net.run_for(Duration::from_secs(5));
     assert_eq!(net.outcomes.len(), 4);
 }

@@ -63,7 +63,7 @@ fn a_single_value_of_a_single_proposer_is_chosen_in_four_delays() {
     // Prepare, promise, accept, accepted; the proposer is a learner.
     net.run_for(Duration::from_millis(4));
     assert_eq!(net.outcomes.get(&NodeId(1)), Some(&"only".into()));
-    assert_eq!(net.outcomes.len(), 3, "everybody is told at the same time");
+    assert_eq!(net.outcomes.len(), 3, "all nodes learn at the same time");
 }
 
 #[test]
@@ -343,7 +343,7 @@ fn a_record_of_a_role_that_the_node_does_not_have_stops_it() {
         let corrupt = node.replay(record).unwrap_err();
         assert_eq!(corrupt.0, format!("{name} belongs to a role that this node does not have"));
     }
-    node.replay(Record::Commit("v".into())).expect("anybody may be told");
+    node.replay(Record::Commit("v".into())).expect("any node may store the outcome");
 }
 
 // The client

@@ -104,7 +104,7 @@ fn a_disk_that_never_syncs_leaks_no_promise_and_no_acceptance() {
     sim.run_for(Duration::from_secs(10));
     let view = |sim: &Cluster, node| sim.engine(NodeId(node)).unwrap().view();
     assert!(view(&sim, 2).promised.is_some(), "it was asked");
-    assert!(matches!(view(&sim, 1).attempt, Some(Attempt::Preparing(_))), "and said nothing");
+    assert!(matches!(view(&sim, 1).attempt, Some(Attempt::Preparing(_))), "no promise was sent");
     sim.calm();
     sim.run_for(Duration::from_secs(10));
     assert!((1..=3).all(|node| view(&sim, node).chosen.is_some()));

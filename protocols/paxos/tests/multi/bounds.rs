@@ -201,7 +201,7 @@ fn a_candidate_learns_nothing_before_it_promised_its_own_ballot() {
     cluster.settle_but(|envelope| envelope.from == 3 || envelope.from == 4);
     assert_eq!(cluster.node(5).view().role, Role::Candidate);
     assert_eq!(cluster.node(5).view().ballot, ballot(1, 1));
-    assert_eq!(cluster.commits()[4], 0, "2 told that it knows more, and is not asked yet");
+    assert_eq!(cluster.commits()[4], 0, "2 reported more values, and is not asked yet");
     cluster.at(5, |node| node.fire(Timer::Heartbeat));
     cluster.settle();
     assert_eq!((cluster.node(5).view().role, cluster.commits()[4]), (Role::Leader, 1));

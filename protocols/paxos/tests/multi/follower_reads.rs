@@ -70,7 +70,7 @@ fn a_follower_asks_once_per_flush_for_any_number_of_reads() {
     assert_eq!(ready(&mut node), [(1, (0..100).collect())]);
     node.wait(Duration::from_millis(10));
     node.read(100);
-    assert_eq!(node.timers[&Timer::Read], due, "a new question does not prolong the patience");
+    assert_eq!(node.timers[&Timer::Read], due, "a new request does not extend the timeout");
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn an_answer_to_an_earlier_incarnation_is_ignored() {
     node.receive(1, heartbeat(ballot(1, 1), 1));
     node.read(8);
     let after = question(&mut node);
-    assert_eq!(after.number, id.number, "only the life tells them apart");
+    assert_eq!(after.number, id.number, "only the incarnation differs");
     node.receive(1, answer(id, 0));
     assert_eq!(ready(&mut node), []);
     node.receive(1, answer(after, 0));

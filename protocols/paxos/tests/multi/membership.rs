@@ -90,7 +90,7 @@ fn the_window_is_closed_behind_a_change_and_opens_again() {
     cluster.beat(1);
     assert!(
         committed(&cluster, 1, 101) && committed(&cluster, 1, 7),
-        "who was not heard says it again"
+        "a lost acknowledgement is repeated"
     );
     assert_eq!(cluster.commits(), [3, 3, 3, 3]);
     cluster.assert_sound();
@@ -304,7 +304,7 @@ fn several_voters_change_by_way_of_a_joint_membership_that_is_left_by_itself() {
     let members =
         |cluster: &Cluster, id: u64| cluster.nodes[&id].engine.status().members.to_string();
     assert_eq!(members(&cluster, 3), "{n3,n4,n5}");
-    assert_eq!(members(&cluster, 2), "{n3,n4,n5}", "who was removed hears of it");
+    assert_eq!(members(&cluster, 2), "{n3,n4,n5}", "a removed node learns of its removal");
     let leader = cluster.leader().expect("it handed over");
     assert!((3..=5).contains(&leader));
     cluster.assert_sound();

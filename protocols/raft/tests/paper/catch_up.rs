@@ -293,7 +293,7 @@ fn pulled_what_was_acknowledged<R: Rules>(rules: R) -> Cluster<R> {
 
 /// The scenario for the rule `new_term_before_cut`. Node 1 believes that the log of 4 still matches
 /// its own up to entry 6, and sends that in a heartbeat.
-pub(crate) fn a_leader_lives_on_while_its_follower_pulls(rules: Without) -> Option<String> {
+pub(crate) fn leader_survives_while_its_follower_pulls(rules: Without) -> Option<String> {
     let mut cluster = pulled_what_was_acknowledged(rules);
     cluster.at(1, |node| node.fire(Timer::Heartbeat));
     cluster.settle();

@@ -203,7 +203,7 @@ impl<R: Rules> Chaos<R> {
             Event::Committed { batch, own } => {
                 for (index, payload) in batch.iter() {
                     let known = self.committed.entry(index.0).or_insert_with(|| payload.clone());
-                    assert_eq!(known, payload, "n{id} is told another entry {index}");
+                    assert_eq!(known, payload, "n{id} delivers another entry {index}");
                 }
                 for (index, token) in own {
                     self.ends(id, token, "committed", Waits::Proposal);
@@ -233,7 +233,7 @@ impl<R: Rules> Chaos<R> {
 
     fn ends(&mut self, id: u64, token: Token, how: &'static str, as_what: Waits) {
         let waited = self.waiting.remove(&(id, token));
-        assert_eq!(waited, Some(as_what), "n{id} says {token} is {how}");
+        assert_eq!(waited, Some(as_what), "n{id} reports {token} as {how}");
         *self.endings.entry(how).or_default() += 1;
     }
 }

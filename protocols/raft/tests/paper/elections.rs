@@ -127,7 +127,7 @@ fn the_more_up_to_date_log_is_of_the_later_term_or_longer_in_the_same() {
         let better = Some(entry(2, 2)).filter(|_| !expected);
         let term = Epoch(if expected { 4 } else { 2 });
         let reply = Message::PreVoteReply { term, granted: expected, better };
-        assert_eq!(granted, [reply], "pre-vote: who refuses for its log says how that ends");
+        assert_eq!(granted, [reply], "a pre-vote refused for the log names the last entry");
     }
 }
 
@@ -330,7 +330,7 @@ fn no_term_begins_before_a_majority_would_vote() {
 fn an_uncontested_election_takes_two_messages_for_each_other_node_and_pre_vote_as_many_again() {
     for n in [2, 3, 5, 9] {
         let expected = [4 * (n - 1), 2 * (n - 1)];
-        assert_eq!(logs::raft(n), expected, "{n} nodes: by itself, then when told to");
+        assert_eq!(logs::raft(n), expected, "{n} nodes: after a timeout, then after a transfer");
     }
 }
 

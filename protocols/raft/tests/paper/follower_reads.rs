@@ -81,7 +81,7 @@ fn a_follower_asks_once_per_flush_for_any_number_of_reads() {
     assert_eq!(ready(&mut node), [(1, (0..100).collect())]);
     node.wait(Duration::from_millis(10));
     node.read(100);
-    assert_eq!(node.timers[&Timer::Read], due, "a new question does not prolong the patience");
+    assert_eq!(node.timers[&Timer::Read], due, "a new request does not extend the timeout");
 }
 
 /// Steps 1 to 3 at the leader: the commit index, current and confirmed in a round that began after
@@ -213,7 +213,7 @@ fn an_answer_to_an_earlier_incarnation_is_ignored() {
     node.receive(2, heartbeat(2, 0));
     node.read(8);
     let after = question(&mut node);
-    assert_eq!(after.number, id.number, "only the life tells them apart");
+    assert_eq!(after.number, id.number, "only the incarnation differs");
     node.receive(2, answer(id, at(0)));
     assert_eq!(ready(&mut node), []);
     node.receive(2, answer(after, at(0)));

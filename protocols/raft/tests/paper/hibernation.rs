@@ -187,7 +187,7 @@ fn a_lost_call_to_rest_costs_no_leadership() {
         loses
     });
     assert_eq!(lost, 1);
-    assert!(rests(&cluster), "all were told in the end");
+    assert!(rests(&cluster), "all nodes hibernate in the end");
     assert_eq!((cluster.leader(), cluster.nodes[&3].view().term.0), (Some(1), 1));
 }
 

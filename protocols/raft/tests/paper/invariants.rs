@@ -198,7 +198,7 @@ fn an_acknowledged_entry_that_is_replaced_or_lost_is_detected() {
     };
     assert_eq!(watch.sees(&one, writes(1, &[1, 1, 1])), None);
     acknowledge(&mut watch, 2);
-    assert_eq!(watch.sees(&one, writes(3, &[1])), None, "it had told of two");
+    assert_eq!(watch.sees(&one, writes(3, &[1])), None, "the node had acknowledged two entries");
     assert_eq!(watch.sees(&one, writes(2, &[1])), Some("Acknowledged Entries Stay"));
     let lost = watch.invariants.recovered(one.id(), &Node::with_log(1, 3, 1, &[1]).engine);
     assert_eq!(lost.unwrap_err().invariant, "Acknowledged Entries Stay");

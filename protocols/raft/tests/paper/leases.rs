@@ -142,7 +142,7 @@ fn no_lease_without_a_promise_or_by_one_that_is_shorter() {
     assert_eq!(ready(&mut node), [], "the follower's election timeout is shorter");
     let mut node = leader(&[(9, PROMISE_MS)]);
     node.read(7);
-    assert_eq!(ready(&mut node), [], "a stranger's");
+    assert_eq!(ready(&mut node), [], "a non-member's promise does not count");
 }
 
 /// §8 applies to leases too.

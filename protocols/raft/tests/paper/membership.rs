@@ -152,7 +152,7 @@ fn a_joint_change_is_left_by_itself() {
     cluster.settle();
     assert!(is_committed(&cluster.nodes[&1], 7));
     assert_eq!(members(&cluster, 1), "{n1,n4,n5}");
-    assert_eq!(members(&cluster, 2), "{n1,n4,n5}", "who leaves is told");
+    assert_eq!(members(&cluster, 2), "{n1,n4,n5}", "a leaving node learns of the change");
     cluster.beat(1);
     assert!(cluster.nodes[&4].view().commit == cluster.nodes[&1].view().commit);
     cluster.assert_sound();
@@ -303,7 +303,7 @@ fn a_node_that_lost_its_data_does_not_campaign_as_its_old_incarnation() {
         node.fire(Timer::Election);
         node.view().role == Role::Candidate
     };
-    assert!(campaigns(None), "a driver that keeps no account of lives");
+    assert!(campaigns(None), "a driver that tracks no incarnations");
     assert!(!campaigns(Some(Incarnation(99))));
 }
 
@@ -402,7 +402,7 @@ fn a_node_whose_incarnation_is_not_in_its_log_cannot_be_forced_alone() {
     let records = lived(3, 1, None, &[1]);
     assert_eq!(forced_alone(config.clone(), records.clone()), (Err(NothingToRecover::NoMember), 0));
     config.part.incarnation = None;
-    assert_eq!(forced_alone(config, records).0, Ok(()), "where lives are not counted");
+    assert_eq!(forced_alone(config, records).0, Ok(()), "without tracked incarnations");
 }
 
 /// Forces a node alone. Returns the result and the number of effects.

@@ -116,7 +116,7 @@ fn the_commit_index_never_falls() {
         node.receive(2, message);
         assert_eq!(node.view().commit, Index(3));
     }
-    assert_eq!(node.committed(), [1, 2, 3], "and each index is told once");
+    assert_eq!(node.committed(), [1, 2, 3], "each index is delivered once");
 }
 
 /// A follower's agreement with one leader does not carry over to the next.

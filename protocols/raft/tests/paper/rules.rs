@@ -29,7 +29,7 @@ const SCENARIOS: [(&str, &str, Scenario); 22] = [
     ("replies_are_of_this_term", "Election Safety", a_vote_arrives_an_election_late),
     ("read_is_confirmed", "a stale read at 1", a_deposed_leader_is_asked),
     ("read_after_own_commit", "a stale read at 0", a_new_leader_is_asked_at_once),
-    ("read_answer_is_fresh", "a stale read at 1", an_answer_comes_a_life_late),
+    ("read_answer_is_fresh", "a stale read at 1", answer_arrives_after_a_restart),
     ("promise_is_kept", "a stale read at 1", leases::voters_lose_their_links),
     ("promise_outlives_restart", "a stale read at 1", leases::voters_start_again),
     ("lease_counts_from_send", "a stale read at 1", leases::promises_arrive_late),
@@ -41,7 +41,7 @@ const SCENARIOS: [(&str, &str, Scenario); 22] = [
     (
         "new_term_before_cut",
         "Acknowledged Entries Stay",
-        catch_up::a_leader_lives_on_while_its_follower_pulls,
+        catch_up::leader_survives_while_its_follower_pulls,
     ),
     ("forwarded_once", "applied 3 times", forwarding::a_forward_is_doubled),
     ("both_majorities", "Leader Completeness", membership::the_old_majority_is_not_asked),
@@ -193,7 +193,7 @@ fn a_deposed_leader_is_asked(rules: Without) -> Option<String> {
     Some(format!("a stale read at {index}, and 3 was committed"))
 }
 
-fn an_answer_comes_a_life_late(rules: Without) -> Option<String> {
+fn answer_arrives_after_a_restart(rules: Without) -> Option<String> {
     let mut cluster = cluster(rules, 0, &[&[], &[], &[]]);
     cluster.elect(1);
     cluster.at(2, |node| node.read(6));

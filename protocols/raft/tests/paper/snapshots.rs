@@ -73,7 +73,7 @@ fn a_snapshot_of_an_earlier_term_is_refused() {
     let mut node = follower();
     let before = node.view();
     let answer = node.answer(2, install(2, snapshot(9, 2)));
-    assert_eq!(answer, [matches(3, 0)], "which tells its sender the term and claims nothing");
+    assert_eq!(answer, [matches(3, 0)], "the reply carries the term and claims no entries");
     assert_eq!((node.view(), installed(&node)), (before, vec![]));
 }
 
@@ -239,7 +239,7 @@ fn a_snapshot_is_due_by_applied_entries_and_one_runs_at_a_time() {
     node.compact(6);
     assert_eq!((node.view().base, node.view().last), (entry(6, 1), entry(9, 1)));
     node.input(Input::Applied(9));
-    assert_eq!(node.tasks.len(), 0, "what is not committed is not applied, whatever is said");
+    assert_eq!(node.tasks.len(), 0, "uncommitted entries never count as applied");
 }
 
 /// A snapshot is also due by bytes, including those of unapplied entries. It still needs at least

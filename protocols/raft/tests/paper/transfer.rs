@@ -72,7 +72,7 @@ fn timeout_now_is_sent_once_the_successors_log_matches_and_is_durable() {
     assert_eq!(node.sent_to(3), [timeout_now(1, 4)]);
     let mut ready = leader();
     ready.transfer(7, 2);
-    assert_eq!(ready.sent_to(2), [timeout_now(1, 4)], "who has all is told at once");
+    assert_eq!(ready.sent_to(2), [timeout_now(1, 4)], "an up-to-date successor is called at once");
 }
 
 /// Thesis §3.10: it "starts a new election (incrementing its term and becoming a candidate)", and
@@ -357,7 +357,11 @@ fn a_removed_leader_hands_over_at_once() {
     assert!(is_committed(&cluster.nodes[&1], 7));
     assert!(matches!(cluster.leader(), Some(2 | 3)));
     cluster.run(ELECTION_TIMEOUT / 2);
-    assert_eq!(cluster.nodes[&1].view().role, Role::Follower, "it hears that it leads no more");
+    assert_eq!(
+        cluster.nodes[&1].view().role,
+        Role::Follower,
+        "the old leader learns that it is deposed"
+    );
     cluster.assert_sound();
 }
 

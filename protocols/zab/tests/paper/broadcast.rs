@@ -81,7 +81,7 @@ fn l_3_2_acknowledgements_of_another_epoch_or_a_non_member_do_not_count() {
     assert_eq!(
         node.committed(),
         [],
-        "of the past, of who has not taken over the history, of a stranger"
+        "of an old epoch, an unsynchronised follower and a non-member"
     );
     node.receive(2, ack(1, 9));
     assert_eq!(node.committed(), [1], "nobody has more than there is");
@@ -98,7 +98,7 @@ fn l_3_3_a_late_follower_gets_the_epoch_and_then_all_proposals() {
     let sent = node.answer(3, ack_epoch(1, 0, &[]));
     assert_eq!(sent[0], diff(1, entry(0, 0)));
     assert_eq!(proposed(&sent), [(0, 2)]);
-    let newleader = sent.last().expect("something was said");
+    let newleader = sent.last().expect("a message was sent");
     assert!(matches!(newleader, Message::NewLeader { last, .. } if *last == entry(2, 1)));
 }
 
@@ -148,7 +148,7 @@ fn f_3_2_a_proposal_that_does_not_follow_on_the_last_is_not_accepted() {
     node.receive(2, propose(2, entry(0, 0), &[2], 0));
     node.sent.clear();
     let sent = node.answer(2, propose(2, entry(2, 2), &[2], 0));
-    assert_eq!(sent, [ack_epoch(2, 2, &[2])], "it says what it has instead");
+    assert_eq!(sent, [ack_epoch(2, 2, &[2])], "the follower reports its history instead");
     assert_eq!(node.history(), [2]);
 }
 

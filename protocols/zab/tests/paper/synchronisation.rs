@@ -67,7 +67,7 @@ fn l_2_1_a_follower_that_lacks_compacted_entries_gets_the_snapshot() {
         match &sent[0] {
             Message::Snap { snapshot, .. } => {
                 assert!(is_snap && snapshot.index.0 == 10, "{theirs:?}");
-                assert_eq!(sent.len(), 1, "it says how its history ends then");
+                assert_eq!(sent.len(), 1, "the follower reports the end of its history");
             }
             first => assert_eq!((first, is_snap), (&diff(5, entry(10, 1)), false), "{theirs:?}"),
         }
@@ -113,7 +113,7 @@ fn f_2_1_the_whole_history_is_the_leaders_before_newleader_is_acknowledged() {
     assert_eq!(
         node.answer(2, new_leader(2, entry(3, 1))),
         [ack_epoch(2, 0, &[1, 1])],
-        "the third was lost: it says how far it came"
+        "the third was lost, so the follower reports its progress"
     );
     assert_eq!(node.view().current, Epoch(0));
 }
@@ -203,6 +203,6 @@ fn acknowledgements_before_newleader_commit_nothing() {
     let mut node = leading(&took_part(&[1, 1]), &[1]);
     node.receive(2, ack(2, 2));
     assert_eq!((node.view().commit.0, node.view().phase), (0, Phase::Synchronisation));
-    assert_eq!(node.answer(2, commit(2, 2)), [], "nor does a follower say what is committed");
+    assert_eq!(node.answer(2, commit(2, 2)), [], "a follower cannot announce commits");
     assert_eq!(node.view().commit.0, 0);
 }

@@ -98,7 +98,7 @@ fn a_duplicated_proposal_has_one_index() {
     assert_eq!(again, [ack(2, 3)]);
     assert_eq!((node.history(), node.records.len()), (before, records));
     let earlier = node.answer(2, propose(2, entry(0, 0), &[1, 1], 2));
-    assert_eq!(earlier, [ack(2, 2)], "no further than what it says");
+    assert_eq!(earlier, [ack(2, 2)], "only the received range is acknowledged");
     assert_eq!(node.history(), [1, 1, 2]);
 }
 

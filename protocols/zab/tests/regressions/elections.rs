@@ -95,7 +95,7 @@ fn a_node_that_sees_a_better_non_voter_during_discovery_looks_again_and_sends_it
     node.fire(Timer::Election(fle::Timer::Finalize));
     assert_eq!((node.view().phase, node.view().leader), (Phase::Discovery, Some(NodeId(2))));
     node.receive(3, looks(3));
-    assert_eq!(node.view().phase, Phase::Discovery, "a voter is told when this node looks");
+    assert_eq!(node.view().phase, Phase::Discovery, "a voter is notified when this node looks");
     node.sent.clear();
     node.receive(9, looks(9));
     assert_eq!(node.view().phase, Phase::Election);

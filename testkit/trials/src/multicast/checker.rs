@@ -237,7 +237,7 @@ fn delivered(process: u64, message: Message) -> Judged {
     Judged { process, does: Step::Deliver { message: message.name() } }
 }
 
-/// Judges the messages of one order in a view, for those who left it in this way.
+/// Checks the messages of one order in a view, for the members that left the view as `end` describes.
 fn check_order(stays: &[&Stay], end: End, order: Order) -> Result<(), Broken> {
     let is_used = |did: &Did| match did {
         Did::Sent(message) | Did::Delivered { message, .. } => message.order == order,

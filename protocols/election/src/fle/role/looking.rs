@@ -20,7 +20,7 @@ pub(crate) struct Looking {
     pub(crate) round: Round,
     /// The node's vote for itself; `None` for a non-voter.
     pub(crate) own: Option<Vote>,
-    /// Its vote, at least as good as its own standing.
+    /// The node's vote, at least as good as its own standing.
     pub(crate) vote: Option<Vote>,
     /// The nodes that vote and may be elected.
     pub(crate) voters: Quorum,

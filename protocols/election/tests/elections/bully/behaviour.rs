@@ -47,7 +47,7 @@ fn a_starting_node_asks_the_higher_ones_and_leads_if_none_answers() {
     assert_eq!(waits(&outputs), Some(Duration::from_millis(400)), "a question and an answer");
     let outputs = node.step(Input::Timer(Timer::Patience));
     assert_eq!(outputs.sent(), [(1, coordinator(2))]);
-    assert_eq!(outputs.persisted().len(), 1, "before anybody is told");
+    assert_eq!(outputs.persisted().len(), 1, "persisted before it is announced");
     assert_eq!(outputs.events(), [led(2, 2)]);
     let outputs = node.step(Input::Timer(Timer::Patience));
     assert_eq!(outputs.sent(), [1, 3, 4].map(|other| (other, heartbeat(2))));
@@ -101,7 +101,7 @@ fn a_heartbeat_replaces_a_lost_announcement() {
     assert_eq!(node.receive(4, heartbeat(4)).events(), [led(4, 4)]);
     let outputs = node.receive(4, heartbeat(4));
     assert!(outputs.events().is_empty() && outputs.persisted().is_empty());
-    assert_eq!(waits(&outputs), Some(Duration::from_secs(1)), "it lives");
+    assert_eq!(waits(&outputs), Some(Duration::from_secs(1)), "the leader is alive");
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn a_late_announcement_does_not_win_even_after_a_restart() {
     let records: Vec<Begun> = outputs.persisted().into_iter().copied().collect();
     for mut node in [first, node(2, &records)] {
         let outputs = node.receive(3, coordinator(7));
-        assert_eq!(outputs.sent(), [(3, election(12))], "so that it announces itself anew");
+        assert_eq!(outputs.sent(), [(3, election(12))], "so that it announces itself again");
         assert!(outputs.events().is_empty());
     }
 }

@@ -45,7 +45,7 @@ fn a_partition_has_two_leaders_in_different_epochs() {
     assert_eq!(leaders(&sim), [3, 5], "a majority follows n3; n5 has noticed nothing");
     let leadership = |node| sim.engine(NodeId(node)).and_then(Elects::reign).expect("it leads");
     let (old, new): (Leadership, Leadership) = (leadership(5), leadership(3));
-    assert!(old.epoch < new.epoch, "whoever has seen the new epoch can refuse the old one");
+    assert!(old.epoch < new.epoch, "the new epoch fences the old one");
     sim.heal();
     sim.run_for(Duration::from_secs(3));
     assert_eq!(leaders(&sim), [5]);

@@ -63,7 +63,10 @@ fn a_replica_campaigns_once_a_majority_suspects_its_primary_and_leads_on_a_major
     let mut node = node(4, &[]);
     assert_eq!(node.is_led(), Some((1, 1)));
     node.asks(Request::Reached(wrote(1, 10)));
-    assert!(node.step(Input::Timer(Timer::Silence(NodeId(1)))).events().is_empty(), "no say in it");
+    assert!(
+        node.step(Input::Timer(Timer::Silence(NodeId(1)))).events().is_empty(),
+        "a replica has no vote"
+    );
     let outputs = fails(&mut node, 1);
     assert_eq!(outputs.events(), [Event::Leaderless]);
     let wait = outputs.set(Timer::Stand).expect("its turn comes");
@@ -76,8 +79,8 @@ fn a_replica_campaigns_once_a_majority_suspects_its_primary_and_leads_on_a_major
     assert!(node.receive(3, ack(9)).events().is_empty(), "for another epoch");
     let outputs = node.receive(3, ack(10));
     assert_eq!(outputs.events(), [Event::Led(leadership(4, 10))]);
-    assert_eq!(outputs.persisted().len(), 1, "before anybody is told");
-    assert_eq!(outputs.sent().len(), 5, "everybody is told at once");
+    assert_eq!(outputs.persisted().len(), 1, "persisted before it is announced");
+    assert_eq!(outputs.sent().len(), 5, "all nodes are notified at once");
 }
 
 #[test]
@@ -132,7 +135,7 @@ fn a_primary_votes_once_per_epoch_and_remembers_it() {
     let outputs = first.receive(4, asks(10, 1));
     assert_eq!(outputs.sent(), [(4, ack(10))]);
     let records: Vec<Memory> = outputs.persisted().into_iter().cloned().collect();
-    assert_eq!(records.len(), 1, "before it is told");
+    assert_eq!(records.len(), 1, "persisted before it is sent");
     for mut node in [first, node(2, &records)] {
         assert!(node.receive(6, asks(12, 3)).sent().is_empty(), "of the same block of six");
         assert_eq!(node.receive(6, asks(18, 3)).sent(), [(6, ack(18))]);
@@ -146,7 +149,7 @@ fn a_primary_votes_only_after_a_failure_and_for_one_replica_per_shard() {
     let mut node = Harness::<Failover>::new(Config::new(NodeId(2), shards), []);
     node.step(Input::Start);
     let asks = |epoch| request(epoch, leadership(1, 1), Cause::Failed);
-    assert!(node.receive(4, asks(9)).sent().is_empty(), "n1 lives");
+    assert!(node.receive(4, asks(9)).sent().is_empty(), "n1 is alive");
     node.step(Input::Timer(Timer::Silence(NodeId(1))));
     node.receive(3, heartbeat(3, Progress::default(), &[1]));
     assert_eq!(node.receive(4, asks(9)).sent(), [(4, ack(9))]);

@@ -100,7 +100,7 @@ fn a_late_announcement_does_not_win_even_after_a_restart() {
     assert_eq!(
         sent_message(&again.step(Input::Timer(Timer::Round))).known,
         Epoch(12),
-        "so that n3 hears"
+        "so that n3 learns of it"
     );
 }
 
@@ -119,6 +119,6 @@ fn the_user_may_ask_for_an_election() {
     assert_eq!(
         node.receive(1, gossip(4, claim(4, 5, Some(4)), NEW)).events(),
         [led(4, 4)],
-        "it lives"
+        "the leader is alive"
     );
 }
