@@ -141,17 +141,17 @@ fn spoiled(mut history: History) -> History {
 }
 
 fn main() {
-    judge("10 keys, unique values, a stale read", &spoiled(record(0, reads_and_puts(10))));
-    judge("10 keys, also deletions, a stale read", &spoiled(record(0, everything(10))));
-    judge("one key, unique values", &record(0, reads_and_puts(1)));
-    judge("one key, unique values, 1 % unknown", &record(10_000, reads_and_puts(1)));
-    judge("one key, also appends and swaps", &record(0, all_but_deletions(1)));
-    judge("10 keys, also deletions", &record(0, everything(10)));
-    judge("10 keys, also deletions, 1 % unknown", &record(10_000, everything(10)));
-    judge("50 keys, also deletions, 1 % unknown", &record(10_000, everything(50)));
-    judge("10 keys, few values", &record(0, few_values(10)));
-    judge("one key, few values", &record(0, few_values(1)));
-    judge("10 keys, few values, 0.1 % unknown", &record(1_000, few_values(10)));
+    measure("10 keys, unique values, a stale read", &spoiled(record(0, reads_and_puts(10))));
+    measure("10 keys, also deletions, a stale read", &spoiled(record(0, everything(10))));
+    measure("one key, unique values", &record(0, reads_and_puts(1)));
+    measure("one key, unique values, 1 % unknown", &record(10_000, reads_and_puts(1)));
+    measure("one key, also appends and swaps", &record(0, all_but_deletions(1)));
+    measure("10 keys, also deletions", &record(0, everything(10)));
+    measure("10 keys, also deletions, 1 % unknown", &record(10_000, everything(10)));
+    measure("50 keys, also deletions, 1 % unknown", &record(10_000, everything(50)));
+    measure("10 keys, few values", &record(0, few_values(10)));
+    measure("one key, few values", &record(0, few_values(1)));
+    measure("10 keys, few values, 0.1 % unknown", &record(1_000, few_values(10)));
     let history = record(0, reads_and_puts(10));
     time("10 keys, unique values: sequential", || {
         sequential::check(&Registers, &history, DEFAULT_MAX_STEPS)
@@ -165,12 +165,12 @@ fn main() {
     });
 }
 
-fn judge(what: &str, history: &History) {
+fn measure(what: &str, history: &History) {
     time(what, || check(&Registers, history, DEFAULT_MAX_STEPS));
 }
 
-fn time(what: &str, judge: impl FnOnce() -> Verdict) {
+fn time(what: &str, check: impl FnOnce() -> Verdict) {
     let begin = Instant::now();
-    let verdict = judge();
+    let verdict = check();
     println!("{what:40} {:>8.3} s  {verdict}", begin.elapsed().as_secs_f64());
 }

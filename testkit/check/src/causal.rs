@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use crate::graph::{Graph, Why};
-use crate::relations::{Clocks, Relations, circle};
+use crate::relations::{Clocks, Relations, cycle};
 use crate::versions::{Change, Version};
 use crate::{Model, Operation, Verdict};
 
@@ -33,8 +33,8 @@ pub enum Level {
 }
 
 const CAUSE: &str = "it is a cause of the next";
-const OVERWRITTEN: &str = "it found what was there before the next overwrote it";
-const CHOSEN: &str = "who knew both found the next to be the later one";
+const OVERWRITTEN: &str = "it read the value that the next overwrote";
+const CHOSEN: &str = "a client that knew both read the next as the later one";
 
 /// Checks whether `history` is causally consistent.
 pub fn check<M: Model>(
@@ -51,7 +51,8 @@ where
         Err(verdict) => return verdict,
     };
     if relations.change != Change::Replace {
-        let why = "are appended to; causes are looked for where writes replace what was there";
+        let why =
+            "are appended to; causal consistency is checked only for writes that replace the value";
         return Verdict::Unknown { about: "all keys".into(), why: why.into() };
     }
     let judged = match level {
@@ -59,17 +60,17 @@ where
         Level::Convergent => convergent(&relations),
         Level::Memory => memory(&relations),
     };
-    judged.map_or_else(|found| circle(found, history), |()| Verdict::Ok)
+    judged.map_or_else(|found| cycle(found, history), |()| Verdict::Ok)
 }
 
-type Circle = Vec<(usize, Why)>;
+type Cycle = Vec<(usize, Why)>;
 
-fn weak(relations: &Relations) -> Result<(Graph, Clocks), Circle> {
+fn weak(relations: &Relations) -> Result<(Graph, Clocks), Cycle> {
     let graph = relations.graph();
     let clocks = relations.clocks(&graph, &graph.sort()?);
-    for place in 0..relations.seen.len() {
-        for write in relations.last_writes(&clocks, place) {
-            let is_overwritten = match relations.seen[place].reads {
+    for index in 0..relations.seen.len() {
+        for write in relations.last_writes(&clocks, index) {
+            let is_overwritten = match relations.seen[index].reads {
                 None => false,
                 Some(Version::Initial) => true,
                 Some(Version::Of(read)) => {
@@ -79,31 +80,31 @@ fn weak(relations: &Relations) -> Result<(Graph, Clocks), Circle> {
             };
             if is_overwritten {
                 let why = |text| Why { text, by: None };
-                return Err(vec![(write, why(CAUSE)), (place, why(OVERWRITTEN))]);
+                return Err(vec![(write, why(CAUSE)), (index, why(OVERWRITTEN))]);
             }
         }
     }
     Ok((graph, clocks))
 }
 
-fn convergent(relations: &Relations) -> Result<(), Circle> {
+fn convergent(relations: &Relations) -> Result<(), Cycle> {
     let (mut graph, clocks) = weak(relations)?;
-    for (place, seen) in relations.seen.iter().enumerate() {
+    for (index, seen) in relations.seen.iter().enumerate() {
         let Some(Version::Of(read)) = seen.reads else { continue };
-        for write in relations.last_writes(&clocks, place).filter(|write| *write != read) {
-            graph.add_shown(write, read, Why { text: CHOSEN, by: Some(place) });
+        for write in relations.last_writes(&clocks, index).filter(|write| *write != read) {
+            graph.add_shown(write, read, Why { text: CHOSEN, by: Some(index) });
         }
     }
     graph.sort().map(drop)
 }
 
-fn memory(relations: &Relations) -> Result<(), Circle> {
+fn memory(relations: &Relations) -> Result<(), Cycle> {
     let (graph, clocks) = weak(relations)?;
     for own in &relations.sessions {
         let Some(&last) = own.last() else { continue };
         // The causal past of this client.
-        let is_known = |place: usize| {
-            let (session, number) = relations.at[place];
+        let is_known = |index: usize| {
+            let (session, number) = relations.at[index];
             session != usize::MAX && clocks.before(last, session) > number
         };
         let mut graph = graph.within(is_known);
@@ -111,15 +112,15 @@ fn memory(relations: &Relations) -> Result<(), Circle> {
         loop {
             let clocks = relations.clocks(&graph, &graph.sort()?);
             let before = added.len();
-            for &place in own {
-                for write in relations.last_writes(&clocks, place) {
-                    let Some(version) = relations.seen[place].reads else { continue };
+            for &index in own {
+                for write in relations.last_writes(&clocks, index) {
+                    let Some(version) = relations.seen[index].reads else { continue };
                     let Version::Of(read) = version else {
                         let why = |text| Why { text, by: None };
-                        return Err(vec![(write, why(CAUSE)), (place, why(OVERWRITTEN))]);
+                        return Err(vec![(write, why(CAUSE)), (index, why(OVERWRITTEN))]);
                     };
                     if read != write && added.insert((write, read)) {
-                        graph.add_shown(write, read, Why { text: CHOSEN, by: Some(place) });
+                        graph.add_shown(write, read, Why { text: CHOSEN, by: Some(index) });
                     }
                 }
             }

@@ -12,9 +12,9 @@ use crate::{Counterexample, Model, Operation, Verdict, eras, unknown};
 pub const DEFAULT_MAX_STEPS: u64 = 5_000_000;
 
 /// Step budget per operation of a key in the first round. Each later round multiplies it by
-/// `IMPATIENCE`.
-const PATIENCE: u64 = 40;
-const IMPATIENCE: u64 = 16;
+/// `BUDGET_GROWTH`.
+const FIRST_BUDGET: u64 = 40;
+const BUDGET_GROWTH: u64 = 16;
 
 /// The progress of a check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,23 +50,23 @@ pub fn check_with<M: Model>(
 ) -> Verdict {
     let mut open: Vec<_> = by_key(model, history).into_iter().collect();
     let mut now = Progress { keys: open.len(), decided: 0 };
-    let mut patience = PATIENCE;
+    let mut steps_per_operation = FIRST_BUDGET;
     loop {
         let mut undecided = Vec::new();
         let mut is_last = true;
-        for (key, places) in open {
+        for (key, indexes) in open {
             progress(now);
-            let operations: Vec<_> = places.iter().map(|place| &history[*place]).collect();
-            let steps = max_steps.min(patience.saturating_mul(places.len() as u64));
-            match judge(model, &operations, steps) {
+            let operations: Vec<_> = indexes.iter().map(|index| &history[*index]).collect();
+            let steps = max_steps.min(steps_per_operation.saturating_mul(indexes.len() as u64));
+            match check_key(model, &operations, steps) {
                 Outcome::Explained => now.decided += 1,
                 Outcome::Stuck(stuck) => {
-                    let evidence = evidence(stuck, &places);
+                    let evidence = evidence(stuck, &indexes);
                     return Verdict::Illegal(Counterexample { about: about(&key), evidence });
                 }
                 Outcome::GaveUp => {
                     is_last &= steps == max_steps;
-                    undecided.push((key, places));
+                    undecided.push((key, indexes));
                 }
             }
         }
@@ -76,7 +76,10 @@ pub fn check_with<M: Model>(
                 let why = format!("takes more than {max_steps} steps");
                 return Verdict::Unknown { about: about(key), why };
             }
-            Some(_) => (open, patience) = (undecided, patience.saturating_mul(IMPATIENCE)),
+            Some(_) => {
+                (open, steps_per_operation) =
+                    (undecided, steps_per_operation.saturating_mul(BUDGET_GROWTH));
+            }
         }
     }
 }
@@ -85,9 +88,9 @@ fn about(key: &impl Debug) -> String {
     format!("key {key:?}")
 }
 
-/// Converts a failed search into evidence. `places` maps the search's indices to history indices.
-pub(crate) fn evidence(stuck: Stuck, places: &[usize]) -> Evidence {
-    let in_history = |own: Vec<usize>| own.iter().map(|n| places[*n]).collect();
+/// Converts a failed search into evidence. `indexes` maps the search's indices to history indices.
+pub(crate) fn evidence(stuck: Stuck, indexes: &[usize]) -> Evidence {
+    let in_history = |own: Vec<usize>| own.iter().map(|n| indexes[*n]).collect();
     Evidence::Stuck {
         order: in_history(stuck.order),
         candidates: in_history(stuck.candidates),
@@ -101,28 +104,28 @@ pub(crate) fn by_key<M: Model>(
     history: &[Operation<M::Input, M::Output>],
 ) -> BTreeMap<M::Key, Vec<usize>> {
     let mut keys = BTreeMap::<M::Key, Vec<usize>>::new();
-    for (place, operation) in history.iter().enumerate() {
+    for (index, operation) in history.iter().enumerate() {
         if operation.returned.is_some() || model.changes(&operation.input, None) {
-            keys.entry(model.key(&operation.input)).or_default().push(place);
+            keys.entry(model.key(&operation.input)).or_default().push(index);
         }
     }
     keys
 }
 
 /// Checks one key: from its values if they suffice, otherwise by a search.
-pub(crate) fn judge<M: Model>(
+pub(crate) fn check_key<M: Model>(
     model: &M,
     operations: &[&Operation<M::Input, M::Output>],
     max_steps: u64,
 ) -> Outcome {
     match eras::guess(model, operations) {
         eras::Guess::Explained => return Outcome::Explained,
-        eras::Guess::Guilty(guilty) => {
-            let few: Vec<_> = guilty.iter().map(|n| operations[*n]).collect();
+        eras::Guess::Guilty(involved) => {
+            let few: Vec<_> = involved.iter().map(|n| operations[*n]).collect();
             if let Outcome::Stuck(mut stuck) = unknown::search(model, &few, Order::Time, max_steps)
             {
-                let places = stuck.order.iter_mut().chain(&mut stuck.candidates);
-                places.for_each(|place| *place = guilty[*place]);
+                let indexes = stuck.order.iter_mut().chain(&mut stuck.candidates);
+                indexes.for_each(|index| *index = involved[*index]);
                 return Outcome::Stuck(stuck);
             }
         }

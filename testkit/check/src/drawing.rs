@@ -8,6 +8,8 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write};
 
+use synod_io::html::Escaped;
+
 use crate::{Counterexample, Evidence, Operation};
 
 /// Maximum number of ordered operations drawn, counted from the end of the order.
@@ -23,8 +25,8 @@ const LANE: usize = 36;
 /// Returns an SVG that shows why `history` is not linearizable.
 pub fn draw<I: Display, O: Display>(found: &Counterexample, history: &[Operation<I, O>]) -> String {
     let key = found.about.replacen("key", "", 1);
-    draw_as(found, history, &|place| {
-        let operation = &history[place];
+    draw_as(found, history, &|index| {
+        let operation = &history[index];
         let answer = operation.output().map(|output| format!(" → {output}")).unwrap_or_default();
         // All operations have the same key, so omit it.
         let asked = operation.input.to_string().replacen(&key, "", 1);
@@ -60,8 +62,9 @@ pub(crate) fn draw_as<I, O>(
     let mut svg = String::new();
     picture.frame(&mut svg, &above);
     let numbers = (first + 1..=numbered.len()).map(Some).chain(red.iter().map(|_| None));
-    for (place, number) in shown.iter().zip(numbers) {
-        picture.operation(&mut svg, &history[*place], number, words(*place));
+    for (index, number) in shown.iter().zip(numbers) {
+        let (label, title) = words(*index);
+        picture.operation(&mut svg, &history[*index], number, &label, &title);
     }
     svg.push_str("</svg>\n");
     svg
@@ -75,14 +78,14 @@ struct Picture {
 
 impl Picture {
     fn new<I, O>(history: &[Operation<I, O>], shown: &[usize]) -> Self {
-        let operations = || shown.iter().map(|place| &history[*place]);
+        let operations = || shown.iter().map(|index| &history[*index]);
         let clients = operations().map(|operation| (operation.client, 0));
         let begins = operations().map(|operation| operation.invoked);
         let ends = operations().filter_map(|operation| Some(operation.returned.as_ref()?.at));
         let mut lanes: BTreeMap<u64, usize> = clients.collect();
         let mut moments: BTreeMap<u64, usize> = begins.chain(ends).map(|time| (time, 0)).collect();
-        (0..).zip(lanes.values_mut()).for_each(|(place, lane)| *lane = place);
-        (0..).zip(moments.values_mut()).for_each(|(place, moment)| *moment = place);
+        (0..).zip(lanes.values_mut()).for_each(|(index, lane)| *lane = index);
+        (0..).zip(moments.values_mut()).for_each(|(index, moment)| *moment = index);
         Self { lanes, moments }
     }
 
@@ -126,7 +129,8 @@ impl Picture {
         svg: &mut String,
         operation: &Operation<I, O>,
         number: Option<usize>,
-        (words, title): (String, String),
+        label: &str,
+        title: &str,
     ) {
         let lane = self.lanes.get(&operation.client).copied().unwrap_or_default();
         let (left, y) = (self.x(operation.invoked), (lane + 1) * LANE + 4);
@@ -138,7 +142,7 @@ impl Picture {
             Some(number) => ("#cfe3f7", format!("{number}. ")),
             None => ("#f6b6b0", String::new()),
         };
-        let words = format!("{number}{words}");
+        let label = format!("{number}{label}");
         let room = (right - left).max(MOMENT / 2);
         put(
             svg,
@@ -146,9 +150,9 @@ impl Picture {
                 "<g><title>{}</title><rect x=\"{left}\" y=\"{y}\" width=\"{room}\" height=\"{}\" rx=\"3\" \
                  fill=\"{colour}\" stroke=\"#456\"/>\n<svg x=\"{left}\" y=\"{y}\" width=\"{room}\" \
                  height=\"{LANE}\"><text x=\"4\" y=\"17\">{}</text></svg></g>",
-                Escaped(&title),
+                Escaped(title),
                 LANE - 8,
-                Escaped(&words)
+                Escaped(&label)
             ),
         );
     }
@@ -156,21 +160,5 @@ impl Picture {
 
 /// Appends a line.
 fn put(svg: &mut String, line: fmt::Arguments<'_>) {
-    writeln!(svg, "{line}").expect("a string takes everything");
-}
-
-/// Text that is escaped for XML when displayed.
-struct Escaped<'a>(&'a str);
-
-impl Display for Escaped<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.chars().try_for_each(|it| match it {
-            '&' => f.write_str("&amp;"),
-            '<' => f.write_str("&lt;"),
-            '>' => f.write_str("&gt;"),
-            '"' => f.write_str("&quot;"),
-            _ if it.is_control() => f.write_char(' '),
-            _ => f.write_char(it),
-        })
-    }
+    writeln!(svg, "{line}").expect("writing to a string cannot fail");
 }

@@ -22,7 +22,7 @@ use crate::{Model, Operation};
 pub(crate) enum Guess {
     /// A valid order exists.
     Explained,
-    /// These operations alone appear to have no valid order.
+    /// The listed operations alone appear to have no valid order.
     Guilty(Vec<usize>),
     /// The values are inconclusive.
     Nothing,
@@ -75,27 +75,27 @@ pub(crate) fn order<M: Model>(
     let seen = match model.versions(operations) {
         Ok(Versions { seen, .. }) => seen,
         Err(Unclear::Ambiguous(_)) => return Err(Guess::Nothing),
-        Err(Unclear::Impossible(guilty)) => return Err(Guess::Guilty(guilty)),
+        Err(Unclear::Impossible(involved)) => return Err(Guess::Guilty(involved)),
     };
     let times = Times::of(&lanes(operations, kept));
     let eras = eras(&seen, &times);
     let order = in_order(&eras)
-        .map_err(|(one, other)| Guess::Guilty(guilty(&seen, &eras, &[one, other], &[])))?;
+        .map_err(|(one, other)| Guess::Guilty(involved(&seen, &eras, &[one, other], &[])))?;
     let ordered: Vec<usize> =
         order.iter().flat_map(|era| &eras[*era].operations).copied().collect();
     if let Err((late, early)) = times.agree(&ordered) {
         let of = |operation: usize| {
             eras.iter().position(|era| era.operations.contains(&operation)).unwrap_or_default()
         };
-        let guilty = guilty(&seen, &eras, &[of(late), of(early)], &[late, early]);
-        return Err(Guess::Guilty(guilty));
+        let involved = involved(&seen, &eras, &[of(late), of(early)], &[late, early]);
+        return Err(Guess::Guilty(involved));
     }
     if ordered.len() < seen.iter().filter(|seen| is_bound(seen)).count() {
         // Some versions follow each other in a cycle.
         let ordered: BTreeSet<_> = ordered.into_iter().collect();
         let is_left = |n: &usize| is_bound(&seen[*n]) && !ordered.contains(n);
-        let circle: Vec<_> = (0..seen.len()).filter(is_left).collect();
-        return Err(Guess::Guilty(guilty(&seen, &eras, &[], &circle)));
+        let cycle: Vec<_> = (0..seen.len()).filter(is_left).collect();
+        return Err(Guess::Guilty(involved(&seen, &eras, &[], &cycle)));
     }
     Ok(Ordered { seen, ordered, times })
 }
@@ -202,13 +202,13 @@ fn in_order(eras: &[Era]) -> Result<Vec<usize>, (usize, usize)> {
 }
 
 /// Collects the contradicting operations and the writes that they read from.
-fn guilty(seen: &[Seen], eras: &[Era], of: &[usize], operations: &[usize]) -> Vec<usize> {
+fn involved(seen: &[Seen], eras: &[Era], of: &[usize], operations: &[usize]) -> Vec<usize> {
     let extremes = of.iter().flat_map(|era| [eras[*era].first_end, eras[*era].last_begin]);
     let mut left: Vec<usize> = extremes.flatten().map(|(_, operation)| operation).collect();
     left.extend(operations);
-    let mut guilty = BTreeSet::new();
+    let mut involved = BTreeSet::new();
     while let Some(operation) = left.pop() {
-        if guilty.insert(operation) {
+        if involved.insert(operation) {
             left.extend(seen[operation].shown_by);
             for version in [seen[operation].reads, seen[operation].after] {
                 if let Some(Version::Of(write)) = version {
@@ -217,7 +217,7 @@ fn guilty(seen: &[Seen], eras: &[Era], of: &[usize], operations: &[usize]) -> Ve
             }
         }
     }
-    guilty.into_iter().collect()
+    involved.into_iter().collect()
 }
 
 /// Whether replaying `order` on the model gives the recorded responses. The `floating` operations
@@ -230,14 +230,14 @@ fn replays<M: Model>(
     mut floating: Vec<usize>,
 ) -> bool {
     let mut first_ends = vec![u64::MAX; order.len() + 1];
-    for (place, operation) in order.iter().enumerate().rev() {
-        first_ends[place] = first_ends[place + 1].min(times.ends[*operation]);
+    for (index, operation) in order.iter().enumerate().rev() {
+        first_ends[index] = first_ends[index + 1].min(times.ends[*operation]);
     }
     floating.sort_by_key(|operation| times.begins[*operation]);
     let mut state = model.initial();
     let mut open = Vec::new();
     let mut floating = floating.into_iter().peekable();
-    for (place, first_end) in first_ends.iter().enumerate() {
+    for (index, first_end) in first_ends.iter().enumerate() {
         open.extend(std::iter::from_fn(|| floating.next_if(|n| times.begins[*n] <= *first_end)));
         let mut first_open = u64::MAX;
         open.retain(|n: &usize| {
@@ -249,7 +249,7 @@ fn replays<M: Model>(
             }
             stays
         });
-        let Some(&next) = order.get(place) else { break };
+        let Some(&next) = order.get(index) else { break };
         if open.iter().any(|n| times.ends[*n] < times.begins[next]) {
             return false;
         }

@@ -169,7 +169,7 @@ fn begin(source: &Source) -> Result<(Forms<'_>, Option<String>), ReadError> {
     let Header { history, version, model } = forms.typed()?;
     if (history.as_str(), version) != (NAME, VERSION) {
         let why = format!(
-            "a {history} history of version {version}; this reads {NAME} histories of version {VERSION}"
+            "a {history} history of version {version}; this program reads {NAME} histories of version {VERSION}"
         );
         return Err(ReadError::at(source.line(place), why));
     }
@@ -191,7 +191,7 @@ pub(crate) fn operations<I: DeserializeOwned, O: DeserializeOwned>(
     lines(source, |operation: &Operation<I, O>| {
         let end = operation.returned.as_ref();
         if end.is_some_and(|returned| returned.at < operation.invoked) {
-            return Err("it returns before it is invoked".into());
+            return Err("the operation returns before it is invoked".into());
         }
         pass(operation)
     })
@@ -228,7 +228,7 @@ impl ReadError {
     }
 
     pub(crate) fn empty() -> Self {
-        Self::at(1, "there are no operations in it; was anything recorded?")
+        Self::at(1, "the file has no operations; was anything recorded?")
     }
 }
 

@@ -6,7 +6,7 @@ use std::fmt::{Debug, Display};
 use serde::de::DeserializeOwned;
 
 use crate::file::{self, Placed, ReadError};
-use crate::recorded::{Ask, Report, Size, size};
+use crate::recorded::{Parameters, Report, Size, size};
 use crate::recording::Place;
 use crate::source::Source;
 use crate::{Model, Operation, Progress};
@@ -25,7 +25,11 @@ pub(crate) type Read = (Box<dyn Judged>, Vec<Place>);
 /// A type-erased history of an external model.
 pub(crate) trait Judged {
     fn size(&self) -> Size;
-    fn find(&self, ask: &Ask<'_>, progress: &mut dyn FnMut(Progress)) -> (Report, Vec<usize>);
+    fn find(
+        &self,
+        ask: &Parameters<'_>,
+        progress: &mut dyn FnMut(Progress),
+    ) -> (Report, Vec<usize>);
 }
 
 impl Foreign {
@@ -37,9 +41,9 @@ impl Foreign {
         M: Default + 'static,
     {
         let read = |source: &Source| {
-            let (operations, places): Placed<_> = file::operations(source, |_| Ok(()))?;
+            let (operations, indexes): Placed<_> = file::operations(source, |_| Ok(()))?;
             let history: Box<dyn Judged> = Box::new(History::<M>(M::default(), operations));
-            Ok((history, places))
+            Ok((history, indexes))
         };
         Self { name, about, read }
     }
@@ -74,7 +78,11 @@ impl<M: Model<Input: Display, Output: Display>> Judged for History<M> {
         size(&self.0, &self.1)
     }
 
-    fn find(&self, ask: &Ask<'_>, progress: &mut dyn FnMut(Progress)) -> (Report, Vec<usize>) {
+    fn find(
+        &self,
+        ask: &Parameters<'_>,
+        progress: &mut dyn FnMut(Progress),
+    ) -> (Report, Vec<usize>) {
         ask.of(&self.0, &self.1, progress)
     }
 }

@@ -101,7 +101,7 @@ impl<'a> Forms<'a> {
         {
             (self.rest, self.end) = (skip(after), None);
             if !self.rest.is_empty() {
-                return Err(self.refuse("more follows after the end of the list; put it inside"));
+                return Err(self.refuse("text follows the end of the list; move it into the list"));
             }
         }
         if self.rest.is_empty() {
@@ -134,7 +134,7 @@ impl<'a> Forms<'a> {
                 Ok(value)
             }
             Some(Err(error)) => Err(self.json_error(&error)),
-            None => Err(self.refuse("nothing is here")),
+            None => Err(self.refuse("a value is missing")),
         }
     }
 
@@ -170,7 +170,7 @@ impl<'a> Forms<'a> {
 
     fn edn_error(&self, error: &clojure_reader::error::Error) -> ReadError {
         let line = if error.code == Code::UnexpectedEOF { 1 } else { error.line.unwrap_or(1) };
-        self.refuse_below(line, &in_words(&error.code))
+        self.refuse_below(line, &describe_edn_error(&error.code))
     }
 
     /// Creates an error at `line`, counted from the start of the current value.
@@ -195,19 +195,19 @@ pub(crate) fn first(line: &str) -> Result<(Form<'_>, &str), String> {
     if too_deep(line, Notation::Edn).is_some() {
         return Err(TOO_DEEP.into());
     }
-    let (value, rest) = edn::read(line).map_err(|error| in_words(&error.code))?;
+    let (value, rest) = edn::read(line).map_err(|error| describe_edn_error(&error.code))?;
     Ok((Form::of(&value), rest))
 }
 
 /// Describes an EDN parse error.
-fn in_words(code: &Code) -> String {
+fn describe_edn_error(code: &Code) -> String {
     match code {
         Code::UnexpectedEOF => CUT_OFF.into(),
-        Code::UnmatchedDelimiter(bracket) => format!("a {bracket} closes what is not open"),
+        Code::UnmatchedDelimiter(bracket) => format!("a {bracket} has no opening bracket"),
         Code::HashMapDuplicateKey => "a map has one key twice".into(),
         Code::SetDuplicateKey => "a set has one value twice".into(),
-        Code::InvalidNumber => "this is no number that can be read".into(),
-        other => format!("this is no EDN ({other:?})"),
+        Code::InvalidNumber => "this number is invalid".into(),
+        other => format!("this is not valid EDN ({other:?})"),
     }
 }
 
@@ -404,7 +404,7 @@ impl<'de> Visitor<'de> for OfJson {
         let mut map = Vec::<(Form<'de>, Form<'de>)>::new();
         while let Some((key, value)) = fields.next_entry()? {
             if map.iter().any(|(other, _)| *other == key) {
-                return Err(serde::de::Error::custom(format!("{key} stands twice in one object")));
+                return Err(serde::de::Error::custom(format!("{key} appears twice in one object")));
             }
             map.push((key, value));
         }

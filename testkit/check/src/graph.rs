@@ -76,11 +76,11 @@ impl Graph {
                 }
             }
         }
-        if order.len() == before.len() { Ok(order) } else { Err(self.circle(&before)) }
+        if order.len() == before.len() { Ok(order) } else { Err(self.cycle(&before)) }
     }
 
     /// Finds a cycle among the nodes that still have predecessors.
-    fn circle(&self, before: &[usize]) -> Vec<(usize, Why)> {
+    fn cycle(&self, before: &[usize]) -> Vec<(usize, Why)> {
         const TRIED: usize = 32;
         let is_left = |node: &usize| before[*node] > 0;
         let left: Vec<_> = (0..before.len()).filter(is_left).collect();

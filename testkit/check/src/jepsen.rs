@@ -60,14 +60,14 @@ pub(crate) fn history(
     if calls.is_empty() {
         return Err(ReadError::empty());
     }
-    if calls.iter().all(|call| call.asks == "txn" || events::is_transaction(&call.value)) {
+    if calls.iter().all(|call| call.function == "txn" || events::is_transaction(&call.value)) {
         return match kind {
             None => {
                 let (content, places) = transactions::transactions(source, &calls)?;
                 Ok((content, places, false))
             }
             Some(kind) => {
-                let why = format!("these are transactions, and no history of the model {kind}");
+                let why = format!("these are transactions, not a history of the model {kind}");
                 Err(calls[0].refuse(source, why))
             }
         };

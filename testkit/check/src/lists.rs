@@ -18,7 +18,7 @@ use crate::{Model, Operation, text};
 #[derive(Clone, Debug, Default)]
 pub struct Lists {
     /// The index of each element, by list key and element.
-    places: HashMap<(Bytes, Bytes), u64>,
+    indexes: HashMap<(Bytes, Bytes), u64>,
 }
 
 /// A request on one list.
@@ -67,13 +67,13 @@ impl Lists {
                 }
             }
         }
-        let mut places = HashMap::new();
+        let mut indexes = HashMap::new();
         for (key, list) in longest {
             let numbered = (0..).zip(list);
             let own: HashMap<_, u64> =
-                numbered.map(|(place, element)| ((key.clone(), element.clone()), place)).collect();
+                numbered.map(|(index, element)| ((key.clone(), element.clone()), index)).collect();
             if own.len() == list.len() {
-                places.extend(own);
+                indexes.extend(own);
             }
         }
         // If an element was appended twice, a read does not identify the append.
@@ -85,8 +85,8 @@ impl Lists {
         }
         let ambiguous: HashSet<_> =
             appended.into_iter().filter(|(_, twice)| *twice).map(|((key, _), _)| key).collect();
-        places.retain(|(key, _), _| !ambiguous.contains(&key));
-        Self { places }
+        indexes.retain(|(key, _), _| !ambiguous.contains(&key));
+        Self { indexes }
     }
 }
 
@@ -146,7 +146,7 @@ impl Model for Lists {
     fn place(&self, input: &Input, _: &Output) -> Option<u64> {
         match input {
             Input::Append { key, element } => {
-                self.places.get(&(key.clone(), element.clone())).copied()
+                self.indexes.get(&(key.clone(), element.clone())).copied()
             }
             Input::Read { .. } => None,
         }
@@ -155,16 +155,16 @@ impl Model for Lists {
     fn versions(&self, operations: &[&Operation<Input, Output>]) -> Result<Versions, Unclear> {
         let mut writers = HashMap::new();
         let mut shown = Shown::new(operations.len());
-        for (place, operation) in operations.iter().enumerate() {
+        for (index, operation) in operations.iter().enumerate() {
             if let Input::Append { element, .. } = &operation.input {
-                shown.writes(place);
-                if writers.insert(element, place).is_some() {
+                shown.writes(index);
+                if writers.insert(element, index).is_some() {
                     let why = format!("has {} appended twice", Quoted(element));
                     return Err(Unclear::Ambiguous(why));
                 }
             }
         }
-        for (place, operation) in operations.iter().enumerate() {
+        for (index, operation) in operations.iter().enumerate() {
             let (Input::Read { .. }, Some(Output::List(list))) =
                 (&operation.input, operation.output())
             else {
@@ -173,20 +173,20 @@ impl Model for Lists {
             let mut last = Version::Initial;
             for element in list {
                 let Some(&write) = writers.get(element) else {
-                    return Err(Unclear::Impossible(vec![place]));
+                    return Err(Unclear::Impossible(vec![index]));
                 };
-                let follows = shown.follows(last, write, place);
-                follows.map_err(|contradiction| guilty(&contradiction, operations, &writers))?;
+                let follows = shown.follows(last, write, index);
+                follows.map_err(|contradiction| involved(&contradiction, operations, &writers))?;
                 last = Version::Of(write);
             }
-            shown.reads(place, last);
+            shown.reads(index, last);
         }
-        Ok(shown.finish(true, Change::Add, |place| operations[place].returned.is_none()))
+        Ok(shown.finish(true, Change::Add, |index| operations[index].returned.is_none()))
     }
 }
 
 /// Collects both contradicting reads and the appends that they observed.
-fn guilty(
+fn involved(
     Contradiction(one, other): &Contradiction,
     operations: &[&Operation<Input, Output>],
     writers: &HashMap<&Bytes, usize>,
@@ -196,10 +196,10 @@ fn guilty(
         Some(Output::Appended) | None => &[],
     };
     let writes = shown(*one).iter().chain(shown(*other)).filter_map(|it| writers.get(it)).copied();
-    let mut guilty: Vec<_> = writes.chain([*one, *other]).collect();
-    guilty.sort_unstable();
-    guilty.dedup();
-    Unclear::Impossible(guilty)
+    let mut involved: Vec<_> = writes.chain([*one, *other]).collect();
+    involved.sort_unstable();
+    involved.dedup();
+    Unclear::Impossible(involved)
 }
 
 impl Input {

@@ -128,7 +128,7 @@ impl Maps {
 
     fn part(&self, key: &Bytes) -> Part {
         let after = self.spans.partition_point(|span| span.from <= *key);
-        let span = after.checked_sub(1).map(|place| &self.spans[place]);
+        let span = after.checked_sub(1).map(|index| &self.spans[index]);
         match span.filter(|span| span.to.as_ref().is_none_or(|to| key < to)) {
             Some(span) => Part::Span(span.clone()),
             None => Part::One(Key(key.clone())),
@@ -232,7 +232,7 @@ impl Held {
             return entries.is_empty().then(|| self.clone());
         }
         let there = self.registers.range::<_, Bytes>((Bound::Included(&range.from), end));
-        let there = there.filter(|(_, register)| register.is_there());
+        let there = there.filter(|(_, register)| register.exists());
         let mut there = there.take(range.limit.unwrap_or(usize::MAX));
         let mut after = self.clone();
         for entry in entries {
@@ -317,8 +317,8 @@ impl fmt::Display for Output {
         if entries.is_empty() {
             return write!(f, "no keys");
         }
-        for (place, Entry { key, value, revision }) in entries.iter().enumerate() {
-            let comma = if place > 0 { ", " } else { "" };
+        for (index, Entry { key, value, revision }) in entries.iter().enumerate() {
+            let comma = if index > 0 { ", " } else { "" };
             write!(f, "{comma}{} = {}", Quoted(key), Quoted(value))?;
             revision.iter().try_for_each(|revision| write!(f, " at {revision}"))?;
         }
@@ -341,12 +341,12 @@ impl fmt::Debug for Part {
 impl fmt::Debug for Held {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let there: Vec<_> =
-            self.registers.iter().filter(|(_, register)| register.is_there()).collect();
+            self.registers.iter().filter(|(_, register)| register.exists()).collect();
         match &there[..] {
             [] => write!(f, "no keys"),
             there => {
-                for (place, (key, register)) in there.iter().enumerate() {
-                    let comma = if place > 0 { ", " } else { "" };
+                for (index, (key, register)) in there.iter().enumerate() {
+                    let comma = if index > 0 { ", " } else { "" };
                     write!(f, "{comma}{} with {register:?}", Quoted(key))?;
                 }
                 Ok(())

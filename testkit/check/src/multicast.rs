@@ -111,7 +111,7 @@ pub fn check(events: &[Event], rules: &[Rule]) -> Result<(), Broken> {
 /// Processes and messages, numbered from 0.
 struct Group<'a> {
     processes: Vec<u64>,
-    lives: Vec<bool>,
+    is_alive: Vec<bool>,
     messages: Vec<Message<'a>>,
     /// The steps of each process, in order.
     steps: Vec<Vec<Did>>,
@@ -150,7 +150,7 @@ impl<'a> Group<'a> {
             sent[sender] += 1;
         }
         let mut group = Self {
-            lives: vec![true; processes.len()],
+            is_alive: vec![true; processes.len()],
             steps: vec![Vec::new(); processes.len()],
             delivered: vec![BTreeSet::new(); processes.len()],
             messages,
@@ -158,13 +158,13 @@ impl<'a> Group<'a> {
         };
         for Event { process, does } in events {
             let own = group.processes.partition_point(|other| other < process);
-            if !group.lives[own] {
+            if !group.is_alive[own] {
                 return Err(integrity(format!("process {process} did something after its crash")));
             }
             match does {
                 Step::Send { message, .. } => group.steps[own].push(Did::Send(by_name[message])),
                 Step::Deliver { message } => group.deliver(own, message, by_name.get(message))?,
-                Step::Crash => group.lives[own] = false,
+                Step::Crash => group.is_alive[own] = false,
             }
         }
         Ok(group)
@@ -174,7 +174,7 @@ impl<'a> Group<'a> {
         let process = self.processes[own];
         let fault =
             |what| Err(integrity(format!("process {process} delivered {} {what}", Quoted(name))));
-        let Some(&message) = message else { return fault("which nobody sent") };
+        let Some(&message) = message else { return fault("which was never sent") };
         if !self.is_for(message, own) {
             return fault("which was not meant for it");
         }
@@ -201,7 +201,7 @@ impl<'a> Group<'a> {
     /// Returns the recipients of `message` that neither crashed nor delivered it.
     fn missing(&self, message: usize) -> impl Iterator<Item = usize> {
         (0..self.processes.len()).filter(move |process| {
-            self.lives[*process]
+            self.is_alive[*process]
                 && self.is_for(message, *process)
                 && !self.delivered[*process].contains(&message)
         })
@@ -224,7 +224,7 @@ impl<'a> Group<'a> {
         let rule = if uniform { Rule::Uniform } else { Rule::Agreement };
         for message in 0..self.messages.len() {
             let has = |process: &usize| {
-                (uniform || self.lives[*process]) && self.delivered[*process].contains(&message)
+                (uniform || self.is_alive[*process]) && self.delivered[*process].contains(&message)
             };
             let someone = (0..self.processes.len()).find(has);
             if let (Some(one), Some(other)) = (someone, self.missing(message).next()) {
@@ -326,12 +326,12 @@ impl<'a> Group<'a> {
                 }
             }
         }
-        let Err(circle) = graph.sort() else { return Ok(()) };
+        let Err(cycle) = graph.sort() else { return Ok(()) };
         let names: Vec<_> =
-            circle.iter().map(|(message, _)| self.name(*message).to_string()).collect();
+            cycle.iter().map(|(message, _)| self.name(*message).to_string()).collect();
         let first = names.first().cloned().unwrap_or_default();
         let detail = format!(
-            "{} were delivered in different orders: each before the next by somebody, and the last before {first}",
+            "{} were delivered in different orders: some process delivered each before the next, and the last before {first}",
             names.join(", ")
         );
         Err(Broken { rule: Rule::Total, detail })

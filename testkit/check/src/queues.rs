@@ -97,9 +97,9 @@ impl Model for Queues {
     }
 
     fn versions(&self, operations: &[&Operation<Input, Output>]) -> Result<Versions, Unclear> {
-        let lives = Lives::of(operations)?;
-        match lives.never_taken(operations).or_else(|| lives.overtaken(operations)) {
-            Some(guilty) => Err(Unclear::Impossible(guilty)),
+        let lifetimes = Lifetimes::of(operations)?;
+        match lifetimes.never_taken(operations).or_else(|| lifetimes.overtaken(operations)) {
+            Some(involved) => Err(Unclear::Impossible(involved)),
             None => Err(Unclear::Ambiguous("is a queue, which has no versions".into())),
         }
     }
@@ -108,46 +108,46 @@ impl Model for Queues {
 /// The enqueue and dequeue of each value, if no value was enqueued twice. Henzinger, Sezgin and
 /// Vafeiadis list the possible violations (*Aspect-oriented linearizability proofs*, 2013). Only
 /// some are detected here, because the search makes the final decision.
-struct Lives {
+struct Lifetimes {
     /// By value: the enqueue, and the dequeue if there was one.
     of: BTreeMap<Bytes, (usize, Option<usize>)>,
     /// Whether a dequeue with an unknown outcome may have removed a value.
     is_open: bool,
 }
 
-impl Lives {
+impl Lifetimes {
     fn of(operations: &[&Operation<Input, Output>]) -> Result<Self, Unclear> {
-        let mut lives = Self { of: BTreeMap::new(), is_open: false };
-        for (place, operation) in operations.iter().enumerate() {
+        let mut lifetimes = Self { of: BTreeMap::new(), is_open: false };
+        for (index, operation) in operations.iter().enumerate() {
             if let Input::Enqueue { value, .. } = &operation.input
-                && lives.of.insert(value.clone(), (place, None)).is_some()
+                && lifetimes.of.insert(value.clone(), (index, None)).is_some()
             {
                 return Err(Unclear::Ambiguous(format!("has {} twice", Quoted(value))));
             }
         }
-        for (place, operation) in operations.iter().enumerate() {
+        for (index, operation) in operations.iter().enumerate() {
             match (&operation.input, operation.output()) {
                 (Input::Dequeue { .. }, Some(Output::Dequeued(value))) => {
-                    let Some((enqueue, taken)) = lives.of.get_mut(value) else {
-                        return Err(Unclear::Impossible(vec![place]));
+                    let Some((enqueue, taken)) = lifetimes.of.get_mut(value) else {
+                        return Err(Unclear::Impossible(vec![index]));
                     };
-                    if let Some(other) = taken.replace(place) {
-                        return Err(Unclear::Impossible(vec![*enqueue, other, place]));
+                    if let Some(other) = taken.replace(index) {
+                        return Err(Unclear::Impossible(vec![*enqueue, other, index]));
                     }
                 }
-                (Input::Dequeue { .. }, None) => lives.is_open = true,
+                (Input::Dequeue { .. }, None) => lifetimes.is_open = true,
                 (Input::Enqueue { .. }, _)
                 | (Input::Dequeue { .. }, Some(Output::Empty | Output::Enqueued)) => {}
             }
         }
-        Ok(lives)
+        Ok(lifetimes)
     }
 
     /// Finds a value that was certainly queued while a dequeue found the queue empty. Returns the
     /// operations that prove it.
     fn never_taken(&self, operations: &[&Operation<Input, Output>]) -> Option<Vec<usize>> {
-        let empty = |place: &usize| operations[*place].output() == Some(&Output::Empty);
-        self.find(operations, (0..operations.len()).filter(empty).map(|place| (place, place)))
+        let empty = |index: &usize| operations[*index].output() == Some(&Output::Empty);
+        self.find(operations, (0..operations.len()).filter(empty).map(|index| (index, index)))
     }
 
     /// Finds a value that was enqueued before another, but dequeued after it or never.
@@ -162,17 +162,20 @@ impl Lives {
         operations: &[&Operation<Input, Output>],
         pairs: impl Iterator<Item = (usize, usize)>,
     ) -> Option<Vec<usize>> {
-        let begin = |place: usize| operations[place].invoked;
-        let end = |place: usize| operations[place].returned.as_ref().map_or(u64::MAX, |it| it.at);
+        let begin = |index: usize| operations[index].invoked;
+        let end = |index: usize| {
+            operations[index].returned.as_ref().map_or(u64::MAX, |returned| returned.at)
+        };
         let mut pairs: Vec<_> = pairs.collect();
         pairs.sort_by_key(|(first, _)| begin(*first));
-        let mut lives: Vec<_> = self.of.values().collect();
-        lives.sort_by_key(|(enqueue, _)| end(*enqueue));
-        let mut lives = lives.into_iter().peekable();
+        let mut lifetimes: Vec<_> = self.of.values().collect();
+        lifetimes.sort_by_key(|(enqueue, _)| end(*enqueue));
+        let mut lifetimes = lifetimes.into_iter().peekable();
         // The value that stays queued longest among those enqueued so far.
         let mut longest: Option<(u64, usize, Option<usize>)> = None;
         for (first, second) in pairs {
-            while let Some((enqueue, taken)) = lives.next_if(|(it, _)| end(*it) < begin(first)) {
+            while let Some((enqueue, taken)) = lifetimes.next_if(|(it, _)| end(*it) < begin(first))
+            {
                 let until = match taken {
                     Some(dequeue) => begin(*dequeue),
                     None if self.is_open => continue,
@@ -185,11 +188,11 @@ impl Lives {
             if let Some((until, enqueue, taken)) = longest
                 && end(second) < until
             {
-                let mut guilty: Vec<_> =
+                let mut involved: Vec<_> =
                     [enqueue, first, second].into_iter().chain(taken).collect();
-                guilty.sort_unstable();
-                guilty.dedup();
-                return Some(guilty);
+                involved.sort_unstable();
+                involved.dedup();
+                return Some(involved);
             }
         }
         None

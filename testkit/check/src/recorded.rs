@@ -194,12 +194,12 @@ impl History {
         progress: &mut dyn FnMut(Progress),
         written: &dyn Fn(usize) -> Option<Written>,
     ) -> (Report, Vec<usize>) {
-        let ask = Ask { consistency, max_steps, written };
+        let parameters = Parameters { consistency, max_steps, written };
         match self {
-            Self::Registers(history) => ask.of(&Registers, history, progress),
-            Self::Maps(history) => ask.of(&Maps::of(history), history, progress),
-            Self::Lists(history) => ask.of(&Lists::of(history), history, progress),
-            Self::Queues(history) => ask.of(&Queues, history, progress),
+            Self::Registers(history) => parameters.of(&Registers, history, progress),
+            Self::Maps(history) => parameters.of(&Maps::of(history), history, progress),
+            Self::Lists(history) => parameters.of(&Lists::of(history), history, progress),
+            Self::Queues(history) => parameters.of(&Queues, history, progress),
             Self::Multicast(events) => (delivered(events, consistency), Vec::new()),
         }
     }
@@ -209,18 +209,18 @@ impl History {
 fn with<T>(
     history: impl Fn(Vec<T>) -> History,
 ) -> impl Fn((Vec<T>, Vec<Place>)) -> (History, Vec<Place>) {
-    move |(lines, places)| (history(lines), places)
+    move |(lines, indexes)| (history(lines), indexes)
 }
 
 /// The parameters of a check.
-pub(crate) struct Ask<'a> {
+pub(crate) struct Parameters<'a> {
     pub(crate) consistency: Consistency,
     pub(crate) max_steps: u64,
     /// Looks up the original text of an operation.
     pub(crate) written: &'a dyn Fn(usize) -> Option<Written>,
 }
 
-impl Ask<'_> {
+impl Parameters<'_> {
     /// Checks a history of operations and returns a small set of them that shows a violation.
     pub(crate) fn of<M: Model>(
         &self,
@@ -253,7 +253,7 @@ impl Ask<'_> {
             Consistency::Linearizable => Order::Time,
             Consistency::Sequential => Order::Clients,
             Consistency::Causal(_) | Consistency::Session(_) | Consistency::Delivery(_) => {
-                let why = "has transactions; they are judged as linearizable or sequential";
+                let why = "has transactions; they can be checked as linearizable or sequential";
                 return (Report { verdict: not_judged(why), story: None, svg: None }, Vec::new());
             }
         };
@@ -275,19 +275,19 @@ impl Ask<'_> {
         let Verdict::Illegal(found) = &mut verdict else {
             return (Report { verdict, story: None, svg: None }, Vec::new());
         };
-        let guilty = match self.consistency {
+        let involved = match self.consistency {
             Consistency::Linearizable => smallest::shrink(model, history, found),
             _ => found.evidence.operations(),
         };
-        let svg = match guilty.iter().any(|place| (self.written)(*place).is_some()) {
+        let svg = match involved.iter().any(|index| (self.written)(*index).is_some()) {
             false => draw(found, history),
-            true => draw_as(found, history, &|place| {
-                let written = (self.written)(place);
+            true => draw_as(found, history, &|index| {
+                let written = (self.written)(index);
                 written.map(|it| (it.operation.clone(), it.to_string())).unwrap_or_default()
             }),
         };
         let story = found.explain(history).to_string();
-        (Report { verdict, story: Some(story), svg: Some(svg) }, guilty)
+        (Report { verdict, story: Some(story), svg: Some(svg) }, involved)
     }
 }
 
@@ -331,7 +331,9 @@ fn is_register(operation: &OfRegister) -> Result<(), String> {
         registers::Input::Get { .. } | registers::Input::Put { .. } => Ok(()),
         registers::Input::Append { .. }
         | registers::Input::Delete { .. }
-        | registers::Input::Cas { .. } => Err(format!("{} is no read or write", operation.input)),
+        | registers::Input::Cas { .. } => {
+            Err(format!("{} is not a read or a write", operation.input))
+        }
     }
 }
 
@@ -371,50 +373,54 @@ impl Consistency {
         (
             Self::Linearizable,
             "linearizable",
-            "one order explains all, each operation within its time",
+            "one order explains all responses and respects real time",
         ),
-        (Self::Sequential, "sequential", "one order explains all, and keeps that of each client"),
+        (
+            Self::Sequential,
+            "sequential",
+            "one order explains all responses and respects each client's order",
+        ),
         (
             Self::Causal(Level::Weak),
             "causal",
-            "nobody misses a cause of what they found; of messages: nor gets one before its causes",
+            "no read misses a cause of a value that its client has read; no message is delivered before its causes",
         ),
         (
             Self::Causal(Level::Convergent),
             "causal-convergence",
-            "and all agree which of two writes is the later one",
+            "causal, and all clients agree on the order of writes",
         ),
         (
             Self::Causal(Level::Memory),
             "causal-memory",
-            "and one order for each client explains all that it found",
+            "causal, and one order per client explains all its reads",
         ),
         (Self::Session(&Guarantee::ALL), "session", "the next four together"),
         (
             Self::Session(&[Guarantee::ReadYourWrites]),
             "read-your-writes",
-            "a client finds what it wrote, or newer",
+            "a client reads its own writes, or newer ones",
         ),
         (
             Self::Session(&[Guarantee::MonotonicReads]),
             "monotonic-reads",
-            "a client finds what it found, or newer",
+            "a client never reads an older value than before",
         ),
         (
             Self::Session(&[Guarantee::MonotonicWrites]),
             "monotonic-writes",
-            "what a client writes later is newer",
+            "a client's writes take effect in their order",
         ),
         (
             Self::Session(&[Guarantee::WritesFollowReads]),
             "writes-follow-reads",
-            "what a client writes is newer than what it found",
+            "a client's write is newer than the values that it has read",
         ),
-        (Self::Delivery(RELIABLE), "reliable", "all that do not crash deliver the same messages"),
+        (Self::Delivery(RELIABLE), "reliable", "all correct processes deliver the same messages"),
         (
             Self::Delivery(&[Rule::Uniform, Rule::Validity]),
             "uniform",
-            "all that do not crash deliver what anyone delivers",
+            "all correct processes deliver every message that any process delivers",
         ),
         (Self::Delivery(&[Rule::Fifo]), "fifo", "messages of one sender in the order it sent them"),
         (Self::Delivery(&[Rule::Total]), "total", "all deliveries follow one order"),
@@ -459,6 +465,6 @@ fn name<T: PartialEq>(one: &T, all: &[(T, &'static str, &str)]) -> &'static str 
 fn named<T: Copy>(name: &str, all: &[(T, &str, &str)], what: &str) -> Result<T, String> {
     all.iter().find(|(_, its, _)| *its == name).map(|(one, ..)| *one).ok_or_else(|| {
         let names: Vec<_> = all.iter().map(|(_, name, _)| *name).collect();
-        format!("{name} is no {what}; there are {}", names.join(", "))
+        format!("{name} is not a {what}; choose from {}", names.join(", "))
     })
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::file::{self, ReadError};
 use crate::foreign::{Foreign, Judged};
 use crate::form::Notation;
-use crate::recorded::{Ask, Consistency, Format, History, Kind, Size};
+use crate::recorded::{Consistency, Format, History, Kind, Parameters, Size};
 use crate::source::Source;
 use crate::transactions::{self, Transaction};
 use crate::{Evidence, Progress, Verdict, jepsen};
@@ -166,20 +166,20 @@ impl Recording {
         progress: &mut dyn FnMut(Progress),
     ) -> Judgement {
         let written = &|place| self.written(place);
-        let (report, guilty) = match &self.content {
+        let (report, involved) = match &self.content {
             Content::History(history) => history.find(consistency, max_steps, progress, written),
             Content::Transactions(history) => {
-                Ask { consistency, max_steps, written }.of_transactions(history, progress)
+                Parameters { consistency, max_steps, written }.of_transactions(history, progress)
             }
             Content::Foreign(history) => {
-                history.find(&Ask { consistency, max_steps, written }, progress)
+                history.find(&Parameters { consistency, max_steps, written }, progress)
             }
         };
-        let operations: Vec<_> = guilty.iter().filter_map(|place| self.written(*place)).collect();
-        let key = guilty.first().and_then(|place| self.key(*place));
+        let operations: Vec<_> = involved.iter().filter_map(|place| self.written(*place)).collect();
+        let key = involved.first().and_then(|place| self.key(*place));
         let story = match &report.verdict {
             Verdict::Illegal(found) if !operations.is_empty() => {
-                Some(self.tell(&found.evidence, &guilty, key.as_deref()))
+                Some(self.explain(&found.evidence, &involved, key.as_deref()))
             }
             _ => report.story,
         };
@@ -187,14 +187,14 @@ impl Recording {
     }
 
     /// Explains a violation by quoting the file.
-    fn tell(&self, evidence: &Evidence, guilty: &[usize], key: Option<&str>) -> String {
+    fn explain(&self, evidence: &Evidence, involved: &[usize], key: Option<&str>) -> String {
         const SHOWN: usize = 30;
         let on_key = key.map(|key| format!(" on key {key}")).unwrap_or_default();
         let mut story = format!("No order explains these operations{on_key}:\n");
         match evidence {
             Evidence::Stuck { candidates, .. } => {
                 let (next, before): (Vec<_>, Vec<_>) =
-                    guilty.iter().partition(|place| candidates.contains(place));
+                    involved.iter().partition(|place| candidates.contains(place));
                 let hidden = before.len().saturating_sub(SHOWN);
                 if hidden > 0 {
                     story += &format!("  {hidden} more, and then\n");

@@ -19,7 +19,7 @@ use crate::text::{Key, Quoted};
 use crate::versions::{Unclear, Versions};
 use crate::{Model, Operation, text};
 
-mod told;
+mod lenient;
 mod versions;
 
 /// The register model.
@@ -208,7 +208,7 @@ impl Model for Registers {
 
 impl Register {
     /// Whether there is such a key.
-    pub(crate) fn is_there(&self) -> bool {
+    pub(crate) fn exists(&self) -> bool {
         self.value.is_some()
     }
 

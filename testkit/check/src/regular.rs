@@ -52,19 +52,29 @@ pub struct Output(pub Vec<u64>);
 /// An operation as it was recorded.
 pub type Recorded = Operation<Input, Output>;
 
+/// The old name of [`check`].
+///
+/// # Errors
+/// See [`check`].
+#[deprecated(note = "renamed to `check`")]
+pub fn judge(history: &[Recorded]) -> Result<(), String> {
+    check(history)
+}
+
 /// Checks that every read in `history` is regular.
 ///
 /// # Errors
 /// A description of the first read that is not regular.
-pub fn judge(history: &[Recorded]) -> Result<(), String> {
+pub fn check(history: &[Recorded]) -> Result<(), String> {
     let mut keys = BTreeMap::<u64, Vec<&Recorded>>::new();
-    history.iter().for_each(|it| keys.entry(it.input.key).or_default().push(it));
+    history.iter().for_each(|call| keys.entry(call.input.key).or_default().push(call));
     keys.values().try_for_each(|operations| {
-        let lives: Vec<_> = operations.iter().filter_map(|it| Life::of(it, operations)).collect();
+        let lifetimes: Vec<_> =
+            operations.iter().filter_map(|call| Lifetime::of(call, operations)).collect();
         let deletes = |it: &&&Recorded| matches!(it.input.act, Act::Write { value: None, .. });
-        let first_deletion = operations.iter().filter(deletes).map(|it| it.invoked).min();
+        let first_deletion = operations.iter().filter(deletes).map(|call| call.invoked).min();
         operations.iter().try_for_each(|read| {
-            judge_read(read, &lives, first_deletion.unwrap_or(NEVER)).map_err(|why| {
+            check_read(read, &lifetimes, first_deletion.unwrap_or(NEVER)).map_err(|why| {
                 format!("{} of client {} at {}: {why}", read.input, read.client, read.invoked)
             })
         })
@@ -74,15 +84,15 @@ pub fn judge(history: &[Recorded]) -> Result<(), String> {
 const NEVER: u64 = u64::MAX;
 
 /// The times at which a value was written and replaced.
-struct Life {
+struct Lifetime {
     value: u64,
-    written: Moments,
-    replaced: Moments,
+    written: Bounds,
+    replaced: Bounds,
 }
 
 /// The times from which a write is visible.
 #[derive(Clone, Copy)]
-struct Moments {
+struct Bounds {
     /// May be visible to reads from this time.
     maybe: u64,
     /// Must be visible to a `LastRead` after this time.
@@ -91,14 +101,14 @@ struct Moments {
     surely: u64,
 }
 
-impl Moments {
+impl Bounds {
     fn of(write: &Recorded) -> Self {
-        let acknowledged = write.returned.as_ref().map_or(NEVER, |it| it.at);
+        let acknowledged = write.returned.as_ref().map_or(NEVER, |end| end.at);
         let surely = if write.input.overlaps { acknowledged } else { NEVER };
         Self { maybe: write.invoked, acknowledged, surely }
     }
 
-    fn is_owed_to(self, read: &Recorded) -> bool {
+    fn must_be_seen_by(self, read: &Recorded) -> bool {
         match read.input.act {
             Act::LastRead => self.acknowledged < read.invoked,
             Act::Read | Act::Write { .. } => read.input.overlaps && self.surely < read.invoked,
@@ -106,17 +116,17 @@ impl Moments {
     }
 }
 
-impl Life {
+impl Lifetime {
     fn of(write: &Recorded, all: &[&Recorded]) -> Option<Self> {
         let Act::Write { value: Some(value), .. } = write.input.act else { return None };
-        let written = Moments::of(write);
-        let mut replaced = Moments { maybe: NEVER, acknowledged: NEVER, surely: NEVER };
+        let written = Bounds::of(write);
+        let mut replaced = Bounds { maybe: NEVER, acknowledged: NEVER, surely: NEVER };
         for other in all.iter().filter(|other| other.input != write.input) {
             let Act::Write { replaces, .. } = &other.input.act else { continue };
-            let by = Moments::of(other);
+            let by = Bounds::of(other);
             let (may, must) = match replaces {
                 Some(values) => (values.contains(&value), values.contains(&value)),
-                None => (written.maybe <= by.acknowledged, written.is_owed_to(other)),
+                None => (written.maybe <= by.acknowledged, written.must_be_seen_by(other)),
             };
             if may {
                 replaced.maybe = replaced.maybe.min(by.maybe);
@@ -130,22 +140,28 @@ impl Life {
     }
 }
 
-fn judge_read(read: &Recorded, lives: &[Life], first_deletion: u64) -> Result<(), String> {
+fn check_read(read: &Recorded, lifetimes: &[Lifetime], first_deletion: u64) -> Result<(), String> {
     let (Act::Read | Act::LastRead, Some(end)) = (&read.input.act, &read.returned) else {
         return Ok(());
     };
     let Output(shown) = &end.output;
     for value in shown {
-        let life = lives.iter().find(|it| it.value == *value && it.written.maybe <= end.at);
-        let life = life.ok_or_else(|| format!("nobody had written {value}"))?;
-        if life.replaced.is_owed_to(read) {
-            return Err(format!("{value} is back, replaced at {}", life.replaced.acknowledged));
+        let lifetime =
+            lifetimes.iter().find(|known| known.value == *value && known.written.maybe <= end.at);
+        let lifetime = lifetime.ok_or_else(|| format!("no client had written {value}"))?;
+        if lifetime.replaced.must_be_seen_by(read) {
+            return Err(format!(
+                "{value} reappeared, replaced at {}",
+                lifetime.replaced.acknowledged
+            ));
         }
     }
     let has_vanished = shown.is_empty() && end.at < first_deletion;
-    let mut owed = lives.iter().filter(|it| it.written.is_owed_to(read));
-    match owed.find(|it| has_vanished || end.at < it.replaced.maybe && !shown.contains(&it.value)) {
-        Some(Life { value, written, .. }) => {
+    let mut required = lifetimes.iter().filter(|known| known.written.must_be_seen_by(read));
+    match required.find(|known| {
+        has_vanished || end.at < known.replaced.maybe && !shown.contains(&known.value)
+    }) {
+        Some(Lifetime { value, written, .. }) => {
             Err(format!("{value} is lost, written at {}; read {shown:?}", written.acknowledged))
         }
         None => Ok(()),
@@ -153,7 +169,7 @@ fn judge_read(read: &Recorded, lives: &[Life], first_deletion: u64) -> Result<()
 }
 
 /// A model that accepts every order, for callers that must supply one. These registers promise no
-/// order, and [`judge`] does the real check.
+/// order, and [`check`] does the real check.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Unordered;
 
@@ -200,7 +216,7 @@ mod tests {
     }
 
     fn verdict(writes: &[Recorded], read: Act, shown: &[u64]) -> String {
-        judge(&[writes, &[done(90, read, shown)]].concat()).err().unwrap_or_default()
+        check(&[writes, &[done(90, read, shown)]].concat()).err().unwrap_or_default()
     }
 
     #[test]
@@ -208,17 +224,17 @@ mod tests {
         let siblings = [write(10, Some(1), None), write(20, Some(2), Some(&[]))];
         assert_eq!(verdict(&siblings, Act::Read, &[1, 2]), "");
         assert!(verdict(&siblings, Act::Read, &[2]).contains("1 is lost"));
-        assert!(verdict(&siblings, Act::Read, &[1, 2, 3]).contains("nobody had written 3"));
+        assert!(verdict(&siblings, Act::Read, &[1, 2, 3]).contains("no client had written 3"));
         let deleted = [write(10, Some(1), None), write(20, None, None)];
         assert_eq!(verdict(&deleted, Act::Read, &[]), "");
-        assert!(verdict(&deleted, Act::Read, &[1]).contains("1 is back"));
+        assert!(verdict(&deleted, Act::Read, &[1]).contains("1 reappeared"));
         let concurrent = [write(10, Some(1), None), write(10, Some(2), None)];
         assert_eq!(verdict(&concurrent, Act::Read, &[1]), "");
         assert!(verdict(&concurrent, Act::Read, &[]).contains("is lost"));
     }
 
     #[test]
-    fn a_write_of_unknown_fate_may_show_and_hide_and_a_weak_one_shows_in_the_end() {
+    fn a_write_with_an_unknown_outcome_may_show_and_hide_and_a_weak_one_shows_in_the_end() {
         let unknown = Operation { returned: None, ..write(20, Some(2), None) };
         let history = [write(10, Some(1), None), unknown, done(30, Act::Read, &[2])];
         assert_eq!(verdict(&history, Act::Read, &[1]), "");

@@ -32,8 +32,8 @@ pub(crate) struct Relations {
     pub(crate) writes: Vec<BTreeMap<usize, Vec<usize>>>,
 }
 
-pub(crate) const CLIENT: &str = "the same client asked for it before the next";
-pub(crate) const READ: &str = "the next found what it wrote";
+pub(crate) const CLIENT: &str = "the same client invoked it before the next";
+pub(crate) const READ: &str = "the next read its write";
 
 impl Relations {
     /// Computes the relations of `history`.
@@ -44,34 +44,34 @@ impl Relations {
         model: &M,
         history: &[Operation<M::Input, M::Output>],
     ) -> Result<Self, Verdict> {
-        let is_evidence = |place: &usize| {
-            let operation = &history[*place];
+        let is_evidence = |index: &usize| {
+            let operation = &history[*index];
             operation.returned.is_some() || model.changes(&operation.input, None)
         };
-        let places: Vec<_> = (0..history.len()).filter(is_evidence).collect();
-        let operations: Vec<_> = places.iter().map(|place| &history[*place]).collect();
+        let indexes: Vec<_> = (0..history.len()).filter(is_evidence).collect();
+        let operations: Vec<_> = indexes.iter().map(|index| &history[*index]).collect();
         let about = "all keys".to_owned();
         let Versions { seen: known, change, is_complete } = match Whole(model).versions(&operations)
         {
             Ok(versions) => versions,
             Err(Unclear::Ambiguous(why)) => return Err(Verdict::Unknown { about, why }),
-            Err(Unclear::Impossible(guilty)) => {
-                return Err(nonsense(model, &operations, &places, &guilty));
+            Err(Unclear::Impossible(involved)) => {
+                return Err(verdict_of_unclear(model, &operations, &indexes, &involved));
             }
         };
         if !is_complete {
-            let why = "have deletions, so that what is found does not tell who wrote it".into();
+            let why = "have deletions, so a read does not identify its write".into();
             return Err(Verdict::Unknown { about, why });
         }
         let in_history = |version| match version {
             Version::Initial => Version::Initial,
-            Version::Of(write) => Version::Of(places[write]),
+            Version::Of(write) => Version::Of(indexes[write]),
         };
         let mut seen = vec![UNANSWERED; history.len()];
-        for (place, own) in places.iter().zip(known) {
+        for (index, own) in indexes.iter().zip(known) {
             let (reads, after) = (own.reads.map(in_history), own.after.map(in_history));
-            let shown_by = own.shown_by.map(|by| places[by]);
-            seen[*place] = Seen { reads, after, shown_by, ..own };
+            let shown_by = own.shown_by.map(|by| indexes[by]);
+            seen[*index] = Seen { reads, after, shown_by, ..own };
         }
         let mut relations = Self {
             seen,
@@ -88,48 +88,49 @@ impl Relations {
     fn find_sessions<I, O>(&mut self, history: &[Operation<I, O>]) -> Result<(), Verdict> {
         let mut clients = BTreeMap::<u64, Vec<usize>>::new();
         let mut unanswered = Vec::new();
-        for (place, operation) in history.iter().enumerate().filter(|it| !self.seen[it.0].is_void) {
+        for (index, operation) in history.iter().enumerate().filter(|it| !self.seen[it.0].is_void) {
             if operation.returned.is_some() {
-                clients.entry(operation.client).or_default().push(place);
+                clients.entry(operation.client).or_default().push(index);
             } else {
-                unanswered.push(place);
+                unanswered.push(index);
             }
         }
-        let end = |place: usize| history[place].returned.as_ref().map_or(u64::MAX, |it| it.at);
+        let end = |index: usize| {
+            history[index].returned.as_ref().map_or(u64::MAX, |returned| returned.at)
+        };
         for (client, own) in &mut clients {
-            own.sort_by_key(|place| (history[*place].invoked, end(*place)));
+            own.sort_by_key(|index| (history[*index].invoked, end(*index)));
             let at_once = |pair: &[usize]| {
                 let from = [history[pair[0]].invoked, history[pair[1]].invoked];
                 // Two instantaneous operations at the same time are unordered.
                 end(pair[0]) > from[1] || end(pair[1]) <= from[0]
             };
             if own.windows(2).any(at_once) {
-                let why =
-                    "has several operations under way at once, so that its order is not known";
+                let why = "has several operations in flight at once, so their order is unknown";
                 return Err(Verdict::Unknown {
                     about: format!("client {client}"),
                     why: why.into(),
                 });
             }
         }
-        for place in unanswered {
-            let Operation { client, invoked, .. } = &history[place];
+        for index in unanswered {
+            let Operation { client, invoked, .. } = &history[index];
             let own = clients.get(client).map_or(&[][..], |own| own);
             if let Some(count) = own.partition_point(|other| end(*other) <= *invoked).checked_sub(1)
             {
-                self.before_unanswered.push((own[count], place));
+                self.before_unanswered.push((own[count], index));
             }
-            self.sessions.push(vec![place]);
+            self.sessions.push(vec![index]);
         }
         self.sessions.extend(clients.into_values());
         let keys = self.seen.iter().map(|seen| seen.key + 1).max().unwrap_or_default();
         self.writes = vec![BTreeMap::new(); keys];
         for (session, own) in self.sessions.iter().enumerate() {
-            for (number, &place) in own.iter().enumerate() {
-                self.at[place] = (session, number);
-                if self.seen[place].writes {
-                    let writes = &mut self.writes[self.seen[place].key];
-                    writes.entry(session).or_default().push(place);
+            for (number, &index) in own.iter().enumerate() {
+                self.at[index] = (session, number);
+                if self.seen[index].writes {
+                    let writes = &mut self.writes[self.seen[index].key];
+                    writes.entry(session).or_default().push(index);
                 }
             }
         }
@@ -142,12 +143,12 @@ impl Relations {
         for pair in self.sessions.iter().flat_map(|own| own.windows(2)) {
             graph.add(pair[0], pair[1], CLIENT);
         }
-        for (before, place) in &self.before_unanswered {
-            graph.add(*before, *place, CLIENT);
+        for (before, index) in &self.before_unanswered {
+            graph.add(*before, *index, CLIENT);
         }
-        for (place, seen) in self.seen.iter().enumerate() {
+        for (index, seen) in self.seen.iter().enumerate() {
             if let Some(Version::Of(write)) = seen.reads {
-                graph.add(write, place, READ);
+                graph.add(write, index, READ);
             }
         }
         graph
@@ -158,13 +159,13 @@ impl Relations {
     pub(crate) fn clocks(&self, graph: &Graph, order: &[usize]) -> Clocks {
         let width = self.sessions.len();
         let mut clocks = Clocks { width, counts: vec![0; order.len() * width] };
-        for &place in order {
-            let own = place * width;
+        for &index in order {
+            let own = index * width;
             // Nodes beyond the history belong to no session.
-            if let Some((session, number)) = self.at.get(place).filter(|at| at.0 != usize::MAX) {
+            if let Some((session, number)) = self.at.get(index).filter(|at| at.0 != usize::MAX) {
                 clocks.counts[own + session] = *number as u32 + 1;
             }
-            for next in graph.next(place) {
+            for next in graph.next(index) {
                 let to = next * clocks.width;
                 let (low, high) = (own.min(to), own.max(to));
                 let (one, other) = clocks.counts.split_at_mut(high);
@@ -178,31 +179,31 @@ impl Relations {
         clocks
     }
 
-    /// Returns each session's first write to the same key that comes after the operation `place`.
+    /// Returns each session's first write to the same key that comes after the operation `index`.
     pub(crate) fn first_writes<'a>(
         &'a self,
         clocks: &'a Clocks,
-        place: usize,
+        index: usize,
     ) -> impl Iterator<Item = usize> + 'a {
-        let (session, number) = self.at[place];
-        self.writes[self.seen[place].key].values().filter_map(move |writes| {
+        let (session, number) = self.at[index];
+        self.writes[self.seen[index].key].values().filter_map(move |writes| {
             let is_before =
-                |write: &usize| *write != place && clocks.before(*write, session) > number;
+                |write: &usize| *write != index && clocks.before(*write, session) > number;
             let known = writes.partition_point(|write| !is_before(write));
             writes.get(known).copied()
         })
     }
 
     /// Returns each session's last write to the same key that comes strictly before the operation
-    /// `place`.
+    /// `index`.
     pub(crate) fn last_writes<'a>(
         &'a self,
         clocks: &'a Clocks,
-        place: usize,
+        index: usize,
     ) -> impl Iterator<Item = usize> + 'a {
-        self.writes[self.seen[place].key].iter().filter_map(move |(session, writes)| {
-            let mut count = clocks.before(place, *session);
-            if self.at[place].0 == *session {
+        self.writes[self.seen[index].key].iter().filter_map(move |(session, writes)| {
+            let mut count = clocks.before(index, *session);
+            if self.at[index].0 == *session {
                 count -= 1;
             }
             let known = writes.partition_point(|write| self.at[*write].1 < count);
@@ -219,29 +220,29 @@ pub(crate) struct Clocks {
 }
 
 impl Clocks {
-    pub(crate) fn before(&self, place: usize, session: usize) -> usize {
-        self.counts[place * self.width + session] as usize
+    pub(crate) fn before(&self, index: usize, session: usize) -> usize {
+        self.counts[index * self.width + session] as usize
     }
 }
 
 /// Converts a cycle to a verdict. Auxiliary nodes, which stand for groups of operations, are
 /// dropped. The preceding operation inherits their reason if it names a witness.
-pub(crate) fn circle<I: Display, O: Display>(
-    mut circle: Vec<(usize, Why)>,
+pub(crate) fn cycle<I: Display, O: Display>(
+    mut edges: Vec<(usize, Why)>,
     history: &[Operation<I, O>],
 ) -> Verdict {
-    let told = |why: Why| match why.by {
+    let describe = |why: Why| match why.by {
         Some(by) => format!("{}: {}", why.text, history[by]),
         None => why.text.to_owned(),
     };
-    let first = circle.iter().position(|(node, _)| *node < history.len()).unwrap_or_default();
-    circle.rotate_left(first);
+    let first = edges.iter().position(|(node, _)| *node < history.len()).unwrap_or_default();
+    edges.rotate_left(first);
     let mut cycle = Vec::<Before>::new();
-    for (operation, why) in circle {
+    for (operation, why) in edges {
         if operation < history.len() {
-            cycle.push(Before { operation, because: told(why) });
+            cycle.push(Before { operation, because: describe(why) });
         } else if let Some(last) = cycle.last_mut().filter(|_| why.by.is_some()) {
-            last.because = told(why);
+            last.because = describe(why);
         }
     }
     Verdict::Illegal(Counterexample { about: "all keys".into(), evidence: Evidence::Cycle(cycle) })
@@ -249,19 +250,19 @@ pub(crate) fn circle<I: Display, O: Display>(
 
 /// Returns the verdict for impossible versions. A read of a value that was never written is
 /// illegal. Contradictory write orders are undecided, because they violate only a strict order.
-fn nonsense<M: Model>(
+fn verdict_of_unclear<M: Model>(
     model: &M,
     operations: &[&Operation<M::Input, M::Output>],
-    places: &[usize],
-    guilty: &[usize],
+    indexes: &[usize],
+    involved: &[usize],
 ) -> Verdict {
-    let few: Vec<_> = guilty.iter().map(|n| operations[*n]).collect();
+    let few: Vec<_> = involved.iter().map(|n| operations[*n]).collect();
     if let [one] = &few[..]
         && let Outcome::Stuck(stuck) = unknown::search(&Whole(model), &few, Order::Clients, 100)
     {
         let about = format!("key {:?}", model.key(&one.input));
-        let places: Vec<_> = guilty.iter().map(|n| places[*n]).collect();
-        return Verdict::Illegal(Counterexample { about, evidence: evidence(stuck, &places) });
+        let indexes: Vec<_> = involved.iter().map(|n| indexes[*n]).collect();
+        return Verdict::Illegal(Counterexample { about, evidence: evidence(stuck, &indexes) });
     }
     let about = "all keys".into();
     Verdict::Unknown { about, why: "show contradictory orders of their writes".into() }

@@ -142,7 +142,7 @@ impl<'a, M: Model> Search<'a, M> {
             let asked = self.operations[operation];
             let state = self.model.step(&level.state, &asked.input, asked.output());
             if let Some(state) = state
-                && !self.is_in_vain(operation, &state)
+                && !self.is_dead_end(operation, &state)
             {
                 self.enter(operation, state);
             }
@@ -172,7 +172,7 @@ impl<'a, M: Model> Search<'a, M> {
     /// Whether the operation before `next` has an unknown outcome and is redundant there. It is
     /// redundant if `state`, the state after both, is also reachable without it or with it placed
     /// later.
-    fn is_in_vain(&self, next: usize, state: &M::State) -> bool {
+    fn is_dead_end(&self, next: usize, state: &M::State) -> bool {
         let [.., before, _] = &self.levels[..] else { return false };
         let unknown = before.chosen();
         if !self.is_unknown(unknown) {

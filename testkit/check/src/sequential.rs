@@ -26,19 +26,20 @@ where
     M::Input: Display,
     M::Output: Display,
 {
-    if let Some(verdict) = saturation::judge(model, history) {
+    if let Some(verdict) = saturation::check(model, history) {
         return verdict;
     }
     let is_evidence = |operation: &Operation<M::Input, M::Output>| {
         operation.returned.is_some() || model.changes(&operation.input, None)
     };
-    let places: Vec<_> = (0..history.len()).filter(|place| is_evidence(&history[*place])).collect();
-    let operations: Vec<_> = places.iter().map(|place| &history[*place]).collect();
+    let indexes: Vec<_> =
+        (0..history.len()).filter(|index| is_evidence(&history[*index])).collect();
+    let operations: Vec<_> = indexes.iter().map(|index| &history[*index]).collect();
     let about = "all keys".to_owned();
     match unknown::search(&Whole(model), &operations, Order::Clients, max_steps) {
         Outcome::Explained => Verdict::Ok,
         Outcome::Stuck(stuck) => {
-            Verdict::Illegal(Counterexample { about, evidence: evidence(stuck, &places) })
+            Verdict::Illegal(Counterexample { about, evidence: evidence(stuck, &indexes) })
         }
         Outcome::GaveUp => {
             Verdict::Unknown { about, why: format!("take more than {max_steps} steps") }

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use crate::graph::{Graph, Why};
-use crate::relations::{Relations, circle};
+use crate::relations::{Relations, cycle};
 use crate::versions::{Change, Version};
 use crate::{Model, Operation, Verdict};
 
@@ -53,20 +53,20 @@ impl Guarantee {
 
     fn why(self) -> &'static str {
         match self {
-            Self::ReadYourWrites => {
-                "read your writes: its client later found what the next wrote, in"
-            }
+            Self::ReadYourWrites => "read your writes: its client later read the next, in",
             Self::MonotonicReads => {
-                "monotonic reads: who had found it later found what the next wrote, in"
+                "monotonic reads: a client that had read it later read the next, in"
             }
             Self::MonotonicWrites => "monotonic writes: its client wrote the next later",
-            Self::WritesFollowReads => "writes follow reads: who had found it wrote the next",
+            Self::WritesFollowReads => {
+                "writes follow reads: a client that had read it wrote the next"
+            }
         }
     }
 }
 
-const SHOWN: &str = "what was found shows that it came before the next";
-const FIRST: &str = "it found what was there before all writes, so before the next";
+const SHOWN: &str = "the reads show that it came before the next";
+const FIRST: &str = "it read the initial value, so it precedes the next";
 
 /// Whether `history` keeps these guarantees.
 pub fn check<M: Model>(
@@ -85,8 +85,8 @@ where
     let mut ages = Ages::new(&relations);
     for own in &relations.sessions {
         let mut keys = BTreeMap::<usize, Vec<usize>>::new();
-        for place in own {
-            keys.entry(relations.seen[*place].key).or_default().push(*place);
+        for index in own {
+            keys.entry(relations.seen[*index].key).or_default().push(*index);
         }
         for own in keys.values() {
             for guarantee in guarantees {
@@ -94,7 +94,7 @@ where
             }
         }
     }
-    ages.graph.sort().map_or_else(|found| circle(found, history), |_| Verdict::Ok)
+    ages.graph.sort().map_or_else(|found| cycle(found, history), |_| Verdict::Ok)
 }
 
 /// The graph that orders writes from older to newer.
@@ -110,12 +110,12 @@ impl<'a> Ages<'a> {
         let mut graph = Graph::new(relations.seen.len());
         let initial: Vec<_> = relations.writes.iter().map(|_| graph.node()).collect();
         let mut ages = Self { relations, graph, initial };
-        let is_write = |place: &usize| relations.seen[*place].writes;
-        for place in (0..relations.seen.len()).filter(is_write) {
-            let seen = relations.seen[place];
-            ages.graph.add(ages.initial[seen.key], place, FIRST);
+        let is_write = |index: &usize| relations.seen[*index].writes;
+        for index in (0..relations.seen.len()).filter(is_write) {
+            let seen = relations.seen[index];
+            ages.graph.add(ages.initial[seen.key], index, FIRST);
             if let Some(Version::Of(before)) = seen.after {
-                ages.graph.add(before, place, SHOWN);
+                ages.graph.add(before, index, SHOWN);
             }
         }
         if relations.change == Change::Add {
@@ -127,13 +127,13 @@ impl<'a> Ages<'a> {
     /// Orders the unobserved appends of a list after all observed appends.
     fn unread_last(&mut self) {
         let seen = &self.relations.seen;
-        let has_next = |place: usize| seen.iter().any(|it| it.after == Some(Version::Of(place)));
+        let has_next = |index: usize| seen.iter().any(|it| it.after == Some(Version::Of(index)));
         for (key, writes) in self.relations.writes.iter().enumerate() {
             let all = || writes.values().flatten().copied();
-            let mut shown: Vec<_> = all().filter(|place| seen[*place].after.is_some()).collect();
-            shown.retain(|place| !has_next(*place));
+            let mut shown: Vec<_> = all().filter(|index| seen[*index].after.is_some()).collect();
+            shown.retain(|index| !has_next(*index));
             let Some(last) = shown.first().copied() else { continue };
-            for unread in all().filter(|place| seen[*place].after.is_none()) {
+            for unread in all().filter(|index| seen[*index].after.is_none()) {
                 self.graph.add(last, unread, SHOWN);
             }
             debug_assert!(shown.len() == 1, "key {key} has one list");
@@ -142,17 +142,17 @@ impl<'a> Ages<'a> {
 
     /// Adds the edges that `guarantee` requires for one client's operations on one key.
     fn of_session(&mut self, own: &[usize], guarantee: Guarantee) {
-        let reads = |place: usize| {
-            let seen = self.relations.seen[place];
+        let reads = |index: usize| {
+            let seen = self.relations.seen[index];
             Some(match seen.reads? {
                 Version::Initial => self.initial[seen.key],
                 Version::Of(write) => write,
             })
         };
-        let writes = |place: usize| self.relations.seen[place].writes.then_some(place);
+        let writes = |index: usize| self.relations.seen[index].writes.then_some(index);
         // Select the earlier versions and the versions that must be newer.
-        let reads: Vec<_> = own.iter().map(|place| reads(*place)).collect();
-        let writes: Vec<_> = own.iter().map(|place| writes(*place)).collect();
+        let reads: Vec<_> = own.iter().map(|index| reads(*index)).collect();
+        let writes: Vec<_> = own.iter().map(|index| writes(*index)).collect();
         let (older, newer) = match guarantee {
             Guarantee::ReadYourWrites => (&writes, &reads),
             Guarantee::MonotonicReads => (&reads, &reads),
@@ -162,8 +162,8 @@ impl<'a> Ages<'a> {
         // An operation that both reads and writes reads first.
         let by_itself = guarantee == Guarantee::WritesFollowReads;
         let mut past = Past::default();
-        for (number, place) in own.iter().enumerate() {
-            let why = Why { text: guarantee.why(), by: Some(*place) };
+        for (number, index) in own.iter().enumerate() {
+            let why = Why { text: guarantee.why(), by: Some(*index) };
             if by_itself {
                 past.push(&mut self.graph, older[number], why);
             }

@@ -10,14 +10,14 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeSet, HashMap};
 
-use crate::check::{evidence, judge};
+use crate::check::{check_key, evidence};
 use crate::search::{Outcome, Stuck};
 use crate::{Counterexample, Evidence, Model, Operation};
 
-/// Limit on the total size of all subsets tried, in operations. `PATIENCE` is the step budget per
+/// Limit on the total size of all subsets tried, in operations. `STEPS_PER_OPERATION` is the step budget per
 /// operation.
 const EFFORT: usize = 200_000;
-const PATIENCE: u64 = 500;
+const STEPS_PER_OPERATION: u64 = 500;
 
 /// Shrinks the evidence of a history that is not linearizable. Returns the remaining operations in
 /// invocation order.
@@ -26,24 +26,24 @@ pub(crate) fn shrink<M: Model>(
     history: &[Operation<M::Input, M::Output>],
     found: &mut Counterexample,
 ) -> Vec<usize> {
-    let mut guilty = found.evidence.operations();
+    let mut involved = found.evidence.operations();
     if let Evidence::Stuck { order, candidates, .. } = &found.evidence
-        && let Some(first) = guilty.first()
+        && let Some(first) = involved.first()
     {
         let key = Key::of(model, history, &model.key(&history[*first].input));
         if let Some((kept, stuck)) = key.smallest(order, candidates) {
-            guilty = kept.iter().map(|own| key.places[*own]).collect();
-            found.evidence = evidence(stuck, &guilty);
+            involved = kept.iter().map(|own| key.indexes[*own]).collect();
+            found.evidence = evidence(stuck, &involved);
         }
     }
-    guilty.sort_by_key(|place| (history[*place].invoked, *place));
-    guilty
+    involved.sort_by_key(|index| (history[*index].invoked, *index));
+    involved
 }
 
 /// The operations of one key, named by their numbers.
 struct Key<'a, M: Model> {
     model: &'a M,
-    places: Vec<usize>,
+    indexes: Vec<usize>,
     operations: Vec<&'a Operation<M::Input, M::Output>>,
     /// By operation, the writes to which its answer may be due.
     sources: Vec<OnceCell<Vec<usize>>>,
@@ -56,21 +56,21 @@ impl<'a, M: Model> Key<'a, M> {
         let is_evidence = |operation: &Operation<M::Input, M::Output>| {
             operation.returned.is_some() || model.changes(&operation.input, None)
         };
-        let places = (0..history.len()).filter(|place| {
-            is_evidence(&history[*place]) && model.key(&history[*place].input) == *key
+        let indexes = (0..history.len()).filter(|index| {
+            is_evidence(&history[*index]) && model.key(&history[*index].input) == *key
         });
-        let places: Vec<_> = places.collect();
-        let operations: Vec<_> = places.iter().map(|place| &history[*place]).collect();
+        let indexes: Vec<_> = indexes.collect();
+        let operations: Vec<_> = indexes.iter().map(|index| &history[*index]).collect();
         let sources = operations.iter().map(|_| OnceCell::new()).collect();
-        Self { model, places, operations, sources }
+        Self { model, indexes, operations, sources }
     }
 
     fn smallest(&self, order: &[usize], candidates: &[usize]) -> Option<(Kept, Stuck)> {
         // An operation without a response is needed only if another response depends on it.
-        let own = |place: &usize| self.places.binary_search(place).ok();
+        let own = |index: &usize| self.indexes.binary_search(index).ok();
         let answered = |own: &usize| self.operations[*own].returned.is_some();
-        let answered = |places: &[usize]| -> Vec<_> {
-            places.iter().filter_map(own).filter(answered).collect()
+        let answered = |indexes: &[usize]| -> Vec<_> {
+            indexes.iter().filter_map(own).filter(answered).collect()
         };
         let (order, next) = (answered(order), answered(candidates));
         let mut effort = EFFORT;
@@ -80,9 +80,9 @@ impl<'a, M: Model> Key<'a, M> {
             let last = &order[order.len().saturating_sub(size)..];
             let core: Kept = match is_all {
                 false => next.iter().chain(last).copied().collect(),
-                true => answered(&self.places).into_iter().collect(),
+                true => answered(&self.indexes).into_iter().collect(),
             };
-            if let Some(found) = self.judge(&core, &mut effort) {
+            if let Some(found) = self.check_subset(&core, &mut effort) {
                 break (core, found);
             }
             if is_all {
@@ -110,7 +110,7 @@ impl<'a, M: Model> Key<'a, M> {
             let all: Vec<_> = core.iter().copied().collect();
             for part in all.chunks(share) {
                 let rest = core.iter().copied().filter(|own| !part.contains(own)).collect();
-                if let Some(fewer) = self.judge(&rest, effort)
+                if let Some(fewer) = self.check_subset(&rest, effort)
                     && improves(&fewer.0.len(), &found.0.len())
                 {
                     (core, *found) = (rest, fewer);
@@ -125,11 +125,11 @@ impl<'a, M: Model> Key<'a, M> {
 
     /// Checks `core` plus its dependencies. Returns that set and the failure if no order explains
     /// it.
-    fn judge(&self, core: &Kept, effort: &mut usize) -> Option<(Kept, Stuck)> {
+    fn check_subset(&self, core: &Kept, effort: &mut usize) -> Option<(Kept, Stuck)> {
         let kept = self.closed(core);
         *effort = effort.checked_sub(kept.len())?;
         let few: Vec<_> = kept.iter().map(|own| self.operations[*own]).collect();
-        match judge(self.model, &few, PATIENCE * (few.len() as u64 + 10)) {
+        match check_key(self.model, &few, STEPS_PER_OPERATION * (few.len() as u64 + 10)) {
             Outcome::Stuck(stuck) => Some((kept, stuck)),
             Outcome::Explained | Outcome::GaveUp => None,
         }

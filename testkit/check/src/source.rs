@@ -41,7 +41,7 @@ impl Source {
         }
         if bytes.len() as u64 > bound {
             let why = format!(
-                "the history is longer than {bound} bytes; divide it by keys, which are judged alone"
+                "the history is longer than {bound} bytes; divide it by keys, which are checked independently"
             );
             return Err(ReadError::at(lines(&bytes), why));
         }
@@ -80,7 +80,7 @@ fn decode(mut bytes: Vec<u8>) -> Result<String, ReadError> {
     }
     String::from_utf8(bytes).map_err(|error| {
         let good = error.utf8_error().valid_up_to();
-        ReadError::at(lines(&error.as_bytes()[..good]), "this is no text in UTF-8")
+        ReadError::at(lines(&error.as_bytes()[..good]), "this is not UTF-8 text")
     })
 }
 
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_or_too_long_is_refused_with_its_line() {
+    fn binary_or_overlong_input_is_refused_with_its_line() {
         let half = &packed(&"a\n".repeat(9_000))[..30];
         for (bytes, line, words) in [
             (&b"a\nb\xff"[..], 2, "UTF-8"),

@@ -37,8 +37,8 @@ impl fmt::Display for Listed<'_> {
         if hidden > 0 {
             write!(f, "{hidden} more, ")?;
         }
-        for (place, value) in self.0[hidden..].iter().enumerate() {
-            let comma = if place > 0 { ", " } else { "" };
+        for (index, value) in self.0[hidden..].iter().enumerate() {
+            let comma = if index > 0 { ", " } else { "" };
             write!(f, "{comma}{}", Quoted(value))?;
         }
         write!(f, "]")

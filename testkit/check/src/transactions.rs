@@ -47,7 +47,7 @@ pub(crate) type Transaction = Operation<Input, Output>;
 
 /// Counts the transactions, clients and keys.
 pub(crate) fn size(history: &[Transaction]) -> Size {
-    let clients: BTreeSet<_> = history.iter().map(|it| it.client).collect();
+    let clients: BTreeSet<_> = history.iter().map(|operation| operation.client).collect();
     let keys: BTreeSet<_> = history
         .iter()
         .flat_map(|it| it.input.reads().chain(it.input.writes().map(|it| it.0)))
@@ -62,7 +62,7 @@ pub(crate) fn check(
     max_steps: u64,
     progress: &mut dyn FnMut(Progress),
 ) -> Verdict {
-    if let Some(verdict) = order::judge(history, kept) {
+    if let Some(verdict) = order::check(history, kept) {
         return verdict;
     }
     if kept == Order::Time {
@@ -206,8 +206,8 @@ impl fmt::Debug for Database {
 
 impl fmt::Display for Input {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, step) in self.0.iter().enumerate() {
-            let comma = if place > 0 { ", " } else { "" };
+        for (index, step) in self.0.iter().enumerate() {
+            let comma = if index > 0 { ", " } else { "" };
             match step {
                 Step::Append { key, value } => {
                     write!(f, "{comma}append {} {}", Quoted(key), Quoted(value))?;
@@ -224,8 +224,8 @@ impl fmt::Display for Input {
 
 impl fmt::Display for Output {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, found) in self.0.iter().enumerate() {
-            write!(f, "{}{}", if place > 0 { ", " } else { "" }, Listed(found))?;
+        for (index, found) in self.0.iter().enumerate() {
+            write!(f, "{}{}", if index > 0 { ", " } else { "" }, Listed(found))?;
         }
         if self.0.is_empty() { write!(f, "done") } else { Ok(()) }
     }

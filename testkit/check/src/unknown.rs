@@ -43,7 +43,7 @@ pub(crate) enum Order {
 }
 
 /// Step budget per operation in the first pass over the guesses.
-const PATIENCE: u64 = 20;
+const FIRST_BUDGET: u64 = 20;
 
 /// Searches for an order of one key's operations, in at most `max_steps` steps for each guess.
 pub(crate) fn search<M: Model>(
@@ -54,16 +54,25 @@ pub(crate) fn search<M: Model>(
 ) -> Outcome {
     let lanes = lanes(operations, order);
     if operations.iter().any(|operation| operation.returned.is_none()) {
-        let sign = |operation: &&Operation<_, _>| first_sign(model, operation, operations);
-        let seen: Vec<_> = operations.iter().map(sign).collect();
+        let observation =
+            |operation: &&Operation<_, _>| first_observation(model, operation, operations);
+        let seen: Vec<_> = operations.iter().map(observation).collect();
         // Observation times constrain the search only under real-time order.
-        let told: Vec<_> = seen.iter().map(Option::is_some).collect();
+        let is_observed: Vec<_> = seen.iter().map(Option::is_some).collect();
         let seen = if order == Order::Time { seen } else { vec![None; seen.len()] };
         let mut guesses = Guess::ALL.to_vec();
-        for steps in [max_steps.min(PATIENCE * operations.len() as u64), max_steps] {
+        for steps in [max_steps.min(FIRST_BUDGET * operations.len() as u64), max_steps] {
             let mut undecided = Vec::new();
             for guess in guesses {
-                match under(model, operations, &lanes, (&seen, &told), guess, steps) {
+                match search_with_guess(
+                    model,
+                    operations,
+                    &lanes,
+                    &seen,
+                    &is_observed,
+                    guess,
+                    steps,
+                ) {
                     Outcome::Explained => return Outcome::Explained,
                     Outcome::GaveUp => undecided.push(guess),
                     Outcome::Stuck(_) => {}
@@ -76,7 +85,7 @@ pub(crate) fn search<M: Model>(
     match Search::new(model, operations, &spans).run(max_steps) {
         // Search again without pruning by pending reads, which gives a clearer counterexample.
         Outcome::Stuck(stuck) => {
-            let steps = max_steps.min(PATIENCE * operations.len() as u64);
+            let steps = max_steps.min(FIRST_BUDGET * operations.len() as u64);
             match Search::new(model, operations, &spans).without_readers().run(steps) {
                 Outcome::Stuck(plain) => Outcome::Stuck(plain),
                 Outcome::Explained | Outcome::GaveUp => Outcome::Stuck(stuck),
@@ -87,23 +96,24 @@ pub(crate) fn search<M: Model>(
 }
 
 /// Searches under a guess.
-fn under<M: Model>(
+fn search_with_guess<M: Model>(
     model: &M,
     operations: &[&Operation<M::Input, M::Output>],
     lanes: &[Span],
-    (seen, told): (&[Option<u64>], &[bool]),
+    seen: &[Option<u64>],
+    is_observed: &[bool],
     guess: Guess,
     max_steps: u64,
 ) -> Outcome {
     let silent = |n: usize| !model.leaves_signs(&operations[n].input);
-    let told = |n: usize| operations[n].returned.is_some() || told[n];
+    let is_observed = |n: usize| operations[n].returned.is_some() || is_observed[n];
     let kept = |n: &usize| match guess {
-        Guess::SeenOnly => told(*n),
-        Guess::SeenOrSilent => told(*n) || silent(*n),
+        Guess::SeenOnly => is_observed(*n),
+        Guess::SeenOrSilent => is_observed(*n) || silent(*n),
         Guess::SeenOrNeeded | Guess::SeenBefore | Guess::Nothing => true,
     };
     let kept: Vec<_> = (0..operations.len()).filter(kept).collect();
-    let scarce = |n: &usize| guess == Guess::SeenOrNeeded && !told(*n) && !silent(*n);
+    let scarce = |n: &usize| guess == Guess::SeenOrNeeded && !is_observed(*n) && !silent(*n);
     let scarce: Vec<_> = kept.iter().map(scarce).collect();
     let spans: Vec<_> = kept.iter().map(|n| span(&lanes[*n], seen[*n], guess)).collect();
     let kept: Vec<_> = kept.iter().map(|n| operations[*n]).collect();
@@ -142,7 +152,7 @@ fn span(lane: &Span, seen: Option<u64>, guess: Guess) -> Span {
 }
 
 /// Returns the earliest time at which a response showed the effect of the operation `unknown`.
-fn first_sign<M: Model>(
+fn first_observation<M: Model>(
     model: &M,
     unknown: &Operation<M::Input, M::Output>,
     operations: &[&Operation<M::Input, M::Output>],
@@ -150,11 +160,11 @@ fn first_sign<M: Model>(
     if unknown.returned.is_some() {
         return None;
     }
-    let signs = operations.iter().filter_map(|operation| {
+    let observations = operations.iter().filter_map(|operation| {
         let returned = operation.returned.as_ref()?;
         let shown = returned.at >= unknown.invoked
             && model.shows(&unknown.input, &operation.input, &returned.output);
         shown.then_some(returned.at)
     });
-    signs.min()
+    observations.min()
 }

@@ -110,14 +110,14 @@ impl<I: fmt::Display, O: fmt::Display> fmt::Display for Story<'_, I, O> {
             Evidence::Stuck { order, candidates, state } => {
                 writeln!(f, "No order of the operations on {about} explains every answer.")?;
                 writeln!(f, "The longest found has {}; it ends with", order.len())?;
-                for place in &order[order.len().saturating_sub(SHOWN)..] {
-                    writeln!(f, "  {}", self.history[*place])?;
+                for index in &order[order.len().saturating_sub(SHOWN)..] {
+                    writeln!(f, "  {}", self.history[*index])?;
                 }
                 writeln!(
                     f,
                     "and leaves {state}. One of these would have to be next, and none can:"
                 )?;
-                candidates.iter().try_for_each(|place| writeln!(f, "  {}", self.history[*place]))
+                candidates.iter().try_for_each(|index| writeln!(f, "  {}", self.history[*index]))
             }
             Evidence::Cycle(cycle) => {
                 writeln!(

@@ -29,12 +29,16 @@ pub struct Event {
 
 /// A batch of events that a watcher received.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Told {
+pub struct Batch {
     /// The watch is complete up to and including this revision.
     pub through: u64,
     /// The events. Empty for a progress notification.
     pub events: Vec<Event>,
 }
+
+/// The old name of [`Batch`].
+#[deprecated(note = "renamed to `Batch`")]
+pub type Told = Batch;
 
 /// A watch and everything that it received.
 pub struct Watched<'a> {
@@ -45,7 +49,7 @@ pub struct Watched<'a> {
     /// Whether previous values were requested.
     pub prev: bool,
     /// The batches received, in order.
-    pub told: Vec<Told>,
+    pub told: Vec<Batch>,
 }
 
 /// A guarantee of a watch.
@@ -92,14 +96,14 @@ pub fn check_watch(history: &[Event], watched: &Watched<'_>) -> Result<(), Broke
     let mut last: Option<&Event> = None;
     let mut complete = watched.from.saturating_sub(1);
     for batch in &watched.told {
-        for (place, event) in batch.events.iter().enumerate() {
+        for (index, event) in batch.events.iter().enumerate() {
             if !seen.insert((event.revision, &event.key)) {
                 return Err(Rule::Unique.broken_by(event));
             }
             if last.is_some_and(|last| last.revision > event.revision) {
                 return Err(Rule::Ordered.broken_by(event));
             }
-            if place == 0 && last.is_some_and(|last| last.revision == event.revision) {
+            if index == 0 && last.is_some_and(|last| last.revision == event.revision) {
                 return Err(Rule::Atomic.broken_by(event));
             }
             if event.revision <= complete || event.revision > batch.through {
@@ -109,23 +113,27 @@ pub fn check_watch(history: &[Event], watched: &Watched<'_>) -> Result<(), Broke
         }
         complete = complete.max(batch.through);
     }
-    against(history, watched, complete)
+    compare_with_history(history, watched, complete)
 }
 
 fn filter(watched: &Watched<'_>) -> Result<(), Broken> {
-    let mut told = watched.told.iter().flat_map(|told| &told.events);
-    let unwanted = told.find(|event| event.revision < watched.from || !(watched.wants)(event));
+    let mut events = watched.told.iter().flat_map(|batch| &batch.events);
+    let unwanted = events.find(|event| event.revision < watched.from || !(watched.wants)(event));
     unwanted.map_or(Ok(()), |event| Err(Rule::Filter.broken_by(event)))
 }
 
 /// Compares the received events with the history, up to the revision `complete`.
-fn against(history: &[Event], watched: &Watched<'_>, complete: u64) -> Result<(), Broken> {
+fn compare_with_history(
+    history: &[Event],
+    watched: &Watched<'_>,
+    complete: u64,
+) -> Result<(), Broken> {
     let within = |event: &&Event| {
         (watched.from..=complete).contains(&event.revision) && (watched.wants)(event)
     };
     let mut wanted = history.iter().filter(within).peekable();
     let mut is_first = true;
-    for event in watched.told.iter().flat_map(|told| &told.events) {
+    for event in watched.told.iter().flat_map(|batch| &batch.events) {
         let Some(expected) = wanted.next() else {
             return Err(Rule::Faithful.broken_by(event));
         };

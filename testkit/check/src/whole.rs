@@ -66,23 +66,23 @@ impl<M: Model> Model for Whole<'_, M> {
         operations: &[&Operation<M::Input, M::Output>],
     ) -> Result<Versions, Unclear> {
         let mut by_key = std::collections::BTreeMap::<M::Key, Vec<usize>>::new();
-        for (place, operation) in operations.iter().enumerate() {
-            by_key.entry(self.0.key(&operation.input)).or_default().push(place);
+        for (index, operation) in operations.iter().enumerate() {
+            by_key.entry(self.0.key(&operation.input)).or_default().push(index);
         }
         let mut whole = Versions {
             seen: vec![Seen::default(); operations.len()],
             is_complete: true,
             change: Change::Replace,
         };
-        for (key, places) in by_key.values().enumerate() {
-            let own: Vec<_> = places.iter().map(|place| operations[*place]).collect();
+        for (key, indexes) in by_key.values().enumerate() {
+            let own: Vec<_> = indexes.iter().map(|index| operations[*index]).collect();
             let in_all = |version| match version {
                 Version::Initial => Version::Initial,
-                Version::Of(write) => Version::Of(places[write]),
+                Version::Of(write) => Version::Of(indexes[write]),
             };
             let versions = self.0.versions(&own).map_err(|unclear| match unclear {
                 Unclear::Impossible(own) => {
-                    Unclear::Impossible(own.iter().map(|place| places[*place]).collect())
+                    Unclear::Impossible(own.iter().map(|index| indexes[*index]).collect())
                 }
                 ambiguous @ Unclear::Ambiguous(_) => ambiguous,
             })?;
@@ -92,12 +92,12 @@ impl<M: Model> Model for Whole<'_, M> {
             } else if whole.change != versions.change {
                 whole.change = Change::Either;
             }
-            for (place, seen) in places.iter().zip(versions.seen) {
-                whole.seen[*place] = Seen {
+            for (index, seen) in indexes.iter().zip(versions.seen) {
+                whole.seen[*index] = Seen {
                     key,
                     reads: seen.reads.map(in_all),
                     after: seen.after.map(in_all),
-                    shown_by: seen.shown_by.map(|place| places[place]),
+                    shown_by: seen.shown_by.map(|index| indexes[index]),
                     ..seen
                 };
             }
@@ -134,8 +134,8 @@ impl<M: Model> Hash for States<M> {
 impl<M: Model> fmt::Debug for States<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const SHOWN: usize = 5;
-        for (place, (key, state)) in self.by_key.iter().take(SHOWN).enumerate() {
-            let comma = if place > 0 { ", " } else { "" };
+        for (index, (key, state)) in self.by_key.iter().take(SHOWN).enumerate() {
+            let comma = if index > 0 { ", " } else { "" };
             write!(f, "{comma}{key:?} with {state:?}")?;
         }
         match self.by_key.len() {

@@ -36,7 +36,7 @@ fn each_line_is_an_operation_that_people_can_read() {
 }
 
 #[test]
-fn what_is_no_history_is_refused_with_the_line() {
+fn an_invalid_history_is_refused_with_the_line() {
     let put = r#"{"client":1,"invoked":9,"input":{"put":{"key":"k","value":"v"}}"#;
     let cases = [
         (String::new(), 1),

@@ -1,13 +1,13 @@
 //! Histories written by hand, each a kind of failure that services have shown, and its legal twin.
 
 use crate::operations::{
-    Operation, append, at_revision, bytes, cas, delete, get, judge, put, unknown, written,
+    Operation, append, at_revision, bytes, cas, delete, get, put, unknown, verdict_of, written,
 };
 use synod_check::registers::{Input, Output, Registers};
 use synod_check::{Evidence, Verdict, check};
 
 fn assert_legal(history: &[Operation]) {
-    let verdict = judge(history);
+    let verdict = verdict_of(history);
     if let Verdict::Illegal(found) = &verdict {
         panic!("{}", found.explain(history));
     }
@@ -15,7 +15,7 @@ fn assert_legal(history: &[Operation]) {
 }
 
 fn assert_illegal(history: &[Operation]) {
-    assert!(matches!(judge(history), Verdict::Illegal(_)), "nobody noticed");
+    assert!(matches!(verdict_of(history), Verdict::Illegal(_)), "the violation was not found");
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn only_one_of_two_equal_swaps_succeeds() {
 }
 
 #[test]
-fn a_delete_says_whether_there_was_something() {
+fn a_delete_reports_whether_the_key_existed() {
     assert_legal(&[put(0..=1, "a"), delete(2..=3, written(None)), get(4..=5, None)]);
     assert_legal(&[delete(2..=3, Output::Absent)]);
     assert_illegal(&[put(0..=1, "a"), delete(2..=3, Output::Absent)]);
@@ -80,7 +80,7 @@ fn a_delete_says_whether_there_was_something() {
 }
 
 #[test]
-fn an_operation_of_unknown_fate_takes_effect_late_or_never_but_not_twice_or_early() {
+fn an_operation_with_an_unknown_outcome_takes_effect_late_or_never_but_not_twice_or_early() {
     let lost = unknown(put(0..=0, "a"));
     assert_legal(&[lost.clone(), get(1..=2, None)]);
     assert_legal(&[lost.clone(), get(1..=2, None), get(900..=901, Some("a"))]);
@@ -90,7 +90,7 @@ fn an_operation_of_unknown_fate_takes_effect_late_or_never_but_not_twice_or_earl
 }
 
 #[test]
-fn a_read_of_unknown_fate_is_no_evidence() {
+fn a_read_with_an_unknown_outcome_is_no_evidence() {
     assert_legal(&[put(0..=1, "a"), unknown(get(2..=2, None))]);
 }
 
@@ -123,7 +123,7 @@ fn a_revision_that_falls_between_reads_is_illegal() {
 }
 
 #[test]
-fn each_key_is_judged_alone_and_the_bad_one_is_named() {
+fn each_key_is_checked_alone_and_the_bad_one_is_named() {
     let of = |key: &str, mut operation: Operation| {
         operation.input = match operation.input {
             Input::Put { value, .. } => Input::Put { key: bytes(key), value },
@@ -136,7 +136,9 @@ fn each_key_is_judged_alone_and_the_bad_one_is_named() {
     let bad =
         [of("bad", put(0..=1, "a")), of("bad", put(2..=3, "b")), of("bad", get(4..=5, Some("a")))];
     let history = [&good[..], &bad[..]].concat();
-    let Verdict::Illegal(found) = judge(&history) else { panic!("nobody noticed") };
+    let Verdict::Illegal(found) = verdict_of(&history) else {
+        panic!("the violation was not found")
+    };
     assert_eq!(found.about, "key \"bad\"");
     let Evidence::Stuck { order, candidates, .. } = &found.evidence else { panic!("a cycle") };
     assert_eq!((&order[..], &candidates[..]), (&[2, 3][..], &[4][..]));

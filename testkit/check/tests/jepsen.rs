@@ -7,7 +7,7 @@ fn read(text: &str) -> Vec<Operation<Input, Output>> {
     jepsen::read(text.as_bytes()).expect("a history")
 }
 
-fn judge(text: &str) -> Verdict {
+fn verdict_of(text: &str) -> Verdict {
     check(&Registers, &read(text), DEFAULT_MAX_STEPS)
 }
 
@@ -27,29 +27,29 @@ INFO  jepsen.util - 0\t:fail\t:cas\t[7 8]
 ";
 
 #[test]
-fn a_history_of_lines_is_judged() {
+fn a_history_of_lines_is_checked() {
     assert_eq!(read(LINES).len(), 4, "what failed and what the nemesis did are left out");
     let sound = format!("{LINES}2\t:invoke\t:read\tnil\n2\t:ok\t:read\t3\n");
-    assert!(judge(&sound).is_ok());
+    assert!(verdict_of(&sound).is_ok());
     let stale = format!("{LINES}2\t:invoke\t:read\tnil\n2\t:ok\t:read\t2\n");
-    assert!(matches!(judge(&stale), Verdict::Illegal(_)));
+    assert!(matches!(verdict_of(&stale), Verdict::Illegal(_)));
 }
 
 #[test]
-fn what_was_never_answered_may_have_happened_at_any_time_or_never() {
+fn an_unanswered_operation_may_have_happened_at_any_time_or_never() {
     let begin = "0\t:invoke\t:write\t1\n0\t:ok\t:write\t1\n1\t:invoke\t:write\t2\n";
     for end in ["1\t:info\t:write\t2\t:timed-out\n", ""] {
         for read in [1, 2] {
             let text = format!("{begin}{end}2\t:invoke\t:read\tnil\n2\t:ok\t:read\t{read}\n");
-            assert!(judge(&text).is_ok(), "{text}");
+            assert!(verdict_of(&text).is_ok(), "{text}");
         }
     }
     let failed = format!("{begin}1\t:fail\t:write\t2\n2\t:invoke\t:read\tnil\n2\t:ok\t:read\t2\n");
-    assert!(!judge(&failed).is_ok(), "what failed did not happen");
+    assert!(!verdict_of(&failed).is_ok(), "what failed did not happen");
 }
 
 #[test]
-fn a_history_of_maps_with_keys_is_judged_key_by_key() {
+fn a_history_of_maps_with_keys_is_checked_key_by_key() {
     let maps = |read: &str| {
         format!(
             "{{:process 0, :type :invoke, :f :write, :value [7 1], :index 0, :time 31}}\n\
@@ -63,21 +63,21 @@ fn a_history_of_maps_with_keys_is_judged_key_by_key() {
     let history = read(&maps("nil"));
     let keys: Vec<_> = history.iter().map(|operation| operation.input.key().clone()).collect();
     assert_eq!(keys, ["7", "8", "7"]);
-    assert!(judge(&maps("nil")).is_ok());
-    assert!(!judge(&maps("1")).is_ok(), "that is of the other key");
+    assert!(verdict_of(&maps("nil")).is_ok());
+    assert!(!verdict_of(&maps("1")).is_ok(), "that is of the other key");
 }
 
 #[test]
-fn what_is_no_history_is_refused_with_its_line() {
+fn an_invalid_history_is_refused_with_its_line() {
     let first = "0\t:invoke\t:write\t1\n";
     for (line, words) in [
         ("0\t:ok", "cut off"),
         ("0\t:invoke\t:read\tnil", "still waits for its answer to line 1"),
         ("0\t:ok\t:read\tnil", "the answer is to :read, and :write was asked"),
-        ("1\t:ok\t:read\t1", "did not ask"),
-        ("x\t:invoke\t:read\tnil", "x is no process"),
-        ("1\t:done\t:read\tnil", ":done is no type"),
-        ("1\t:invoke\t:transfer\t4", ":transfer is no operation that is judged"),
+        ("1\t:ok\t:read\t1", "without a request"),
+        ("x\t:invoke\t:read\tnil", "x is not a process"),
+        ("1\t:done\t:read\tnil", ":done is not an event type"),
+        ("1\t:invoke\t:transfer\t4", ":transfer is not a supported operation"),
         ("1\t:invoke\t:enqueue\t4", "together with those before it"),
         ("1\t:invoke\t:cas\t4", "has two values"),
         ("1\t:invoke\t:read\t[1", "cut off"),
@@ -91,7 +91,7 @@ fn what_is_no_history_is_refused_with_its_line() {
 }
 
 #[test]
-fn what_is_no_map_of_an_event_is_refused_with_its_line() {
+fn an_invalid_event_is_refused_with_its_line() {
     let first = "{:process 0, :type :invoke, :f :write, :value 1}\n";
     for (line, words) in [
         ("{:process 1, :type :invoke}", "no f"),

@@ -104,13 +104,13 @@ impl Service {
     }
 
     fn perform(&mut self, input: &Input) -> Output {
-        let told = |revision| self.revisions.then_some(revision);
+        let if_revisions = |revision| self.revisions.then_some(revision);
         let op = match input.clone() {
             Input::Get { key } => {
                 let Answer::Value { entry, .. } = self.store.read(&Query::Get { key }) else {
                     panic!("a get is answered by a value");
                 };
-                let revision = entry.as_ref().and_then(|entry| told(entry.mod_revision));
+                let revision = entry.as_ref().and_then(|entry| if_revisions(entry.mod_revision));
                 return Output::Value { value: entry.map(|entry| entry.value), revision };
             }
             Input::Put { key, value } => Op::Put { key, value },
@@ -152,7 +152,7 @@ fn ten_thousand_operations_take_a_few_steps_each() {
 }
 
 #[test]
-fn many_clients_on_one_key_are_judged_by_revisions() {
+fn many_clients_on_one_key_are_checked_by_revisions() {
     assert_legal(&record(1, Load { keys: 1, operations: 5_000, ..USUAL }), 100_000);
 }
 
@@ -212,7 +212,7 @@ fn stale_read(history: &History) -> History {
 }
 
 #[test]
-fn a_planted_fault_is_found_among_ten_thousand_operations() {
+fn an_injected_fault_is_found_among_ten_thousand_operations() {
     for revisions in [true, false] {
         let history = record(9, Load { revisions, ..USUAL });
         assert_legal(&history, 100_000);

@@ -198,7 +198,7 @@ fn in_turn<S: Default, I, O>(
 }
 
 #[test]
-fn long_histories_are_accepted_and_a_planted_fault_is_found() {
+fn long_histories_are_accepted_and_an_injected_fault_is_found() {
     let mut legal = in_turn(2_000, draw_list(9_999), perform_list);
     let model = |history: &[_]| lists::Lists::of(history);
     assert!(check(&model(&legal), &legal, 100_000).is_ok());

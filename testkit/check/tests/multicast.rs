@@ -15,7 +15,7 @@ fn deliver(process: u64, message: &str) -> Event {
     Event { process, does: Step::Deliver { message: Bytes::from(message.to_string()) } }
 }
 
-fn judge(events: &[Event], rule: Rule) -> Result<(), Rule> {
+fn check_rule(events: &[Event], rule: Rule) -> Result<(), Rule> {
     check(events, &[rule]).map_err(|broken| broken.rule)
 }
 
@@ -29,7 +29,7 @@ const ALL: [Rule; 7] = [
     Rule::Total,
 ];
 
-/// Everybody delivers a, then b, which its sender sent after it had delivered a, then c.
+/// Every process delivers a, then b, which its sender sent after it had delivered a, then c.
 fn sound() -> Vec<Event> {
     let mut events =
         vec![send(1, "a"), deliver(1, "a"), deliver(2, "a"), send(2, "b"), send(1, "c")];
@@ -39,7 +39,7 @@ fn sound() -> Vec<Event> {
 }
 
 #[test]
-fn a_sound_history_keeps_every_rule_and_each_planted_fault_is_found() {
+fn a_sound_history_keeps_every_rule_and_each_injected_fault_is_found() {
     assert_eq!(check(&sound(), &ALL), Ok(()));
     let with = |fault: &dyn Fn(&mut Vec<Event>)| {
         let mut events = sound();
@@ -47,36 +47,36 @@ fn a_sound_history_keeps_every_rule_and_each_planted_fault_is_found() {
         events
     };
     let twice = with(&|events| events.push(deliver(3, "a")));
-    assert_eq!(judge(&twice, Rule::Fifo), Err(Rule::Integrity));
+    assert_eq!(check_rule(&twice, Rule::Fifo), Err(Rule::Integrity));
     let from_nowhere = with(&|events| events.push(deliver(3, "d")));
-    assert_eq!(judge(&from_nowhere, Rule::Total), Err(Rule::Integrity));
+    assert_eq!(check_rule(&from_nowhere, Rule::Total), Err(Rule::Integrity));
     let not_meant = with(&|events| {
         events[0].does = Step::Send { message: "a".into(), to: Some(vec![1, 2]) };
     });
-    assert_eq!(judge(&not_meant, Rule::Fifo), Err(Rule::Integrity));
+    assert_eq!(check_rule(&not_meant, Rule::Fifo), Err(Rule::Integrity));
     let own_lost = with(&|events| events.retain(|event| *event != deliver(1, "c")));
-    assert_eq!(judge(&own_lost, Rule::Validity), Err(Rule::Validity));
+    assert_eq!(check_rule(&own_lost, Rule::Validity), Err(Rule::Validity));
     let lost = with(&|events| events.retain(|event| *event != deliver(3, "c")));
-    assert_eq!(judge(&lost, Rule::Agreement), Err(Rule::Agreement));
+    assert_eq!(check_rule(&lost, Rule::Agreement), Err(Rule::Agreement));
     let fifo = with(&|events| events.swap(5, 7));
-    assert_eq!(judge(&fifo, Rule::Fifo), Err(Rule::Fifo));
+    assert_eq!(check_rule(&fifo, Rule::Fifo), Err(Rule::Fifo));
     let causal = with(&|events| events.swap(5, 6));
-    assert_eq!(judge(&causal, Rule::Fifo), Ok(()));
-    assert_eq!(judge(&causal, Rule::Causal), Err(Rule::Causal));
+    assert_eq!(check_rule(&causal, Rule::Fifo), Ok(()));
+    assert_eq!(check_rule(&causal, Rule::Causal), Err(Rule::Causal));
     let total = with(&|events| events.swap(6, 7));
-    assert_eq!(judge(&total, Rule::Causal), Ok(()));
-    assert_eq!(judge(&total, Rule::Total), Err(Rule::Total));
+    assert_eq!(check_rule(&total, Rule::Causal), Ok(()));
+    assert_eq!(check_rule(&total, Rule::Total), Err(Rule::Total));
 }
 
 #[test]
-fn who_crashed_need_not_deliver_but_binds_uniform_agreement() {
+fn a_crashed_process_need_not_deliver_but_binds_uniform_agreement() {
     let crash = Event { process: 1, does: Step::Crash };
     let events = [send(1, "a"), deliver(1, "a"), crash, send(2, "b"), deliver(2, "b")];
-    assert_eq!(judge(&events, Rule::Agreement), Ok(()));
-    assert_eq!(judge(&events, Rule::Validity), Ok(()));
-    assert_eq!(judge(&events, Rule::Uniform), Err(Rule::Uniform));
+    assert_eq!(check_rule(&events, Rule::Agreement), Ok(()));
+    assert_eq!(check_rule(&events, Rule::Validity), Ok(()));
+    assert_eq!(check_rule(&events, Rule::Uniform), Err(Rule::Uniform));
     let late = [&events[..], &[deliver(1, "b")]].concat();
-    assert_eq!(judge(&late, Rule::Uniform), Err(Rule::Integrity), "the dead do nothing");
+    assert_eq!(check_rule(&late, Rule::Uniform), Err(Rule::Integrity), "the dead do nothing");
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn three_that_agree_in_pairs_only_have_no_total_order() {
     let pairs = [(1, "a", "b"), (2, "b", "c"), (3, "c", "a")];
     events
         .extend(pairs.iter().flat_map(|(it, one, other)| [deliver(*it, one), deliver(*it, other)]));
-    assert_eq!(judge(&events, Rule::Total), Err(Rule::Total));
+    assert_eq!(check_rule(&events, Rule::Total), Err(Rule::Total));
 }
 
 /// Up to four messages that three processes send and deliver in any order.
@@ -185,14 +185,18 @@ fn any_order(order: &mut [Bytes], from: usize, fits: &dyn Fn(&[Bytes]) -> bool) 
 }
 
 #[test]
-fn the_judge_and_the_rules_as_they_are_written_agree() {
+fn the_checker_agrees_with_the_definitions() {
     let mut random = Random::new(5);
     let mut counts = BTreeMap::<String, [u32; 2]>::new();
     for _ in 0..10_000 {
         let events = random_events(&mut random);
         for rule in [Rule::Fifo, Rule::Causal, Rule::Total] {
             let kept = keeps(&events, rule);
-            assert_eq!(judge(&events, rule), if kept { Ok(()) } else { Err(rule) }, "{events:#?}");
+            assert_eq!(
+                check_rule(&events, rule),
+                if kept { Ok(()) } else { Err(rule) },
+                "{events:#?}"
+            );
             counts.entry(format!("{rule:?}")).or_default()[usize::from(kept)] += 1;
         }
     }

@@ -1,6 +1,6 @@
 //! The search against an oracle that tries every order there is.
 
-use crate::operations::{Operation, append, cas, delete, get, judge, put, unknown, written};
+use crate::operations::{Operation, append, cas, delete, get, put, unknown, verdict_of, written};
 use synod_check::registers::{Input, Output, Registers};
 use synod_check::{DEFAULT_MAX_STEPS, Model, Verdict, check};
 use synod_engine::Random;
@@ -85,7 +85,7 @@ fn the_search_and_the_oracle_agree_on_random_histories() {
         let count = random.between(1, 7);
         let history: Vec<_> = (0..count).map(|_| random_operation(&mut random)).collect();
         let explained = explains(&Registers.initial(), &history);
-        match judge(&history) {
+        match verdict_of(&history) {
             Verdict::Ok => assert!(explained, "{history:#?}"),
             Verdict::Illegal(found) => assert!(!explained, "{}", found.explain(&history)),
             Verdict::Unknown { .. } => panic!("so few are no trouble: {history:#?}"),
@@ -129,13 +129,13 @@ fn unique_history(random: &mut Random) -> Vec<Operation> {
 }
 
 #[test]
-fn what_unique_values_tell_agrees_with_the_oracle() {
+fn the_order_from_unique_values_agrees_with_the_oracle() {
     let mut random = Random::new(12);
     let (mut legal, mut illegal) = (0, 0);
     for _ in 0..100_000 {
         let history = unique_history(&mut random);
         let explained = explains(&Registers.initial(), &history);
-        match judge(&history) {
+        match verdict_of(&history) {
             Verdict::Ok => assert!(explained, "{history:#?}"),
             Verdict::Illegal(found) => assert!(!explained, "{}", found.explain(&history)),
             Verdict::Unknown { .. } => panic!("so few are no trouble: {history:#?}"),

@@ -76,7 +76,7 @@ const EXAMPLES: [(&str, &[Line], &str); 5] = [
 ];
 
 #[test]
-fn an_example_of_every_model_is_judged() {
+fn an_example_of_every_model_is_checked() {
     assert_eq!(EXAMPLES.len() + 1, Kind::ALL.len(), "multicast is apart");
     for (model, operations, wrong) in EXAMPLES {
         let judge = |operations: &[_]| {
@@ -105,7 +105,7 @@ const MULTICAST: &str = r#"{"history":"synod","version":1,"model":"multicast"}
 "#;
 
 #[test]
-fn messages_are_judged_by_the_rules_of_messages() {
+fn messages_are_checked_by_the_rules_of_messages() {
     let history = read(MULTICAST, None).expect("a history");
     let judge = |name: &str| history.judge(name.parse().unwrap(), DEFAULT_MAX_STEPS);
     assert_eq!((history.size().operations, history.size().clients), (7, 3));
@@ -121,7 +121,7 @@ fn messages_are_judged_by_the_rules_of_messages() {
 }
 
 #[test]
-fn a_register_is_judged_by_every_consistency_of_operations() {
+fn a_register_is_checked_by_every_consistency_of_operations() {
     let (model, operations, _) = EXAMPLES[0];
     let history = read(&file(model, operations), None).expect("a history");
     for (consistency, name, _) in Consistency::ALL {
@@ -134,7 +134,7 @@ fn a_register_is_judged_by_every_consistency_of_operations() {
 }
 
 #[test]
-fn what_is_of_another_model_is_refused_with_its_line() {
+fn a_history_of_another_model_is_refused_with_its_line() {
     for (kind, name, _) in Kind::ALL {
         for (model, operations, _) in EXAMPLES {
             let fits = name == model
@@ -268,7 +268,7 @@ fn keys_are_a_field_or_the_first_of_all_pairs() {
 }
 
 #[test]
-fn a_violation_is_told_by_the_fewest_operations_as_they_are_written() {
+fn a_violation_quotes_the_fewest_operations_from_the_file() {
     // Values are written again and again, so that a search must find it, among many that have no part in it.
     let mut text = String::new();
     for round in 0..40 {
@@ -286,7 +286,7 @@ fn a_violation_is_told_by_the_fewest_operations_as_they_are_written() {
 }
 
 #[test]
-fn what_others_found_is_left_out_where_one_answer_is_enough() {
+fn a_counterexample_omits_other_reads_if_one_is_enough() {
     let asked = [":append \"a\"", ":append \"b\"", ":append \"c\"", ":get \"abc\"", ":get \"ab\""];
     let text = asked.map(|asks| format!("0 :invoke {asks}\n0 :ok {asks}\n")).concat();
     let found = judge(&text).operations;
@@ -296,7 +296,7 @@ fn what_others_found_is_left_out_where_one_answer_is_enough() {
 }
 
 #[test]
-fn nothing_is_a_value_like_others_once_it_is_written() {
+fn nil_is_an_ordinary_value_once_it_is_written() {
     let history = |asks: &str, found: &str| {
         format!(
             "0 :invoke :write 1\n0 :ok :write 1\n0 :invoke {asks}\n0 :ok {asks}\n\
@@ -319,7 +319,7 @@ fn nothing_is_a_value_like_others_once_it_is_written() {
 }
 
 #[test]
-fn other_things_than_registers_are_judged() {
+fn mutexes_lists_and_sets_are_checked() {
     let history = |events: &[&str]| events.join("\n");
     let mutex = |last: &str| {
         history(&[
@@ -370,7 +370,7 @@ fn transactions(all: &[(&str, u64, u64)]) -> String {
 }
 
 #[test]
-fn transactions_are_judged_as_strictly_serializable() {
+fn transactions_are_checked_as_strictly_serializable() {
     let sound: [&[_]; 4] = [
         &[("[:append :x 1] [:r :x [1]]", 1, 2), ("[:r :x [1]] [:append :x 2]", 3, 4)],
         &[("[:append :x 1]", 1, 4), ("[:append :x 2]", 2, 5), ("[:r :x [2 1]]", 6, 7)],
@@ -474,7 +474,7 @@ fn whole_operations_are_read_however_json_is_laid_out() {
 }
 
 #[test]
-fn what_a_read_found_may_stand_by_itself() {
+fn the_result_of_a_read_may_be_a_bare_value() {
     let history = |found: &str| {
         file("register", &[(0, 1, r#"{"write":{"value":1}}"#, r#"{"written":{}}"#)])
             + &format!(

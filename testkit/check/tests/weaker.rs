@@ -104,7 +104,7 @@ fn sequential_consistency_and_the_oracle_agree() {
 }
 
 #[test]
-fn lists_of_several_clients_are_judged_by_their_order_alone() {
+fn lists_of_several_clients_are_checked_by_their_order_alone() {
     let mut random = Random::new(2);
     let mut counts = [0; 2];
     for _ in 0..10_000 {
@@ -222,7 +222,7 @@ fn session_guarantees_and_the_oracle_agree() {
 }
 
 /// Builds a sequential history from these steps and responses.
-fn story(steps: &[(u64, &str, &str, Option<&str>)]) -> Vec<operations::Operation> {
+fn history_of(steps: &[(u64, &str, &str, Option<&str>)]) -> Vec<operations::Operation> {
     let step = |(number, (client, asks, key, value)): (usize, &(u64, &str, &str, Option<&str>))| {
         let (key, value) =
             (Bytes::from(key.to_string()), value.map(|it| Bytes::from(it.to_string())));
@@ -243,7 +243,7 @@ fn story(steps: &[(u64, &str, &str, Option<&str>)]) -> Vec<operations::Operation
 fn the_answer_that_overtakes_its_question_breaks_causes_and_no_session() {
     // Alice asks, Bob answers, Carol sees the answer only.
     let seen = |question| {
-        story(&[
+        history_of(&[
             (1, "put", "question", Some("when?")),
             (2, "get", "question", Some("when?")),
             (2, "put", "answer", Some("now")),
@@ -253,15 +253,20 @@ fn the_answer_that_overtakes_its_question_breaks_causes_and_no_session() {
     };
     let causal = |history: &[_]| causal::check(&Registers, history, Level::Weak);
     assert!(causal(&seen(Some("when?"))).is_ok());
-    let Verdict::Illegal(found) = causal(&seen(None)) else { panic!("nobody noticed") };
-    let told = found.explain(&seen(None)).to_string();
-    assert!(told.contains("client 1: put \"question\"") && told.contains("cause"), "{told}");
+    let Verdict::Illegal(found) = causal(&seen(None)) else {
+        panic!("the violation was not found")
+    };
+    let explanation = found.explain(&seen(None)).to_string();
+    assert!(
+        explanation.contains("client 1: put \"question\"") && explanation.contains("cause"),
+        "{explanation}"
+    );
     assert!(sessions::check(&Registers, &seen(None), &Guarantee::ALL).is_ok());
 }
 
 #[test]
 fn clients_that_see_two_writes_in_different_orders_are_causal_and_do_not_converge() {
-    let history = story(&[
+    let history = history_of(&[
         (1, "put", "x", Some("a")),
         (2, "put", "x", Some("b")),
         (1, "get", "x", Some("b")),
@@ -273,13 +278,13 @@ fn clients_that_see_two_writes_in_different_orders_are_causal_and_do_not_converg
 }
 
 #[test]
-fn each_broken_session_guarantee_is_told_by_its_name() {
+fn each_broken_session_guarantee_is_reported_by_name() {
     let broken = |steps: &[(u64, &str, &str, Option<&str>)], guarantee, name| {
-        let history = story(steps);
+        let history = history_of(steps);
         let verdict = sessions::check(&Registers, &history, &[guarantee]);
         let Verdict::Illegal(found) = verdict else { panic!("{name} is broken") };
-        let told = found.explain(&history).to_string();
-        assert!(told.contains(name), "{told}");
+        let explanation = found.explain(&history).to_string();
+        assert!(explanation.contains(name), "{explanation}");
     };
     let wrote = (1, "put", "x", Some("a"));
     broken(&[wrote, (1, "get", "x", None)], Guarantee::ReadYourWrites, "read your writes");
@@ -293,29 +298,32 @@ fn each_broken_session_guarantee_is_told_by_its_name() {
         (3, "get", "x", Some("b")),
         (3, "get", "x", Some("a")),
     ];
-    let judged = |asked: &[_]| sessions::check(&Registers, &story(&follows), asked);
+    let judged = |asked: &[_]| sessions::check(&Registers, &history_of(&follows), asked);
     assert!(
         judged(&[Guarantee::WritesFollowReads]).is_ok()
             && judged(&[Guarantee::MonotonicReads]).is_ok()
     );
     let both = [Guarantee::WritesFollowReads, Guarantee::MonotonicReads];
-    let Verdict::Illegal(found) = judged(&both) else { panic!("nobody noticed") };
-    let told = found.explain(&story(&follows)).to_string();
-    assert!(told.contains("writes follow reads") && told.contains("monotonic reads"), "{told}");
+    let Verdict::Illegal(found) = judged(&both) else { panic!("the violation was not found") };
+    let explanation = found.explain(&history_of(&follows)).to_string();
+    assert!(
+        explanation.contains("writes follow reads") && explanation.contains("monotonic reads"),
+        "{explanation}"
+    );
     let written =
         [wrote, (1, "put", "x", Some("b")), (3, "get", "x", Some("b")), (3, "get", "x", Some("a"))];
     let both = [Guarantee::MonotonicWrites, Guarantee::MonotonicReads];
-    let Verdict::Illegal(found) = sessions::check(&Registers, &story(&written), &both) else {
-        panic!("nobody noticed")
+    let Verdict::Illegal(found) = sessions::check(&Registers, &history_of(&written), &both) else {
+        panic!("the violation was not found")
     };
-    assert!(found.explain(&story(&written)).to_string().contains("monotonic writes"));
+    assert!(found.explain(&history_of(&written)).to_string().contains("monotonic writes"));
 }
 
 #[test]
-fn what_values_do_not_tell_is_undecided() {
-    let twice = story(&[(1, "put", "x", Some("a")), (2, "put", "x", Some("a"))]);
+fn an_order_that_values_do_not_determine_is_undecided() {
+    let twice = history_of(&[(1, "put", "x", Some("a")), (2, "put", "x", Some("a"))]);
     assert!(matches!(causal::check(&Registers, &twice, Level::Weak), Verdict::Unknown { .. }));
-    let mut at_once = story(&[(1, "put", "x", Some("a")), (1, "put", "x", Some("b"))]);
+    let mut at_once = history_of(&[(1, "put", "x", Some("a")), (1, "put", "x", Some("b"))]);
     at_once[0].returned.as_mut().unwrap().at = 9;
     let verdict = sessions::check(&Registers, &at_once, &Guarantee::ALL);
     assert!(matches!(verdict, Verdict::Unknown { .. }));
@@ -340,7 +348,7 @@ fn long(count: u64) -> Vec<operations::Operation> {
 }
 
 #[test]
-fn long_histories_are_judged_without_a_search() {
+fn long_histories_are_checked_without_a_search() {
     let judge = |history: &[_]| {
         let mut verdicts = vec![sequential::check(&Registers, history, 1)];
         verdicts.push(sessions::check(&Registers, history, &Guarantee::ALL));

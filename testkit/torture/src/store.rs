@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use synod_check::regular::{Act, Unordered, judge};
+use synod_check::regular::{self, Act, Unordered};
 use synod_check::{Operation, Return};
 use synod_sim::Dice;
 use synod_store_client::{Answer, Client, Error, Level, View};
@@ -117,7 +117,7 @@ impl Judged for Store {
     }
 
     fn examine(&self, history: &History<Self>) -> Result<(), String> {
-        judge(history)
+        regular::check(history)
     }
 }
 

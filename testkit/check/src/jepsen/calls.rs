@@ -12,7 +12,7 @@ use crate::{Operation, Return};
 #[derive(Debug)]
 pub(super) struct Call<'a> {
     pub(super) client: u64,
-    pub(super) asks: String,
+    pub(super) function: String,
     pub(super) key: Option<Form<'a>>,
     pub(super) value: Form<'a>,
     pub(super) found: Option<Form<'a>>,
@@ -43,7 +43,7 @@ impl<'a> Call<'a> {
                 }
                 calls.push(Some(Self {
                     client: event.client,
-                    asks: event.asks,
+                    function: event.function,
                     key: event.key,
                     value: event.value,
                     found: None,
@@ -59,12 +59,16 @@ impl<'a> Call<'a> {
                     continue;
                 }
                 return refuse(
-                    "an answer to what this process did not ask; is the begin missing?".into(),
+                    "a response without a request of this process; is the invocation missing?"
+                        .into(),
                 );
             };
             let Some(call) = &mut calls[number] else { continue };
-            if call.asks != event.asks {
-                let why = format!("the answer is to :{}, and :{} was asked", event.asks, call.asks);
+            if call.function != event.function {
+                let why = format!(
+                    "the answer is to :{}, and :{} was asked",
+                    event.function, call.function
+                );
                 return refuse(why);
             }
             call.places.1 = Some(event.place);
@@ -103,9 +107,9 @@ pub(super) fn divide(source: &Source, calls: &mut [Call<'_>]) -> Result<(), Read
     if calls.iter().any(|call| call.key.is_some()) {
         return Ok(());
     }
-    let is_read = |call: &Call<'_>| matches!(&call.asks[..], "read" | "get" | "dequeue");
+    let is_read = |call: &Call<'_>| matches!(&call.function[..], "read" | "get" | "dequeue");
     let has_key = |call: &Call<'_>| match call.value.pair() {
-        Some((_, value)) if call.asks == "cas" => value.pair().is_some(),
+        Some((_, value)) if call.function == "cas" => value.pair().is_some(),
         pair => pair.is_some(),
     };
     // A read carries only a key, so reads distinguish keyed histories from pair values.
@@ -132,8 +136,9 @@ pub(super) fn divide(source: &Source, calls: &mut [Call<'_>]) -> Result<(), Read
             Some(found) if !matches!(found, Form::Nil) => match found.pair() {
                 Some((found, value)) if found == key => Some(value.clone()),
                 _ => {
-                    let why =
-                        format!("{found} was found, which is no pair of the key {key} and a value");
+                    let why = format!(
+                        "{found} was found, which is not a pair of the key {key} and a value"
+                    );
                     return Err(call.refuse(source, why));
                 }
             },

@@ -20,7 +20,7 @@ pub(super) struct Event<'a> {
     pub(super) place: usize,
     pub(super) client: u64,
     pub(super) kind: Kind,
-    pub(super) asks: String,
+    pub(super) function: String,
     /// The `:key` field, if present.
     pub(super) key: Option<Form<'a>>,
     pub(super) value: Form<'a>,
@@ -95,7 +95,7 @@ fn of_map<'a>(
     processes: &mut Processes,
 ) -> Result<Option<Event<'a>>, String> {
     if !matches!(map, Form::Map(_)) {
-        return Err(format!("{map} is no map with :process, :type, :f and :value"));
+        return Err(format!("{map} is not a map with :process, :type, :f and :value"));
     }
     let missing = |name: &str| {
         format!(
@@ -110,19 +110,19 @@ fn of_map<'a>(
     let kind = map.field("type").ok_or_else(|| missing("type"))?;
     let kind = kind.word().and_then(Kind::named).ok_or_else(|| no_type(&kind.to_string()))?;
     let value = map.field("value").cloned().unwrap_or(Form::Nil);
-    let asks = match map.field("f").and_then(Form::word) {
-        Some(asks) => asks.to_owned(),
+    let function = match map.field("f").and_then(Form::word) {
+        Some(function) => function.to_owned(),
         // Elle's own examples leave it out.
         None if is_transaction(&value) => "txn".into(),
         None => return Err(missing("f")),
     };
     let index = map.field("index").and_then(|index| index.to_string().parse().ok());
     let client = processes.number(&process.to_string());
-    Ok(Some(Event { place, client, kind, asks, key: map.field("key").cloned(), value, index }))
+    Ok(Some(Event { place, client, kind, function, key: map.field("key").cloned(), value, index }))
 }
 
 fn no_type(found: &str) -> String {
-    format!("{found} is no type of event; there are :invoke, :ok, :fail and :info")
+    format!("{found} is not an event type; the types are :invoke, :ok, :fail and :info")
 }
 
 /// Whether `value` is a list of steps such as `[:append 1 2]` and `[:r 1 nil]`.
@@ -206,29 +206,29 @@ fn of_words<'a>(
         return Ok(None);
     }
     if process.parse::<u64>().is_err() {
-        return Err(format!("{process} is no process; these are numbers"));
+        return Err(format!("{process} is not a process; processes are numbers"));
     }
     let mut words = rest.splitn(2, char::is_whitespace);
     let kind = words.next().unwrap_or_default();
     let kind = Kind::named(kind).ok_or_else(|| no_type(kind))?;
     let rest = words.next().unwrap_or_default().trim_start();
     let end = rest.find(char::is_whitespace).unwrap_or(rest.len());
-    let (asks, rest) = rest.split_at(end);
-    if asks.is_empty() {
+    let (function, rest) = rest.split_at(end);
+    if function.is_empty() {
         return Err("the line ends before the operation: is the file cut off?".into());
     }
     let value = match kind {
         Kind::Invoke | Kind::Ok if !rest.trim().is_empty() => {
             let (value, rest) = form::first(rest)?;
             if rest.split_whitespace().any(|word| Kind::named(word).is_some()) {
-                return Err("several events stand on one line; give each its own".into());
+                return Err("several events are on one line; put each on its own line".into());
             }
             value
         }
         // The value's position may hold an error description instead.
         Kind::Invoke | Kind::Ok | Kind::Fail | Kind::Info => Form::Nil,
     };
-    let asks = asks.trim_start_matches(':').to_owned();
+    let function = function.trim_start_matches(':').to_owned();
     let client = processes.number(process);
-    Ok(Some(Event { place, client, kind, asks, key: None, value, index: None }))
+    Ok(Some(Event { place, client, kind, function, key: None, value, index: None }))
 }

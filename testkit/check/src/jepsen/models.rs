@@ -23,16 +23,16 @@ const SETS: &[&str] = &["add", "read"];
 
 /// Detects the model from the operation names and converts the calls. The model must match `kind`.
 pub(super) fn history(source: &Source, calls: &[Call<'_>], kind: Option<Kind>) -> Read {
-    let asks = |call: &Call<'_>, family: &[&str]| family.contains(&&call.asks[..]);
-    let has_adds = calls.iter().any(|call| call.asks == "add");
+    let function = |call: &Call<'_>, family: &[&str]| family.contains(&&call.function[..]);
+    let has_adds = calls.iter().any(|call| call.function == "add");
     let families = if has_adds { [SETS, QUEUES, MUTEXES] } else { [REGISTERS, QUEUES, MUTEXES] };
-    let family = families.into_iter().find(|family| asks(&calls[0], family));
+    let family = families.into_iter().find(|family| function(&calls[0], family));
     let family = family.unwrap_or_default();
-    if let Some(odd) = calls.iter().find(|call| !asks(call, family)) {
+    if let Some(odd) = calls.iter().find(|call| !function(call, family)) {
         let why = format!(
-            ":{} is no operation that is judged{}; there are registers ({}), queues ({}), mutexes \
+            ":{} is not a supported operation{}; there are registers ({}), queues ({}), mutexes \
              ({}), sets ({}) and transactions (txn)",
-            odd.asks,
+            odd.function,
             if family.is_empty() { "" } else { " together with those before it" },
             REGISTERS.join(", "),
             QUEUES.join(", "),
@@ -42,12 +42,12 @@ pub(super) fn history(source: &Source, calls: &[Call<'_>], kind: Option<Kind>) -
         return Err(ReadError::at(source.line(odd.places.0), why));
     }
     let has_lists = calls.iter().any(|call| matches!(call.found, Some(Form::List(_))))
-        && calls.iter().any(|call| call.asks == "append");
+        && calls.iter().any(|call| call.function == "append");
     if family == SETS {
         return match kind {
             None => transactions::sets(source, calls),
             Some(kind) => Err(calls[0]
-                .refuse(source, format!("this is a set, and no history of the model {kind}"))),
+                .refuse(source, format!("this is a set, not a history of the model {kind}"))),
         };
     }
     let (found, read) = match family {
@@ -58,13 +58,13 @@ pub(super) fn history(source: &Source, calls: &[Call<'_>], kind: Option<Kind>) -
     };
     match kind {
         None if found == Kind::Queue => {
-            let why = "a queue that may give its values in any order is not judged; if this one is first \
-                       in, first out, say --model queue";
+            let why = "a queue that may return its values in any order cannot be checked; if this one is first \
+                       in, first out, pass --model queue";
             Err(calls[0].refuse(source, why))
         }
         Some(Kind::Register | Kind::Cas | Kind::Kv) if found == Kind::Cas => read(source, calls),
         Some(kind) if kind != found => {
-            let why = format!(":{} is no operation of the model {kind}", calls[0].asks);
+            let why = format!(":{} is not an operation of the model {kind}", calls[0].function);
             Err(calls[0].refuse(source, why))
         }
         _ => read(source, calls),
@@ -120,34 +120,34 @@ struct Initial {
 impl Initial {
     fn of(calls: &[Call<'_>]) -> Self {
         let found = || calls.iter().filter_map(|call| call.found.as_ref().map(|it| (call, it)));
-        let is_read = |call: &Call<'_>| matches!(&call.asks[..], "read" | "get");
+        let is_read = |call: &Call<'_>| matches!(&call.function[..], "read" | "get");
         let written = |nothing: &Form<'_>| {
-            calls.iter().any(|call| match (&call.asks[..], call.value.pair()) {
+            calls.iter().any(|call| match (&call.function[..], call.value.pair()) {
                 ("write" | "put", _) => call.value == *nothing,
                 ("cas", Some((_, value))) => value == nothing,
-                (asks, _) => asks == "delete",
+                (function, _) => function == "delete",
             })
         };
         let empty = Form::Text("".into());
         let mut reads = found().filter(|(call, _)| is_read(call)).peekable();
         let knows_only_text =
             reads.peek().is_some() && reads.all(|(_, found)| matches!(found, Form::Text(_)));
-        let has_appends = calls.iter().any(|call| call.asks == "append");
+        let has_appends = calls.iter().any(|call| call.function == "append");
         let nothing = if knows_only_text && has_appends { empty } else { Form::Nil };
         Self { is_written: written(&nothing), nothing }
     }
 
     /// Encodes a read or expected value. Returns `None` if it means that the key is absent.
     fn found(&self, spelling: &Spelling, value: &Form<'_>) -> Option<Bytes> {
-        let is_there = self.is_written || *value != self.nothing;
-        is_there.then(|| spelling.bytes(value))
+        let exists = self.is_written || *value != self.nothing;
+        exists.then(|| spelling.bytes(value))
     }
 }
 
 fn registers(source: &Source, calls: &[Call<'_>]) -> Read {
     use registers::{Input, Output};
     let initial = Initial::of(calls);
-    let all = calls.iter().flat_map(|call| match (&call.asks[..], call.value.pair()) {
+    let all = calls.iter().flat_map(|call| match (&call.function[..], call.value.pair()) {
         ("cas", Some((expect, value))) => vec![expect, value],
         ("read" | "get", _) => call.found.iter().collect(),
         _ => vec![&call.value],
@@ -167,9 +167,10 @@ fn registers(source: &Source, calls: &[Call<'_>]) -> Read {
     let before = vec![Place::BEFORE; history.len()];
     for call in calls {
         let key = key(call);
-        let refuse =
-            |why: &str| Err(call.refuse(source, format!(":{} {}: {why}", call.asks, call.value)));
-        let input = match (&call.asks[..], &call.value) {
+        let refuse = |why: &str| {
+            Err(call.refuse(source, format!(":{} {}: {why}", call.function, call.value)))
+        };
+        let input = match (&call.function[..], &call.value) {
             ("read" | "get", _) => Input::Get { key },
             ("delete", _) => Input::Put { key, value: spelling.bytes(&initial.nothing) },
             ("append", Form::Text(_)) if !spelling.is_quoted => {
@@ -207,7 +208,7 @@ fn mutexes(_: &Source, calls: &[Call<'_>]) -> Read {
     let key = Spelling::keys(calls);
     let operation = |call: &Call<'_>| {
         let key = key(call);
-        let input = match &call.asks[..] {
+        let input = match &call.function[..] {
             "acquire" | "lock" => Input::Cas { key, expect: None, value: "held".into() },
             _ => Input::Delete { key },
         };
@@ -227,7 +228,7 @@ fn lists(source: &Source, calls: &[Call<'_>]) -> Read {
     let mut history = Vec::new();
     for call in calls {
         let key = key(call);
-        let (input, output) = match (&call.asks[..], &call.found) {
+        let (input, output) = match (&call.function[..], &call.found) {
             ("append", found) => {
                 let input = Input::Append { key, element: spelling.bytes(&call.value) };
                 (input, found.as_ref().map(|_| Output::Appended))
@@ -240,9 +241,9 @@ fn lists(source: &Source, calls: &[Call<'_>]) -> Read {
                 let list = list.iter().map(|element| spelling.bytes(element)).collect();
                 (Input::Read { key }, Some(Output::List(list)))
             }
-            (asks, _) => {
+            (function, _) => {
                 let why =
-                    format!(":{asks} does not go with lists, which know :append and :read of all");
+                    format!(":{function} is not supported for lists, which have :append and :read");
                 return Err(call.refuse(source, why));
             }
         };
@@ -254,7 +255,7 @@ fn lists(source: &Source, calls: &[Call<'_>]) -> Read {
 fn queues(source: &Source, calls: &[Call<'_>]) -> Read {
     use queues::{Input, Output};
     let all = calls.iter().flat_map(|call| match &call.found {
-        Some(Form::List(drained)) if call.asks == "drain" => drained.iter().collect(),
+        Some(Form::List(drained)) if call.function == "drain" => drained.iter().collect(),
         found => found.iter().chain([&call.value]).collect::<Vec<_>>(),
     });
     let (spelling, key) = (Spelling::of(all), Spelling::keys(calls));
@@ -267,7 +268,7 @@ fn queues(source: &Source, calls: &[Call<'_>]) -> Read {
             value => Output::Dequeued(spelling.bytes(value)),
         };
         let before = history.len();
-        match (&call.asks[..], &call.found) {
+        match (&call.function[..], &call.found) {
             ("enqueue", found) => {
                 let input = Input::Enqueue { key, value: spelling.bytes(&call.value) };
                 history.push(call.operation(input, found.as_ref().map(|_| Output::Enqueued)));
@@ -282,7 +283,7 @@ fn queues(source: &Source, calls: &[Call<'_>]) -> Read {
             }
             (_, Some(Form::Nil)) => {}
             _ => {
-                let why = "nobody knows how much a :drain without an answer took";
+                let why = "a :drain without a response has removed an unknown number of values";
                 return Err(call.refuse(source, why));
             }
         }

@@ -24,9 +24,9 @@ const MAX_STEPS: usize = 20_000_000;
 fn parts<'a, 'b>(step: &'a Form<'b>) -> Option<(&'a str, &'a Form<'b>, &'a Form<'b>)> {
     match step {
         Form::List(parts) => match &parts[..] {
-            [asks, key, value] => Some((asks.word()?, key, value)),
-            [asks, key] if matches!(asks.word(), Some("r" | "read")) => {
-                Some((asks.word()?, key, &Form::Nil))
+            [function, key, value] => Some((function.word()?, key, value)),
+            [function, key] if matches!(function.word(), Some("r" | "read")) => {
+                Some((function.word()?, key, &Form::Nil))
             }
             _ => None,
         },
@@ -62,33 +62,32 @@ pub(super) fn transactions(
     for call in calls {
         let mut input = Vec::new();
         for step in steps(&call.value) {
-            let Some((asks, key, value)) = parts(step) else {
-                let why = format!("{step} is no step of a transaction, as [:append :x 1] is");
+            let Some((function, key, value)) = parts(step) else {
+                let why = format!("{step} is not a transaction step such as [:append :x 1]");
                 return Err(call.refuse(source, why));
             };
             let (key, value) = (keys.bytes(key), values.bytes(value));
-            input.push(match asks {
+            input.push(match function {
                 "append" => Step::Append { key, value },
                 "w" | "write" => Step::Write { key, value },
                 "r" | "read" => Step::Read { key },
                 other => {
                     let why =
-                        format!("{other} is no step of a transaction; there are append, w and r");
+                        format!("{other} is not a transaction step; the steps are append, w and r");
                     return Err(call.refuse(source, why));
                 }
             });
         }
         let output = match &call.found {
             None => None,
-            Some(told) => {
-                let told = steps(told);
-                if told.len() != input.len() {
-                    let why =
-                        "the answer has not as many steps as the transaction that was asked for";
+            Some(response) => {
+                let response = steps(response);
+                if response.len() != input.len() {
+                    let why = "the response and the request have different numbers of steps";
                     return Err(call.refuse(source, why));
                 }
-                let told = told.iter().filter_map(parts);
-                let reads = told.filter(|(asks, ..)| matches!(*asks, "r" | "read"));
+                let response = response.iter().filter_map(parts);
+                let reads = response.filter(|(function, ..)| matches!(*function, "r" | "read"));
                 let list = |value| found(value).iter().map(|it| values.bytes(it)).collect();
                 Some(Output(reads.map(|(_, _, value)| list(value)).collect()))
             }
@@ -101,7 +100,7 @@ pub(super) fn transactions(
 /// Returns the member that a call added, or the members that it read.
 fn members<'a, 'b>(call: &'a Call<'b>) -> &'a [Form<'b>] {
     match &call.found {
-        _ if call.asks == "add" => std::slice::from_ref(&call.value),
+        _ if call.function == "add" => std::slice::from_ref(&call.value),
         Some(Form::List(found) | Form::Set(found)) => found,
         _ => &[],
     }
@@ -113,7 +112,7 @@ pub(super) fn sets(
     source: &Source,
     calls: &[Call<'_>],
 ) -> Result<(Content, Vec<Place>), ReadError> {
-    let is_add = |call: &&Call<'_>| call.asks == "add";
+    let is_add = |call: &&Call<'_>| call.function == "add";
     let all: Vec<_> = calls.iter().flat_map(members).collect();
     let (values, keys) = (Spelling::of(all.iter().copied()), Spelling::keys(calls));
     // For each set, maps each member to the key of its list.
@@ -126,10 +125,10 @@ pub(super) fn sets(
             sets.entry(set.clone()).or_default().insert(value, name);
         }
     }
-    let reads = calls.iter().filter(|call| call.asks == "read").count();
+    let reads = calls.iter().filter(|call| call.function == "read").count();
     if reads.saturating_mul(all.len()) > MAX_STEPS {
         let why = format!(
-            "{reads} reads of a set this large are not judged; record fewer, or several sets"
+            "{reads} reads of a set this large cannot be checked; record fewer, or several sets"
         );
         return Err(calls[0].refuse(source, why));
     }
@@ -149,7 +148,7 @@ pub(super) fn sets(
             && !matches!(other, Form::Nil | Form::List(_) | Form::Set(_))
         {
             let why = format!(
-                "a read of a set finds its members, and {other} is none; counters are not judged"
+                "a read of a set returns its members, but {other} is not a collection; counters cannot be checked"
             );
             return Err(call.refuse(source, why));
         }

@@ -8,10 +8,10 @@ use crate::form::{self, Form, Notation};
 use crate::source::Source;
 
 /// The fields of one event, as spelled in the file.
-struct Said {
+struct Fields {
     process: String,
     kind: String,
-    asks: String,
+    function: String,
     key: Option<String>,
     value: Option<String>,
     /// The first element, if the value is a pair.
@@ -25,29 +25,32 @@ pub(crate) fn written(
     begin: usize,
     end: Option<usize>,
 ) -> Option<(String, String)> {
-    let asked = Said::at(source, notation, begin)?;
-    let is_ok = |said: &Said| Kind::named(&said.kind) == Some(Kind::Ok);
-    let answer = end.and_then(|end| Said::at(source, notation, end)).filter(is_ok);
+    let invocation = Fields::at(source, notation, begin)?;
+    let is_ok = |fields: &Fields| Kind::named(&fields.kind) == Some(Kind::Ok);
+    let answer = end.and_then(|end| Fields::at(source, notation, end)).filter(is_ok);
     let is_known = answer.is_some();
-    let value = answer.and_then(|answer| answer.value).or(asked.value);
-    let words = [Some(asked.asks), asked.key, value].into_iter().flatten().collect::<Vec<_>>();
-    let fate = if is_known { "" } else { " -> unknown" };
-    Some((asked.process, format!("{}{fate}", words.join(" "))))
+    let value = answer.and_then(|answer| answer.value).or(invocation.value);
+    let words = [Some(invocation.function), invocation.key, value]
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>();
+    let suffix = if is_known { "" } else { " -> unknown" };
+    Some((invocation.process, format!("{}{suffix}", words.join(" "))))
 }
 
 /// Returns the key of an event in a history that has keys.
-pub(crate) fn key(source: &Source, notation: Notation, place: usize) -> Option<String> {
-    let said = Said::at(source, notation, place)?;
-    said.key.or(said.first)
+pub(crate) fn key(source: &Source, notation: Notation, offset: usize) -> Option<String> {
+    let fields = Fields::at(source, notation, offset)?;
+    fields.key.or(fields.first)
 }
 
-impl Said {
-    fn at(source: &Source, notation: Notation, place: usize) -> Option<Self> {
-        let text = source.text().get(place..)?;
+impl Fields {
+    fn at(source: &Source, notation: Notation, offset: usize) -> Option<Self> {
+        let text = source.text().get(offset..)?;
         match notation {
             Notation::Edn => {
                 let map = Form::of(&edn::read(text).ok()?.0);
-                let first = map.field("value").and_then(Form::pair).map(|it| it.0.to_string());
+                let first = map.field("value").and_then(Form::pair).map(|pair| pair.0.to_string());
                 Self::of(|name| Some(map.field(name)?.to_string()), first)
             }
             Notation::Json => {
@@ -64,17 +67,17 @@ impl Said {
                 let (process, rest, _) = words(text.lines().next()?.trim())?;
                 let mut words = rest.splitn(2, char::is_whitespace);
                 let kind = words.next()?.to_owned();
-                let (asks, value) = words
+                let (function, value) = words
                     .next()?
                     .trim_start()
                     .split_once(char::is_whitespace)
                     .unwrap_or((rest, ""));
                 let value = form::first(value).ok().map(|(value, _)| value);
-                let first = value.as_ref().and_then(Form::pair).map(|it| it.0.to_string());
+                let first = value.as_ref().and_then(Form::pair).map(|pair| pair.0.to_string());
                 Some(Self {
                     process: process.into(),
                     kind,
-                    asks: asks.into(),
+                    function: function.into(),
                     key: None,
                     value: value.map(|value| value.to_string()),
                     first,
@@ -87,7 +90,7 @@ impl Said {
         Some(Self {
             process: field("process").unwrap_or_else(|| "?".into()),
             kind: field("type")?,
-            asks: field("f").unwrap_or_default(),
+            function: field("f").unwrap_or_default(),
             key: field("key"),
             value: field("value"),
             first,

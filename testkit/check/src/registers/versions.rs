@@ -29,25 +29,25 @@ pub(super) fn versions(operations: &[Asked<'_>]) -> Result<Versions, Unclear> {
     let pieces = Pieces::of(operations)?;
     let mut shown = Shown::new(operations.len());
     let mut doubtful = Vec::new();
-    for (place, operation) in operations.iter().enumerate() {
-        if is_doubtful(operation) {
-            shown.writes(place);
-            doubtful.push(place);
+    for (index, operation) in operations.iter().enumerate() {
+        if is_unknown_swap(operation) {
+            shown.writes(index);
+            doubtful.push(index);
         } else {
-            pieces.take_in(place, operation, operations, &mut shown)?;
+            pieces.record(index, operation, operations, &mut shown)?;
         }
     }
     // An observed compare-and-swap succeeded, so it read its expected value. That may confirm
     // others.
-    while let Some(happened) = doubtful.iter().position(|place| shown.is_read(*place)) {
-        let place = doubtful.swap_remove(happened);
-        pieces.take_in(place, operations[place], operations, &mut shown)?;
+    while let Some(happened) = doubtful.iter().position(|index| shown.is_read(*index)) {
+        let index = doubtful.swap_remove(happened);
+        pieces.record(index, operations[index], operations, &mut shown)?;
     }
     let change = match pieces.has_appends {
         true => Change::Either,
         false => Change::Replace,
     };
-    Ok(shown.finish(!pieces.has_deletions, change, |place| operations[place].returned.is_none()))
+    Ok(shown.finish(!pieces.has_deletions, change, |index| operations[index].returned.is_none()))
 }
 
 impl Pieces {
@@ -58,7 +58,7 @@ impl Pieces {
             has_appends: false,
             has_deletions: false,
         };
-        for (place, operation) in operations.iter().enumerate() {
+        for (index, operation) in operations.iter().enumerate() {
             let value = match &operation.input {
                 Input::Delete { .. } if operation.output() != Some(&Output::Absent) => {
                     pieces.has_deletions = true;
@@ -76,7 +76,7 @@ impl Pieces {
                 matches!(&operation.input, Input::Cas { expect: Some(it), .. } if it == value);
             if value.is_empty()
                 || swaps_itself
-                || pieces.writers.insert(value.clone(), place).is_some()
+                || pieces.writers.insert(value.clone(), index).is_some()
             {
                 let why = format!("has {} written twice, or nothing", Quoted(value));
                 return Err(Unclear::Ambiguous(why));
@@ -87,9 +87,9 @@ impl Pieces {
     }
 
     /// Records in `shown` what one operation read and wrote.
-    fn take_in(
+    fn record(
         &self,
-        place: usize,
+        index: usize,
         operation: Asked<'_>,
         operations: &[Asked<'_>],
         shown: &mut Shown,
@@ -97,33 +97,33 @@ impl Pieces {
         let found = match (&operation.input, operation.output()) {
             (Input::Get { .. }, Some(Output::Value { value, .. })) => value,
             (Input::Cas { expect, .. }, None | Some(Output::Written { .. })) => {
-                shown.writes(place);
+                shown.writes(index);
                 expect
             }
             (
                 Input::Put { .. } | Input::Append { .. } | Input::Delete { .. },
                 None | Some(Output::Written { .. }),
             ) => {
-                shown.writes(place);
+                shown.writes(index);
                 return Ok(());
             }
             (Input::Delete { .. }, Some(Output::Absent))
             | (Input::Cas { .. }, Some(Output::Differs)) => return Ok(()),
-            _ => return Err(Unclear::Impossible(vec![place])),
+            _ => return Err(Unclear::Impossible(vec![index])),
         };
         let cut = self.cut(found.as_ref(), operations)?;
-        let Some(cut) = cut else { return Err(Unclear::Impossible(vec![place])) };
-        self.put_in_order(place, &cut, operations, shown).map_err(|Contradiction(one, other)| {
-            let pieces = [one, other].map(|place| self.behind(place, operations));
-            let guilty: BTreeSet<_> = pieces.concat().into_iter().collect();
-            Unclear::Impossible(guilty.into_iter().collect())
+        let Some(cut) = cut else { return Err(Unclear::Impossible(vec![index])) };
+        self.put_in_order(index, &cut, operations, shown).map_err(|Contradiction(one, other)| {
+            let pieces = [one, other].map(|index| self.with_observed_writes(index, operations));
+            let involved: BTreeSet<_> = pieces.concat().into_iter().collect();
+            Unclear::Impossible(involved.into_iter().collect())
         })
     }
 
-    /// Records that the operation `place` observed the writes in `cut`, in that order.
+    /// Records that the operation `index` observed the writes in `cut`, in that order.
     fn put_in_order(
         &self,
-        place: usize,
+        index: usize,
         cut: &[usize],
         operations: &[Asked<'_>],
         shown: &mut Shown,
@@ -132,33 +132,34 @@ impl Pieces {
             && !self.has_deletions
             && matches!(operations[*first].input, Input::Append { .. })
         {
-            shown.follows(Version::Initial, *first, place)?;
+            shown.follows(Version::Initial, *first, index)?;
         }
         for pair in cut.windows(2) {
-            shown.follows(Version::Of(pair[0]), pair[1], place)?;
+            shown.follows(Version::Of(pair[0]), pair[1], index)?;
         }
         let version = match cut.last() {
             Some(last) => Version::Of(*last),
             None if self.has_deletions => return Ok(()),
             None => Version::Initial,
         };
-        shown.reads(place, version);
-        match operations[place].input {
-            Input::Cas { .. } => shown.follows(version, place, place),
+        shown.reads(index, version);
+        match operations[index].input {
+            Input::Cas { .. } => shown.follows(version, index, index),
             _ => Ok(()),
         }
     }
 
     /// Returns the operation and all writes that it observed.
-    fn behind(&self, place: usize, operations: &[Asked<'_>]) -> Vec<usize> {
-        let found = match (&operations[place].input, operations[place].output()) {
+    fn with_observed_writes(&self, index: usize, operations: &[Asked<'_>]) -> Vec<usize> {
+        let found = match (&operations[index].input, operations[index].output()) {
             (Input::Cas { expect, .. }, _) => expect.as_ref(),
             (_, Some(Output::Value { value, .. })) => value.as_ref(),
             _ => None,
         };
-        let mut behind = self.cut(found, operations).ok().flatten().unwrap_or_default();
-        behind.push(place);
-        behind
+        let mut with_observed_writes =
+            self.cut(found, operations).ok().flatten().unwrap_or_default();
+        with_observed_writes.push(index);
+        with_observed_writes
     }
 
     /// Splits `value` into the writes that produced it, in order. `None` if no writes can produce
@@ -212,7 +213,7 @@ impl Pieces {
 }
 
 /// Whether the operation is a compare-and-swap with an unknown outcome.
-fn is_doubtful(operation: Asked<'_>) -> bool {
+fn is_unknown_swap(operation: Asked<'_>) -> bool {
     operation.returned.is_none() && matches!(operation.input, Input::Cas { .. })
 }
 

@@ -9,19 +9,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use crate::graph::{Graph, Why};
-use crate::relations::{Clocks, Relations, circle};
+use crate::relations::{Clocks, Relations, cycle};
 use crate::unknown::Order;
 use crate::versions::{Change, Version};
 use crate::{Model, Operation, Verdict, eras};
 
 const DIRECT: &str = "answers show that the next came directly after it";
-const UNREAD: &str = "it is shown by answers that do not show the next";
-const FIRST: &str = "it found what was there before all writes, so before the next";
-const OVERWRITTEN: &str = "the next overwrote what it found";
-const KNOWN: &str = "it came before one that found what the next wrote";
+const UNREAD: &str = "some responses show it, but not the next";
+const FIRST: &str = "it read the initial value, so it precedes the next";
+const OVERWRITTEN: &str = "the next overwrote the value that it read";
+const KNOWN: &str = "it precedes a read of the next";
 
 /// The verdict, if it is found without a search.
-pub(super) fn judge<M: Model>(
+pub(super) fn check<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
 ) -> Option<Verdict>
@@ -40,7 +40,7 @@ where
         return Some(Verdict::Ok);
     }
     match saturation.run() {
-        Err(found) => Some(circle(found, history)),
+        Err(found) => Some(cycle(found, history)),
         Ok(graph) => is_legal(&graph).then_some(Verdict::Ok),
     }
 }
@@ -55,15 +55,15 @@ fn with_time<M: Model>(
 ) -> Option<Graph> {
     let mut graph = graph.clone();
     let mut keys = vec![Vec::new(); relations.writes.len()];
-    let is_known = |place: &usize| !relations.seen[*place].is_void;
-    for place in (0..history.len()).filter(is_known) {
-        keys[relations.seen[place].key].push(place);
+    let is_known = |index: &usize| !relations.seen[*index].is_void;
+    for index in (0..history.len()).filter(is_known) {
+        keys[relations.seen[index].key].push(index);
     }
-    for places in keys {
-        let operations: Vec<_> = places.iter().map(|place| &history[*place]).collect();
+    for indexes in keys {
+        let operations: Vec<_> = indexes.iter().map(|index| &history[*index]).collect();
         let ordered = eras::order(model, &operations, Order::Clients).ok()?.ordered;
         for pair in ordered.windows(2) {
-            graph.add(places[pair[0]], places[pair[1]], KNOWN);
+            graph.add(indexes[pair[0]], indexes[pair[1]], KNOWN);
         }
     }
     graph.sort().is_ok().then_some(graph)
@@ -87,7 +87,7 @@ impl<'a> Saturation<'a> {
             all_read: vec![None; relations.seen.len()],
         };
         let mut of_initial = vec![(Vec::new(), None); relations.writes.len()];
-        for (place, seen) in relations.seen.iter().enumerate() {
+        for (index, seen) in relations.seen.iter().enumerate() {
             let (read, next) = match (seen.reads, seen.after) {
                 (_, Some(after)) => (after, true),
                 (Some(read), None) => (read, seen.writes),
@@ -96,14 +96,14 @@ impl<'a> Saturation<'a> {
             let (readers, direct) = match read {
                 Version::Initial => &mut of_initial[seen.key],
                 Version::Of(write) => {
-                    saturation.graph.add(write, place, DIRECT);
+                    saturation.graph.add(write, index, DIRECT);
                     &mut saturation.readers[write]
                 }
             };
             if next {
-                *direct = Some(place);
+                *direct = Some(index);
             } else {
-                readers.push(place);
+                readers.push(index);
             }
         }
         for (key, (readers, direct)) in of_initial.iter().enumerate() {
@@ -154,10 +154,10 @@ impl<'a> Saturation<'a> {
                 last = next;
             }
             let unread = self.relations.writes[key].values().flatten();
-            let unread = unread.filter(|place| self.relations.seen[**place].after.is_none());
-            for place in unread {
-                self.graph.add(last, *place, UNREAD);
-                self.all_read[last].iter().for_each(|all| self.graph.add(*all, *place, UNREAD));
+            let unread = unread.filter(|index| self.relations.seen[**index].after.is_none());
+            for index in unread {
+                self.graph.add(last, *index, UNREAD);
+                self.all_read[last].iter().for_each(|all| self.graph.add(*all, *index, UNREAD));
             }
         }
     }
@@ -216,8 +216,8 @@ fn is_explained<M: Model>(
 ) -> bool {
     let seen = &relations.seen;
     let initial = |key: usize| seen.len() + key;
-    let version = |place: usize| match seen[place].reads? {
-        Version::Initial => Some(initial(seen[place].key)),
+    let version = |index: usize| match seen[index].reads? {
+        Version::Initial => Some(initial(seen[index].key)),
         Version::Of(write) => Some(write),
     };
     let mut left = vec![0; seen.len() + relations.writes.len()];

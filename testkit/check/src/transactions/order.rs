@@ -11,17 +11,17 @@ use bytes::Bytes;
 
 use super::{Input, Output, Step, Transaction, Transactions};
 use crate::graph::{Graph, Why};
-use crate::relations::{CLIENT, circle};
+use crate::relations::{CLIENT, cycle};
 use crate::unknown::Order;
 use crate::{Counterexample, Evidence, Model, Operation, Verdict};
 
 const EARLIER: &str = "it ended before the next began";
-const FOUND: &str = "the next found what it wrote";
-const MISSED: &str = "it did not find what the next wrote";
-const ORDERED: &str = "what it wrote stands before what the next wrote, as was found by";
+const FOUND: &str = "the next read its write";
+const MISSED: &str = "it did not see the write of the next";
+const ORDERED: &str = "its write precedes that of the next, as read by";
 
 /// Returns the verdict if the values determine it.
-pub(super) fn judge(history: &[Transaction], kept: Order) -> Option<Verdict> {
+pub(super) fn check(history: &[Transaction], kept: Order) -> Option<Verdict> {
     let lists = Lists::of(history)?;
     let mut graph = Graph::new(history.len());
     if let Err(verdict) = lists.compare(history, &mut graph) {
@@ -33,14 +33,14 @@ pub(super) fn judge(history: &[Transaction], kept: Order) -> Option<Verdict> {
     }
     let order = match graph.sort() {
         Ok(order) => order,
-        Err(found) => return Some(circle(found, history)),
+        Err(found) => return Some(cycle(found, history)),
     };
     // Verify the order by replaying it on the model.
     let mut state = Transactions.initial();
-    for place in order.into_iter().filter(|place| *place < history.len()) {
-        if lists.happened[place] {
-            let Operation { input, .. } = &history[place];
-            state = Transactions.step(&state, input, history[place].output())?;
+    for index in order.into_iter().filter(|index| *index < history.len()) {
+        if lists.happened[index] {
+            let Operation { input, .. } = &history[index];
+            state = Transactions.step(&state, input, history[index].output())?;
         }
     }
     Some(Verdict::Ok)
@@ -48,24 +48,24 @@ pub(super) fn judge(history: &[Transaction], kept: Order) -> Option<Verdict> {
 
 /// Adds the real-time edges, through one auxiliary node per end time.
 fn time(history: &[Transaction], graph: &mut Graph) {
-    let begins = history.iter().enumerate().map(|(place, it)| (it.invoked, false, place));
+    let begins = history.iter().enumerate().map(|(index, it)| (it.invoked, false, index));
     let ends = history
         .iter()
         .enumerate()
-        .filter_map(|(place, it)| Some((it.returned.as_ref()?.at.max(it.invoked), true, place)));
+        .filter_map(|(index, it)| Some((it.returned.as_ref()?.at.max(it.invoked), true, index)));
     // At equal times begins stand before ends, so that such operations are concurrent.
     let mut moments: Vec<_> = begins.chain(ends).collect();
     moments.sort_unstable();
     let mut last = None;
-    for (_, is_end, place) in moments {
+    for (_, is_end, index) in moments {
         if is_end {
             let node = graph.node();
-            graph.add(place, node, EARLIER);
+            graph.add(index, node, EARLIER);
             if let Some(last) = last.replace(node) {
                 graph.add(last, node, EARLIER);
             }
         } else if let Some(last) = last {
-            graph.add(last, place, EARLIER);
+            graph.add(last, index, EARLIER);
         }
     }
 }
@@ -73,16 +73,16 @@ fn time(history: &[Transaction], graph: &mut Graph) {
 /// Adds the client-order edges. A transaction without a response may take effect much later.
 fn clients(history: &[Transaction], graph: &mut Graph) {
     let mut last = HashMap::new();
-    let mut places: Vec<_> = (0..history.len()).collect();
-    places.sort_by_key(|place| history[*place].invoked);
-    for place in places {
-        let Operation { client, returned, .. } = &history[place];
+    let mut indexes: Vec<_> = (0..history.len()).collect();
+    indexes.sort_by_key(|index| history[*index].invoked);
+    for index in indexes {
+        let Operation { client, returned, .. } = &history[index];
         let before = match returned {
-            Some(_) => last.insert(client, place),
+            Some(_) => last.insert(client, index),
             None => last.get(client).copied(),
         };
         if let Some(before) = before {
-            graph.add(before, place, CLIENT);
+            graph.add(before, index, CLIENT);
         }
     }
 }
@@ -102,14 +102,14 @@ impl<'a> Lists<'a> {
     fn of(history: &'a [Transaction]) -> Option<Self> {
         let mut writers = HashMap::new();
         let mut written = HashMap::<_, bool>::new();
-        for (place, Operation { input, .. }) in history.iter().enumerate() {
+        for (index, Operation { input, .. }) in history.iter().enumerate() {
             for step in &input.0 {
                 let (Step::Append { key, value } | Step::Write { key, value }) = step else {
                     continue;
                 };
                 let replaces = matches!(step, Step::Write { .. });
                 let is_first = written.insert(key, replaces);
-                if writers.insert((key, value), place).is_some()
+                if writers.insert((key, value), index).is_some()
                     || is_first.is_some_and(|before| before || replaces)
                 {
                     return None;
@@ -117,13 +117,16 @@ impl<'a> Lists<'a> {
             }
         }
         let mut longest = HashMap::<&Bytes, (&[Bytes], usize)>::new();
-        let mut happened: Vec<_> = history.iter().map(|it| it.returned.is_some()).collect();
-        for (place, Operation { input, returned, .. }) in history.iter().enumerate() {
-            let Some(Output(found)) = returned.as_ref().map(|it| &it.output) else { continue };
+        let mut happened: Vec<_> =
+            history.iter().map(|operation| operation.returned.is_some()).collect();
+        for (index, Operation { input, returned, .. }) in history.iter().enumerate() {
+            let Some(Output(found)) = returned.as_ref().map(|returned| &returned.output) else {
+                continue;
+            };
             for (key, list) in input.reads().zip(found) {
-                let known = longest.entry(key).or_insert((list, place));
+                let known = longest.entry(key).or_insert((list, index));
                 if known.0.len() < list.len() {
-                    *known = (list, place);
+                    *known = (list, index);
                 }
                 for element in list {
                     if let Some(writer) = writers.get(&(key, element)) {
@@ -148,7 +151,7 @@ impl<'a> Lists<'a> {
         }
         for (key, (list, reader)) in &self.longest {
             if list.iter().collect::<HashSet<_>>().len() < list.len() {
-                return Err(alone(*reader));
+                return Err(illegal_alone(*reader));
             }
             let writers = list.iter().filter_map(|element| self.writers.get(&(*key, element)));
             let writers: Vec<_> = writers.copied().collect();
@@ -156,35 +159,36 @@ impl<'a> Lists<'a> {
                 graph.add_shown(pair[0], pair[1], Why { text: ORDERED, by: Some(*reader) });
             }
         }
-        for (place, Operation { input, returned, .. }) in history.iter().enumerate() {
-            let Some(Output(found)) = returned.as_ref().map(|it| &it.output) else { continue };
-            let outside = outside(input, found).ok_or_else(|| alone(place))?;
+        for (index, Operation { input, returned, .. }) in history.iter().enumerate() {
+            let Some(Output(found)) = returned.as_ref().map(|returned| &returned.output) else {
+                continue;
+            };
+            let outside = outside(input, found).ok_or_else(|| illegal_alone(index))?;
             for ((key, list), before) in input.reads().zip(found).zip(outside) {
                 if list.iter().any(|element| !self.writers.contains_key(&(key, element))) {
-                    return Err(alone(place));
+                    return Err(illegal_alone(index));
                 }
                 let (longest, other) = self.longest[key];
                 if let Some(odd) = (0..list.len()).find(|n| list[*n] != longest[*n]) {
                     let (one, next) = (&list[odd], &longest[odd]);
                     let way = [
-                        self.before(key, (one, next), (list, place)),
-                        self.before(key, (next, one), (longest, other)),
+                        self.before(key, one, next, list, index),
+                        self.before(key, next, one, longest, other),
                     ];
                     let way = way.into_iter().collect::<Option<Vec<_>>>();
-                    return Err(
-                        way.map_or_else(|| alone(place), |way| circle(way.concat(), history))
-                    );
+                    return Err(way
+                        .map_or_else(|| illegal_alone(index), |way| cycle(way.concat(), history)));
                 }
                 if let Some(last) = before.last() {
-                    graph.add(self.writers[&(key, last)], place, FOUND);
+                    graph.add(self.writers[&(key, last)], index, FOUND);
                 }
                 let none = BTreeSet::new();
                 let later = match longest.get(list.len()) {
                     Some(next) => self.writers.get(&(key, next)).into_iter().collect(),
                     None => unread.get(key).unwrap_or(&none).iter().collect::<Vec<_>>(),
                 };
-                for writer in later.into_iter().filter(|writer| **writer != place) {
-                    graph.add(place, *writer, MISSED);
+                for writer in later.into_iter().filter(|writer| **writer != index) {
+                    graph.add(index, *writer, MISSED);
                 }
             }
         }
@@ -196,8 +200,10 @@ impl<'a> Lists<'a> {
     fn before(
         &self,
         key: &Bytes,
-        (one, next): (&Bytes, &Bytes),
-        (list, reader): (&[Bytes], usize),
+        one: &Bytes,
+        next: &Bytes,
+        list: &[Bytes],
+        reader: usize,
     ) -> Option<Vec<(usize, Why)>> {
         let writer = *self.writers.get(&(key, one))?;
         self.writers.get(&(key, next))?;
@@ -237,7 +243,7 @@ fn outside<'a>(input: &Input, found: &'a [Vec<Bytes>]) -> Option<Vec<&'a [Bytes]
 }
 
 /// The verdict for a transaction that read a value that was never written, or contradicts itself.
-fn alone(place: usize) -> Verdict {
-    let evidence = Evidence::Stuck { order: vec![], candidates: vec![place], state: String::new() };
+fn illegal_alone(index: usize) -> Verdict {
+    let evidence = Evidence::Stuck { order: vec![], candidates: vec![index], state: String::new() };
     Verdict::Illegal(Counterexample { about: "all keys".into(), evidence })
 }

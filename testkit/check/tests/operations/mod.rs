@@ -56,14 +56,14 @@ pub(crate) fn unknown(operation: Operation) -> Operation {
 /// Adds a revision to the response of an operation.
 pub(crate) fn at_revision(revision: u64, mut operation: Operation) -> Operation {
     match operation.returned.as_mut().map(|returned| &mut returned.output) {
-        Some(Output::Value { revision: told, .. } | Output::Written { revision: told }) => {
-            *told = Some(revision);
+        Some(Output::Value { revision: slot, .. } | Output::Written { revision: slot }) => {
+            *slot = Some(revision);
         }
         other => panic!("no revision in {other:?}"),
     }
     operation
 }
 
-pub(crate) fn judge(history: &[Operation]) -> Verdict {
+pub(crate) fn verdict_of(history: &[Operation]) -> Verdict {
     check(&Registers, history, DEFAULT_MAX_STEPS)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_check::Operation;
 use synod_check::registers::{Input, Output};
-use synod_check::watch::{Event, Told, Watched, check_watch};
+use synod_check::watch::{Batch, Event, Watched, check_watch};
 use synod_clerk::{Clerk, Options, WatchError, WatchOptions, Watcher};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -30,7 +30,7 @@ pub(super) struct Watchers {
 pub(super) struct Received {
     /// The first revision that the watch covers.
     pub(super) from: u64,
-    pub(super) batches: Vec<Told>,
+    pub(super) batches: Vec<Batch>,
 }
 
 impl Watchers {
@@ -92,7 +92,7 @@ async fn listen(
     from: u64,
     mut until: watch::Receiver<Option<u64>>,
 ) -> Result<Received, WatchError> {
-    let mut batches: Vec<Told> = Vec::new();
+    let mut batches: Vec<Batch> = Vec::new();
     loop {
         let through = batches.last().map_or(0, |last| last.through);
         if until.borrow().is_some_and(|until| through >= until) {
@@ -102,7 +102,7 @@ async fn listen(
             batch = watcher.next_batch() => {
                 let batch = batch?;
                 let events = batch.events.iter().map(to_checker_event).collect();
-                batches.push(Told { through: batch.through, events });
+                batches.push(Batch { through: batch.through, events });
             }
             changed = until.changed() => if changed.is_err() {
                 return Err(WatchError::Closed);
@@ -173,7 +173,7 @@ mod tests {
         let batches = events
             .iter()
             .cloned()
-            .map(|event| Told { through: event.revision, events: vec![event] });
+            .map(|event| Batch { through: event.revision, events: vec![event] });
         Received { from: 1, batches: batches.collect() }
     }
 

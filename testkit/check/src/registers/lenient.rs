@@ -13,7 +13,7 @@ use crate::text;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-enum Told {
+enum LenientOutput {
     Value(#[serde(deserialize_with = "found")] Found),
     Written {
         #[serde(default)]
@@ -75,22 +75,24 @@ impl<'de> Visitor<'de> for Answer {
     }
 
     fn visit_str<E: Error>(self, word: &str) -> Result<Output, E> {
-        Told::deserialize(StrDeserializer::new(word)).map(Into::into)
+        LenientOutput::deserialize(StrDeserializer::new(word)).map(Into::into)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Output, A::Error> {
-        Told::deserialize(MapAccessDeserializer::new(map)).map(Into::into)
+        LenientOutput::deserialize(MapAccessDeserializer::new(map)).map(Into::into)
     }
 }
 
-impl From<Told> for Output {
-    fn from(told: Told) -> Self {
-        match told {
-            Told::Value(Found::Entry(Entry { value, revision })) => Self::Value { value, revision },
-            Told::Value(Found::Value(value)) => Self::Value { value, revision: None },
-            Told::Written { revision } => Self::Written { revision },
-            Told::Absent => Self::Absent,
-            Told::Differs => Self::Differs,
+impl From<LenientOutput> for Output {
+    fn from(output: LenientOutput) -> Self {
+        match output {
+            LenientOutput::Value(Found::Entry(Entry { value, revision })) => {
+                Self::Value { value, revision }
+            }
+            LenientOutput::Value(Found::Value(value)) => Self::Value { value, revision: None },
+            LenientOutput::Written { revision } => Self::Written { revision },
+            LenientOutput::Absent => Self::Absent,
+            LenientOutput::Differs => Self::Differs,
         }
     }
 }
