@@ -145,7 +145,7 @@ async fn a_peer_must_show_the_certificate_of_a_node() {
     secure.0.run_all();
     secure.logs(1, "it requires TLS and the certificate of a node").await;
     secure.logs(2, "is from another authority").await;
-    secure.logs(3, "refused a peer: the peer does not use TLS").await;
+    secure.logs(3, "refused a peer: it speaks no TLS").await;
     let peer = std::fs::read_to_string(secure.0.config(3)).unwrap();
     let peer = peer.rsplit_once("peer = \"").unwrap().1.split('"').next().unwrap();
     // Root is only a client, so the peer port refuses it before it has sent anything.
@@ -158,7 +158,7 @@ async fn a_peer_must_show_the_certificate_of_a_node() {
 async fn passwords_and_tokens_count_until_they_are_taken_away_and_leave_lines() {
     let mut secure = Secure::start(1, r#""kv""#).await;
     secure.done("roles grant app read,write kv app/");
-    assert_denied(&secure.with(&[], "users add ann --password", "short\n"), "at least 8 letters");
+    assert_denied(&secure.with(&[], "users add ann --password", "short\n"), "at least 8 characters");
     assert_eq!(
         secure.with(&[], "users add ann --role app --password", "first secret\r\n").code,
         Some(0)
