@@ -1,6 +1,10 @@
 //! Soundness, determinism, and the injected bugs. `synod swarm fs` runs more seeds.
 
-use synod_engine::Without;
+use synod_chunks::{Chunk, Version};
+use synod_engine::{NodeId, Without};
+use synod_fs_core::server::Inventory;
+use synod_fs_core::server::audit::{Audit, Input, Step};
+use synod_namespace::Holdings;
 use synod_sim::{Chance, Mix, Plan, Swarm};
 
 use crate::{MIXES, POINTS, RULES, TRANSPORTS, run};
@@ -36,6 +40,25 @@ fn the_calm_mix_spares_the_chunk_servers_too() {
     let run = run(plan, Without::default());
     assert!(run.report.verdict.is_sound() && run.report.sometimes.count("write acknowledged") > 0);
     assert!(!run.trace.unwrap().contains("crashes"));
+}
+
+/// A server restarts with an old directory between a repair's prepare and its commit.
+#[test]
+fn a_holder_whose_replica_vanished_before_the_commit_is_repaired() {
+    let report = run(plan(240), Without::default()).report;
+    assert!(report.verdict.is_sound(), "{report}");
+}
+
+#[test]
+fn every_pass_of_the_audit_checks_listed_replicas_that_are_missing() {
+    let (mut audit, mut inventory) = (Audit::new(NodeId(1)), Inventory::default());
+    let mut pass = |held| {
+        assert!(matches!(audit.step(Input::Ready, &mut inventory), Step::Holdings(_)));
+        let holdings = Holdings { next: None, held, leased: Vec::new(), horizon: Version(1) };
+        audit.step(Input::Holdings(holdings), &mut inventory)
+    };
+    assert!(matches!(pass(Vec::new()), Step::Pause));
+    assert!(matches!(pass(vec![Chunk::default()]), Step::Check(missing) if missing.len() == 1));
 }
 
 /// Without `rule`, some run ends in this harm, and the same seed is sound with the rule.

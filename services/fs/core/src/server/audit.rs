@@ -3,6 +3,8 @@
 //! A replica that the master does not list for this server is deleted if no file has its chunk, or
 //! if a holder has just served that chunk. Otherwise it may be the last copy, and is offered to the
 //! master. The first pass offers all such replicas, since the directory may be another node's.
+//!
+//! A replica that the master lists and the directory lacks is marked as damaged, and so is repaired.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -114,10 +116,14 @@ impl Audit {
             Input::Ready => Step::Holdings(self.from),
             Input::Holdings(holdings) => {
                 let unlisted = inventory.unlisted(self.from, &holdings).into();
-                let Holdings { next, horizon, held, .. } = holdings;
+                let Holdings { next, horizon, mut held, .. } = holdings;
                 *page = Page { next, horizon, unlisted, ..Page::default() };
-                // At a start, the directory may be old or empty.
-                if self.is_first_pass { Step::Check(held) } else { self.next_batch() }
+                // At a start, the directory may be old or empty. Later, a delayed commit or offer
+                // may still make this server the holder of a replica that is gone.
+                held.retain(|chunk| {
+                    self.is_first_pass || !inventory.present.contains(&chunk.handle)
+                });
+                if held.is_empty() { self.next_batch() } else { Step::Check(held) }
             }
             Input::Located(Locations { may_offer, chunks }) => {
                 page.may_offer = may_offer;

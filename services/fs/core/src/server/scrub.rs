@@ -75,7 +75,8 @@ impl Scrub {
                 Some(chunk) if inventory.present.contains(&chunk.handle) => {
                     return Step::Read(chunk.handle, chunk.stamp, self.part(chunk));
                 }
-                // The replica was garbage-collected since the master was asked. That is not damage.
+                // The replica may have been deleted as garbage since the master was asked. If it is
+                // still listed, the audit reports it.
                 Some(_) => self.skip_chunk(),
             },
             Input::Holdings(holdings) => {
