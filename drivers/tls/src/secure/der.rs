@@ -64,7 +64,7 @@ pub(super) fn revoked(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     // Before them come the algorithm and the issuer.
     let entries = signed(bytes)?.filter(|(tag, _)| *tag == SEQUENCE).nth(2);
     let serial =
-        |(_, entry)| values(entry).find(|(tag, _)| *tag == INTEGER).map(|(_, it)| it.into());
+        |(_, entry)| values(entry).find(|(tag, _)| *tag == INTEGER).map(|(_, bytes)| bytes.into());
     values(entries.map_or(&[], |(_, entries)| entries)).map(serial).collect()
 }
 

@@ -273,7 +273,7 @@ impl Decoder {
     fn take(&mut self, Frame { kind, group, payload }: Frame) -> Result<Option<Bytes>, String> {
         match (kind, &self.manifest) {
             (MANIFEST, None) => self.manifest = Some(Manifest::read(&payload)?),
-            (CHUNK, Some(it)) if group >= self.service && it.has(group) => {
+            (CHUNK, Some(manifest)) if group >= self.service && manifest.has(group) => {
                 self.service = group;
             }
             (MISSING, Some(_)) => {

@@ -1,3 +1,5 @@
+//! The connection limit of the accept loop.
+
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

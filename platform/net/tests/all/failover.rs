@@ -1,3 +1,5 @@
+//! The order of attempts and the reported outcome of the failover loop.
+
 use std::future::ready;
 use std::time::Duration;
 

@@ -1,3 +1,5 @@
+//! Framed connections, with a small test format.
+
 use std::io::ErrorKind;
 
 use bytes::BytesMut;

@@ -1,3 +1,5 @@
+//! The HTTP client against scripted servers, and the background server.
+
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 

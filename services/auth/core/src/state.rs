@@ -167,18 +167,16 @@ impl Rights {
             Command::Revoke(role, permissions) => {
                 let granted = self.role(&role)?;
                 // A mistyped prefix must fail, or the right would only seem to be revoked.
-                let revoke = |permission: Permission| {
-                    require(granted.remove(&permission), || {
-                        format!("role {role:?} was not granted {permission}")
-                    })
-                };
-                permissions.into_iter().try_for_each(revoke)
+                permissions.into_iter().try_for_each(|right| {
+                    let why = || format!("role {role:?} was not granted {right}");
+                    require(granted.remove(&right), why)
+                })
             }
             Command::RemoveRole(role) => {
                 self.role(&role)?;
                 self.roles.remove(&role);
                 let holders =
-                    self.users.clone().into_iter().filter(|(_, it)| it.roles.contains(&role));
+                    self.users.clone().into_iter().filter(|(_, user)| user.roles.contains(&role));
                 holders
                     .map(|(name, _)| name)
                     .try_for_each(|name| self.change(Command::RevokeRole(name, role.clone())))
@@ -243,11 +241,11 @@ impl StateMachine for Rights {
             tokens: account.tokens.values().map(token).collect(),
         };
         Listing {
-            users: self.users.iter().map(|(name, it)| (name.clone(), user(it))).collect(),
+            users: self.users.iter().map(|(name, account)| (name.clone(), user(account))).collect(),
             roles: self
                 .roles
                 .iter()
-                .map(|(name, it)| (name.clone(), it.iter().cloned().collect()))
+                .map(|(name, rights)| (name.clone(), rights.iter().cloned().collect()))
                 .collect(),
         }
     }
@@ -257,8 +255,8 @@ impl StateMachine for Rights {
     }
 
     fn chunks(frozen: &Self) -> impl Iterator<Item = Bytes> {
-        let users = frozen.users.clone().into_iter().map(|(name, it)| Row::User(name, it));
-        let roles = frozen.roles.clone().into_iter().map(|(name, it)| Row::Role(name, it));
+        let users = frozen.users.clone().into_iter().map(|(name, user)| Row::User(name, user));
+        let roles = frozen.roles.clone().into_iter().map(|(name, role)| Row::Role(name, role));
         users.chain(roles).map(|row| {
             let mut bytes = Vec::new();
             synod_codec::encode(&row, &mut bytes);
