@@ -20,7 +20,7 @@ pub const CONFIG: Config =
 
 type Nodes = Sim<Vm<Without>, Machine, Checks, FaultScript>;
 
-/// One replica of a pair. As an index, it selects from `[primary, backup]`.
+/// A replica of a pair. As an index, it selects from `[primary, backup]`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Side {
     /// The live replica.
