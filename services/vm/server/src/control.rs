@@ -79,7 +79,7 @@ async fn open(home: &Home, command: Command) -> Result<(Report, Connection)> {
     let ticket = home.ticket().filter(|_| home.is_running());
     let ticket = ticket.ok_or_else(|| Error::Unreachable(format!("{name} is not running")))?;
     let asked = async {
-        let mut connection = Connection::open(&*ticket.address).await?;
+        let mut connection = ticket.connect().await?;
         connection.greet(ticket.key, Hello::Command(command)).await?;
         io::Result::Ok((timeout(TIMEOUT, connection.reader.receive::<Reply>()).await??, connection))
     };

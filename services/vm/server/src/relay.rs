@@ -14,6 +14,7 @@ use std::time::Duration;
 use synod_engine::{Engine, Input, LinkState, NodeId, Sound, To};
 use synod_io::driver::{Action, Driver};
 use synod_io::random;
+use synod_tls::address::resolvable;
 use synod_vm::{Config, Event, Inbound, Message, Notice, Outbound, Outcome, Request, StreamId, Vm};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -101,8 +102,9 @@ struct Member {
 }
 
 async fn listen(address: &str) -> Result<(TcpListener, SocketAddr)> {
-    let bound =
-        TcpListener::bind(address).await.and_then(|socket| Ok((socket.local_addr()?, socket)));
+    let bound = TcpListener::bind(&*resolvable(address))
+        .await
+        .and_then(|socket| Ok((socket.local_addr()?, socket)));
     let (local, listener) =
         bound.map_err(|error| Error::Address(format!("cannot listen on {address}: {error}")))?;
     Ok((listener, local))

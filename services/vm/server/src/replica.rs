@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use crate::engine::Program;
 use crate::log::Log;
 use crate::timer::until;
-use crate::wire::{Connection, Hello, Link, LinkEvent, LinkMessage, Welcome, admit};
+use crate::wire::{Connection, Hello, Link, LinkEvent, LinkMessage, Welcome, admit, with_port};
 use crate::{Error, Result, Ticket};
 use boot::Peer;
 use channel::Channel;
@@ -95,9 +95,9 @@ struct Replica {
 pub async fn run(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<End> {
     let unreachable =
         |error| Error::Unreachable(format!("no relay answers at {}: {error}", ticket.address));
-    let mut connection = Connection::open(&*ticket.address).await.map_err(unreachable)?;
+    let mut connection = ticket.connect().await.map_err(unreachable)?;
     // Peers reach this machine the way the relay does.
-    let own = SocketAddr::new(connection.local.ip(), 0);
+    let own = with_port(connection.local, 0);
     let bound = async {
         let (listener, socket) = (TcpListener::bind(own).await?, UdpSocket::bind(own).await?);
         io::Result::Ok((
@@ -286,7 +286,16 @@ impl Replica {
                 }
                 self.driver.step(Input::Message { from, message });
             }
-            Some(LinkMessage::Primary(address)) => self.primary = Some(address),
+            Some(LinkMessage::Primary(mut address)) => {
+                // A zone has meaning on one host only, and is not sent. A link-local primary is
+                // on the same link as the relay.
+                if let (SocketAddr::V6(primary), SocketAddr::V6(relay)) =
+                    (&mut address, self.context.relay)
+                {
+                    primary.set_scope_id(relay.scope_id());
+                }
+                self.primary = Some(address);
+            }
             Some(LinkMessage::Saved) => self.end = Some(Ok(End::Saved)),
             None if from == Vm::RELAY => {
                 self.end.get_or_insert(Ok(End::Disconnected));

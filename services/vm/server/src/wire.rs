@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode, frame};
 use synod_engine::NodeId;
 use synod_net::{Framed, accept_limited};
+use synod_tls::address::resolvable;
 use synod_vm::{Config, Message};
 use tokio::io::AsyncWriteExt;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -47,6 +48,13 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Ticket {
     pub(crate) key: u128,
     pub(crate) address: String,
+}
+
+impl Ticket {
+    /// Connects to the relay. The caller then presents the key.
+    pub(crate) async fn connect(&self) -> io::Result<Connection> {
+        Connection::open(&*resolvable(&self.address)).await
+    }
 }
 
 impl fmt::Display for Ticket {
@@ -200,6 +208,12 @@ impl Connection {
     pub(crate) async fn greet(&mut self, key: u128, hello: Hello) -> io::Result<()> {
         self.writer.send(&(key, hello)).await
     }
+}
+
+/// The address of another port on the same host. An IPv6 zone is kept.
+pub(crate) fn with_port(mut address: SocketAddr, port: u16) -> SocketAddr {
+    address.set_port(port);
+    address
 }
 
 /// Accepts connections and forwards those that present the key. Others are closed without a reply.

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
+use std::net::{Ipv6Addr, TcpListener};
 use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
@@ -97,6 +98,41 @@ fn joined_machines_replace_each_other_and_a_suspended_primary_sends_no_more_outp
     signal(&machine["primary"], Signal::CONT);
     sandbox.wait_for_output("it is silent");
     client.during(|| drop(sandbox.new_backup(&machine)));
+    sandbox.expect("kill counter", 0, "was stopped");
+    for mut machine in joined {
+        assert!(machine.wait().unwrap().success());
+    }
+}
+
+/// A link-local address of this machine, with the name of its interface as the zone.
+fn own_link_local_address() -> Option<String> {
+    fs::read_to_string("/proc/net/if_inet6").ok()?.lines().find_map(|line| {
+        let fields: Vec<_> = line.split_whitespace().collect();
+        let ip = Ipv6Addr::from_bits(u128::from_str_radix(fields.first()?, 16).ok()?);
+        let host = format!("{ip}%{}", fields.last()?);
+        (ip.is_unicast_link_local() && TcpListener::bind((&*host, 0)).is_ok()).then_some(host)
+    })
+}
+
+#[test]
+fn relay_and_replicas_work_on_an_address_with_a_zone() {
+    let Some(host) = own_link_local_address() else {
+        return eprintln!("skipped: this machine has no link-local IPv6 address");
+    };
+    let sandbox = Sandbox::new();
+    let run = format!("run -d --listen [{host}]:0 --arbiter . --tcplisten [{host}]:0 COUNTER");
+    let output = sandbox.expect(&run, 0, "vm join").err;
+    // The printed ticket has the zone's number. Join by the interface's name instead.
+    let (key, address) = output.split_whitespace().last().unwrap().split_once('@').unwrap();
+    let join = format!("join {key}@[{host}]:{}", address.rsplit_once(':').unwrap().1);
+    let joined = [(); 2].map(|()| sandbox.command(&join).stderr(Stdio::null()).spawn().unwrap());
+    // `ps` shows addresses without their zone.
+    let mut machine = sandbox.wait_until("protected");
+    let (_, port) = machine["listeners"][0].as_str().unwrap().rsplit_once(':').unwrap();
+    machine["listeners"][0] = format!("{host}:{port}").into();
+    let mut client = Client::new(&machine);
+    client.during(|| drop(sandbox.expect("move counter", 0, "runs on replica")));
+    sandbox.wait_until("protected");
     sandbox.expect("kill counter", 0, "was stopped");
     for mut machine in joined {
         assert!(machine.wait().unwrap().success());

@@ -11,7 +11,7 @@ use synod_vm::Position;
 use super::{Context, TaskEvent};
 use crate::guest::Guest;
 use crate::log::Log;
-use crate::wire::{Connection, Hello, Start};
+use crate::wire::{Connection, Hello, Start, with_port};
 use crate::{Error, Result};
 
 /// A peer that was greeted.
@@ -40,7 +40,7 @@ pub(super) async fn boot(
         let failed =
             |error| Error::Halted(format!("cannot reach the primary at {address}: {error}"));
         let (start, connection) = greeted.await.map_err(failed)?;
-        let heartbeats = SocketAddr::new(address.ip(), start.heartbeat_port);
+        let heartbeats = with_port(address, start.heartbeat_port);
         (peer, snapshot) =
             (Some(Peer { id, connection, heartbeats, log_reader: None }), start.snapshot);
     }
@@ -88,7 +88,7 @@ pub(super) async fn welcome(
         start.snapshot = Some(context.channel.snapshot().await.ok()?.0);
     }
     connection.writer.send(&start).await.ok()?;
-    let heartbeats = SocketAddr::new(connection.peer.ip(), heartbeat_port);
+    let heartbeats = with_port(connection.peer, heartbeat_port);
     context
         .task_events
         .send(TaskEvent::Greeted(Peer { id, connection, heartbeats, log_reader }))
