@@ -244,7 +244,7 @@ fn what_cannot_be_sent_or_received_is_named() {
     fails(&["send", "file", "./file"], 2, "two of the files are called file");
     fails(&["receive", "file"], 6, "cannot be written to");
     fails(&["receive", "a", "--drop-rate", "1"], 2, "less than 1");
-    fails(&["receive", "a", "--via", "::1"], 2, "not of one kind");
+    fails(&["receive", "a", "--via", "::1"], 2, "must both be IPv4 or both IPv6");
     let mut command = synod(place.dir.path());
     let ran = run(command.args(["cast", "receive", "a", "--group", "127.0.0.1:9"]));
     assert!(ran.code == Some(2) && ran.err.contains("not a multicast address"), "{ran:?}");

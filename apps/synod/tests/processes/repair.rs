@@ -160,7 +160,7 @@ pub(crate) async fn a_founder_whose_directory_was_removed_is_heard_by_nobody_unt
     let add = ["members", "add", &address];
     assert_says(&cluster.patiently(&add), 3, &["it was emptied", "synod repair --force"]);
     cluster.kill(2);
-    assert_says(&repair(&cluster, 2, &["--force"]), 0, &["a member of nothing"]);
+    assert_says(&repair(&cluster, 2, &["--force"]), 0, &["is not a member"]);
     cluster.run(2);
     until("it runs", async || cluster.status(2).await).await;
     assert_says(&cluster.synod(&replace), 0, &[]);
@@ -215,7 +215,7 @@ async fn a_log_that_is_gone_is_damage_even_where_nobody_was_met() {
     std::fs::remove_dir_all(cluster.path("node1/log")).unwrap();
     assert_says(&start(&cluster, 1).await, 6, &["log is empty or gone", "nothing was changed"]);
     assert_says(&repair(&cluster, 1, &["--dry-run"]), 0, &["empty or gone"]);
-    assert_says(&repair(&cluster, 1, &[]), 0, &["a member of nothing"]);
+    assert_says(&repair(&cluster, 1, &[]), 0, &["is not a member"]);
     // The only node of a group that is gone founds none by itself.
     cluster.run(1);
     until("it runs", async || cluster.status(1).await).await;

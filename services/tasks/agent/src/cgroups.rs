@@ -179,7 +179,7 @@ mod tests {
             Cgroups::open(Some(&[root.path().into()]))
                 .unwrap_err()
                 .to_string()
-                .contains("is no cgroup")
+                .contains("is not a writable cgroup")
         );
     }
 }
