@@ -100,8 +100,8 @@ fn an_invalid_event_is_refused_with_its_line() {
         ("{:process 1, :type :invoke, :f :read, :key 1}", "without :key"),
         ("{:process 1, :type :invoke, :f :read", "cut off"),
         ("{:process 1, :process 2, :type :invoke, :f :read}", "one key twice"),
-        ("{:process 1, :type :invoke, :f :read]", "a ] closes"),
-        ("[1 2]", "no map"),
+        ("{:process 1, :type :invoke, :f :read]", "a ] has no opening"),
+        ("[1 2]", "not a map"),
     ] {
         let error = jepsen::read(format!("{first}{line}\n").as_bytes()).expect_err(line);
         // In these cases, the error points at the first line.
