@@ -27,7 +27,7 @@ use synod_engines::knobs::LogKnobs;
 use synod_engines::{EngineName, Wired, with_engine};
 use synod_lifecycle::ClusterState;
 use synod_log::Part;
-use synod_native::{ReplyTo, Watched};
+use synod_native::{ReplyTo, SessionClock, Watched};
 use synod_node::{Hosted, Neutral};
 use synod_queue::{Queue, Watch};
 use synod_runtime::{
@@ -47,7 +47,7 @@ pub const SERVICES: &[Service] = &[
     Service {
         seed: |base, service| Ok(vec![base.store(service)]),
         backup: kv::BACKUP,
-        ..Service::new::<Watched, ReplyTo, ()>("kv", 0)
+        ..Service::new::<Watched, ReplyTo, SessionClock>("kv", 0)
     },
     Service {
         shown: Some(|node, group| Some(Hosted::new(queue::shown(node.group(group)?)))),
@@ -193,7 +193,7 @@ impl Base<'_> {
 
     fn store(&mut self, service: &Service) -> AnySeed {
         let store = std::mem::take(&mut self.store);
-        self.seed::<Watched, ReplyTo, ()>(service, store)
+        self.seed::<Watched, ReplyTo, SessionClock>(service, store)
     }
 }
 

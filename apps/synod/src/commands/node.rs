@@ -150,7 +150,7 @@ async fn serve(config: &Node) -> Result<Exit> {
 
 /// Runs the node's periodic work. Never returns.
 async fn background_tasks(server: Server, http_server: HttpServer, own: PeerVersion) {
-    tokio::join!(server.keep_time(), server.maintain_cluster(own), http_server.run_lifecycles());
+    tokio::join!(server.maintain_cluster(own), http_server.run_lifecycles());
 }
 
 fn exit(config: &Node, reason: StopReason) -> Result<Exit> {

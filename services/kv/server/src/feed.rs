@@ -9,9 +9,10 @@
 //! Each event is encoded once, on first use, and shared by all readers.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use prometheus_client::metrics::counter::Counter;
 use synod_codec::encode;
 use synod_kv::Store;
 use synod_kv::message::{Event, Revision};
@@ -30,6 +31,10 @@ pub struct Feed {
     newest: watch::Sender<Revision>,
     /// The number of open sessions in the store.
     sessions: AtomicUsize,
+    /// The number of sessions that this node closed because too many were open.
+    pub(crate) evicted_sessions: Counter,
+    /// Whether the leader duties have run on this node.
+    has_session_clock: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -69,6 +74,8 @@ impl Default for Feed {
             shown: Mutex::default(),
             newest: watch::Sender::new(0),
             sessions: AtomicUsize::new(0),
+            evicted_sessions: Counter::default(),
+            has_session_clock: AtomicBool::new(false),
         }
     }
 }
@@ -77,6 +84,14 @@ impl Feed {
     /// The number of open sessions at the last `publish`.
     pub(crate) fn sessions(&self) -> usize {
         self.sessions.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_session_clock(&self) {
+        self.has_session_clock.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_session_clock(&self) -> bool {
+        self.has_session_clock.load(Ordering::Relaxed)
     }
 
     /// Publishes the events of `store` since the last call. If a snapshot restore left a gap,

@@ -12,9 +12,9 @@
 //! directly into the connection's `outbox`, and wakes the connection once per batch.
 //!
 //! [`Watched`] is the state machine that the node runs. It publishes events to the [`Feed`], which
-//! each connection reads at its own pace (`watches`). `ticks` advances the store's time while this
-//! node leads. `shown` reports the store's status over HTTP. `permit` defines the permission that
-//! each request needs.
+//! each connection reads at its own pace (`watches`). [`SessionClock`], its leader duties, advances
+//! the store's time. `shown` reports the store's status over HTTP. `permit` defines the permission
+//! that each request needs.
 //!
 //! [`Limits`] bounds connections, requests in flight and unread replies. If a client reads too
 //! slowly, the server first stops reading from it, then disconnects it.
@@ -25,6 +25,7 @@ mod addresses;
 mod admin;
 mod cluster;
 mod connection;
+mod deprecated;
 mod feed;
 mod limits;
 mod metrics;
@@ -43,4 +44,5 @@ pub use feed::Feed;
 pub use limits::Limits;
 pub use outbox::ReplyTo;
 pub use server::{Config, Server};
+pub use ticks::SessionClock;
 pub use watched::Watched;

@@ -5,6 +5,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use synod_node::Places;
 
+use crate::feed::Feed;
+
 /// Counters of one server. Clones count together.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Metrics {
@@ -13,12 +15,11 @@ pub(crate) struct Metrics {
     pub(crate) garbled: Counter,
     pub(crate) stalled: Counter,
     pub(crate) sessions: Gauge,
-    pub(crate) sessions_closed: Counter,
 }
 
 impl Metrics {
     /// New counters, served with the others of `registry`.
-    pub(crate) fn register(registry: &mut Registry, places: &Places) -> Self {
+    pub(crate) fn register(registry: &mut Registry, places: &Places, feed: &Feed) -> Self {
         let metrics = Self::default();
         let mut counter = |name: &str, help: &str, counter: &Counter| {
             registry.register(name, help, counter.clone());
@@ -38,7 +39,7 @@ impl Metrics {
         counter(
             "synod_client_sessions_closed_early",
             "Silent sessions that this node closed since too many were open",
-            &metrics.sessions_closed,
+            &feed.evicted_sessions,
         );
         registry.register(
             "synod_client_sessions",

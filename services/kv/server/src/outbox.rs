@@ -191,8 +191,6 @@ enum To {
         /// The request's share of the connection's window.
         weight: u32,
     },
-    /// A tick of the store's clock; the flag says that one is under way.
-    Clock(Arc<AtomicBool>),
     /// The node's own probe of whether it has caught up.
     Readiness(Question),
     /// A change of the cluster's state that this node proposed.
@@ -240,10 +238,6 @@ impl ReplyTo {
         Self(To::Readiness(question))
     }
 
-    pub(crate) fn clock(under_way: Arc<AtomicBool>) -> Self {
-        Self(To::Clock(under_way))
-    }
-
     /// Delivers an answer. Returns the outbox whose connection must be woken, if any.
     fn deliver(self, answer: Answer<Watched>) -> Option<Arc<Outbox>> {
         match self.0 {
@@ -269,10 +263,6 @@ impl ReplyTo {
                 if let Answer::Read(Outcome::Done(_)) = answer {
                     question.answered();
                 }
-                None
-            }
-            To::Clock(under_way) => {
-                under_way.store(false, Ordering::Release);
                 None
             }
             To::Node(waiting) => {
@@ -303,7 +293,7 @@ impl Reply<Watched> for ReplyTo {
     fn has_room(&self) -> bool {
         match &self.0 {
             To::Client { outbox, .. } => outbox.has_room(),
-            To::Clock(_) | To::Readiness(_) | To::Node(_) | To::Nobody => true,
+            To::Readiness(_) | To::Node(_) | To::Nobody => true,
         }
     }
 

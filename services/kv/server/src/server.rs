@@ -19,13 +19,13 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::addresses::Addresses;
+use crate::connection;
 use crate::feed::Feed;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::outbox::{Outbox, ReplyTo};
 use crate::shown::Shown;
 use crate::watched::Watched;
-use crate::{connection, ticks};
 
 /// Interval between checks for membership changes to send to clients.
 const LOOK_AT_MEMBERS: Duration = Duration::from_millis(50);
@@ -54,7 +54,7 @@ pub struct Config {
 /// The client and HTTP server of one node. Clones share the same server.
 #[derive(Clone)]
 pub struct Server {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 pub(crate) struct Shared {
@@ -104,7 +104,7 @@ impl Server {
             // before the stall timeout.
             silence_ms: SILENCE_MS.max(limits.stall_timeout_ms + SILENCE_MS / 3),
         });
-        let metrics = Metrics::register(&mut registry, &places);
+        let metrics = Metrics::register(&mut registry, &places, &feed);
         let hosted = Hosted::new(Shown {
             handle: handle.clone(),
             places: places.clone(),
@@ -172,12 +172,6 @@ impl Server {
     pub async fn serve_http(&self, listener: TcpListener) -> io::Result<()> {
         self.shared.http.serve(listener).await;
         Ok(())
-    }
-
-    /// Advances the store's time while this node leads and sessions are open. Never returns.
-    pub async fn keep_time(&self) {
-        let Shared { handle, feed, metrics, .. } = &*self.shared;
-        ticks::run(handle.clone(), feed.clone(), metrics.sessions_closed.clone()).await;
     }
 
     /// Maintains the cluster's state while this node leads: raises the feature level, and ends

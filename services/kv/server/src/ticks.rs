@@ -1,73 +1,142 @@
-//! The store's clock: while this node leads, it proposes ticks with the elapsed time.
+//! The store's clock, as leader duties: the leader proposes ticks with the elapsed time.
 //!
 //! Only sessions depend on time. Without sessions no ticks are proposed, so an idle group can go
 //! quiet. If too many sessions are open, the leader also closes the longest-idle ones, so that
 //! repeatedly crashing clients cannot block writes. It uses the ordinary close command, which nodes
 //! of every version apply alike.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use prometheus_client::metrics::counter::Counter;
-use synod_codec::encode;
-use synod_consensus::Role;
-use synod_kv::limits::CROWDED_SESSIONS;
-use synod_kv::message::Command;
-use synod_runtime::{Call, Handle};
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use bytes::Bytes;
+use synod_consensus::Epoch;
+use synod_engine::Instant;
+use synod_kv::message::{Command, Response};
+use synod_replica::{Duties, Orders};
 
-use crate::feed::Feed;
-use crate::outbox::ReplyTo;
 use crate::watched::Watched;
 
 /// Interval between ticks. Sessions last tens of seconds.
-const EVERY: Duration = Duration::from_secs(1);
+pub(crate) const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Proposes a tick every second while the node leads and a session is open. Never returns.
+/// The leader duties of [`Watched`]: a tick every second while a session is open.
 ///
-/// At most one tick is in flight. After a period without quorum, in which clients could not renew
-/// either, the clock advances by one bounded tick and sessions survive.
-pub(crate) async fn run(handle: Handle<Watched, ReplyTo>, feed: Arc<Feed>, closed: Counter) {
-    let leadership = handle.leader_changes();
-    let under_way = Arc::new(AtomicBool::new(false));
-    let mut beat = interval(EVERY);
-    beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut told = Instant::now();
-    let mut reign = None;
-    loop {
-        let now = beat.tick().await;
-        let leads = *leadership.borrow();
-        let current = (leads.role == Role::Leader).then_some(leads.epoch);
-        if current.is_none() || current != reign || feed.sessions() == 0 {
-            (reign, told) = (current, now);
-            continue;
-        }
-        if feed.sessions() > CROWDED_SESSIONS {
-            close_surplus(&handle, closed.clone());
-        }
-        if under_way.swap(true, Ordering::AcqRel) {
-            continue;
-        }
-        let elapsed_ms = now.duration_since(told).as_millis() as u64;
-        told = now;
-        let mut command = Vec::new();
-        encode(&Command::Tick { elapsed_ms }, &mut command);
-        handle.propose(command.into(), ReplyTo::clock(under_way.clone()));
+/// At most one tick that advances the time is in flight. After a period without commits, in which
+/// clients could not renew either, the clock advances by one bounded tick and sessions survive.
+#[derive(Debug)]
+pub struct SessionClock {
+    /// The time up to which ticks were proposed. `None` while no session is open.
+    ticked_until: Option<Instant>,
+    is_tick_in_flight: bool,
+}
+
+impl SessionClock {
+    fn run_from_now(&mut self, orders: &mut Orders<()>) {
+        self.ticked_until = Some(orders.now());
+        orders.set_timer((), TICK_INTERVAL);
     }
 }
 
-/// Asks the store for the sessions to evict, and closes them.
-fn close_surplus(handle: &Handle<Watched, ReplyTo>, closed: Counter) {
-    let to = handle.clone();
-    let look = move |watched: &Watched, _| {
-        let surplus = watched.store().surplus_sessions();
-        closed.inc_by(surplus.len() as u64);
-        to.call_all(surplus.into_iter().map(|session| {
-            let mut command = Vec::new();
-            encode(&Command::Close { session }, &mut command);
-            Call::Propose { command: command.into(), reply: ReplyTo::nobody() }
-        }));
-    };
-    handle.call(Call::Consult { look: Box::new(look), reply: ReplyTo::nobody() });
+impl Duties<Watched> for SessionClock {
+    /// Clients cannot renew their sessions on a full disk, so time must stand still too.
+    const USES_DISK_RESERVE: bool = false;
+
+    type Timer = ();
+
+    /// Ticks are not fenced. A deposed leader's last tick only shortens sessions by a bounded time.
+    fn begin(_: Epoch) -> Option<Bytes> {
+        None
+    }
+
+    fn has_begun(_: &Watched, _: Epoch) -> bool {
+        true
+    }
+
+    fn start(state: &Watched, orders: &mut Orders<()>) -> Self {
+        state.feed().note_session_clock();
+        let mut clock = Self { ticked_until: None, is_tick_in_flight: false };
+        clock.run_from_now(orders);
+        clock
+    }
+
+    fn applied(&mut self, response: &Response, orders: &mut Orders<()>) {
+        if matches!(response, Response::Ticked) {
+            self.is_tick_in_flight = false;
+        } else if self.ticked_until.is_none() && matches!(response, Response::Opened { .. }) {
+            self.run_from_now(orders);
+        }
+    }
+
+    fn fired(&mut self, state: &Watched, (): (), orders: &mut Orders<()>) {
+        self.ticked_until = self.ticked_until.filter(|_| state.store().sessions() > 0);
+        let Some(ticked_until) = self.ticked_until else { return };
+        evictions(state).for_each(|command| orders.propose(command));
+        if std::mem::replace(&mut self.is_tick_in_flight, true) {
+            // The tick may be lost or only late. An empty tick is safe in both cases.
+            orders.propose(tick(Duration::ZERO));
+            orders.set_timer((), TICK_INTERVAL);
+        } else {
+            orders.propose(tick(orders.now().since(ticked_until)));
+            self.run_from_now(orders);
+        }
+    }
+}
+
+/// The command that advances the store's time.
+pub(crate) fn tick(elapsed: Duration) -> Bytes {
+    encoded(&Command::Tick { elapsed_ms: elapsed.as_millis() as u64 })
+}
+
+/// The commands that close the surplus sessions. They are counted in the metrics.
+pub(crate) fn evictions(state: &Watched) -> impl Iterator<Item = Bytes> + use<> {
+    let surplus = state.store().surplus_sessions();
+    state.feed().evicted_sessions.inc_by(surplus.len() as u64);
+    surplus.into_iter().map(|session| encoded(&Command::Close { session }))
+}
+
+fn encoded(command: &Command) -> Bytes {
+    let mut bytes = Vec::new();
+    synod_codec::encode(command, &mut bytes);
+    bytes.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_consensus::{Batch, Index, Payload};
+    use synod_replica::Replica;
+
+    use super::*;
+
+    type Leader = Replica<Watched, SessionClock>;
+
+    /// Runs the duties at `second`. Returns their proposals, and whether a timer is set.
+    fn attend(leader: &mut Leader, second: u64) -> (Vec<Bytes>, bool) {
+        let mut commands = Vec::new();
+        let now = Instant::START + Duration::from_secs(second);
+        let next = leader.attend(now, |command| commands.push(command));
+        (commands, next.is_some())
+    }
+
+    fn apply(leader: &mut Leader, command: Bytes) {
+        let batch = Batch::new(leader.applied().next(), Epoch(1), [Payload::Command(command)]);
+        leader.commit(&batch, Vec::<(Index, ())>::new(), |(), _| ()).unwrap();
+    }
+
+    #[test]
+    fn time_advances_only_with_sessions_and_by_one_tick_at_a_time() {
+        let seconds = |seconds| tick(Duration::from_secs(seconds));
+        let mut leader = Leader::new(Watched::default(), Index::ZERO);
+        leader.lead(Some(Epoch(1)));
+        attend(&mut leader, 0);
+        assert_eq!(attend(&mut leader, 10), (vec![], false), "an idle store sets no timer");
+
+        apply(&mut leader, encoded(&Command::Open { lease_ms: 30_000 }));
+        assert_eq!(attend(&mut leader, 10), (vec![], true));
+        assert_eq!(attend(&mut leader, 11).0, [seconds(1)]);
+        assert_eq!(attend(&mut leader, 12).0, [seconds(0)], "the first tick is not applied");
+        apply(&mut leader, seconds(0));
+        assert_eq!(attend(&mut leader, 13).0, [seconds(2)]);
+
+        leader.lead(None);
+        assert_eq!(attend(&mut leader, 14), (vec![], false));
+    }
 }
