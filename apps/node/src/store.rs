@@ -2,7 +2,7 @@
 
 use synod_engine::GroupId;
 use synod_runtime::Oneshot;
-use synod_store::Ring;
+use synod_store::{Ring, RingProposer};
 use synod_store_server::StoreLifecycle;
 
 use crate::{Front, Offline, Service};
@@ -12,9 +12,9 @@ const ENGINE: GroupId = GroupId(5);
 
 pub(crate) const SERVICE: Service = Service {
     seed: |base, service| {
-        let rings = base.seed::<Ring, Oneshot<Ring>, ()>(service, Ring::default());
+        let mut rings = base.seed::<Ring, Oneshot<Ring>, RingProposer>(service, Ring::default());
         let (engine, store) = synod_store_server::seed(base.node, service.group, ENGINE);
-        let store = store.awaiting_cluster_state();
+        let store = store.awaiting_cluster_state().with_proposer(&mut rings);
         base.front(|node, _| Ok(Front { shown: Some(store.open(node)), stop: None }));
         Ok(vec![rings, engine])
     },
@@ -23,5 +23,5 @@ pub(crate) const SERVICE: Service = Service {
         "{synod} store put cart milk --w 2{cluster}",
         "curl http://{http}/store/keys/default/cart",
     ],
-    ..Service::new::<Ring, Oneshot<Ring>, ()>("store", 2)
+    ..Service::new::<Ring, Oneshot<Ring>, RingProposer>("store", 2)
 };

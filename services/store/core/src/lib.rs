@@ -11,7 +11,8 @@
 //! | [`Ring`] | the nodes and keyspaces; the only state under consensus, in a replicated log |
 //! | [`Layout`] | the owners of each key, by consistent hashing |
 //! | [`Replica`] | runs [jobs](Job) on a node's [`Disk`], in batches, on a thread of the driver |
-//! | [`Store`] | the engine: coordinates [calls](Call), hands off hints, repairs, and proposes the next ring |
+//! | [`Store`] | the engine: coordinates [calls](Call), hands off hints, repairs, and chooses the next ring |
+//! | [`RingProposer`] | the leader duties of the log of rings: they propose that ring |
 //!
 //! # Messages
 //!
@@ -62,6 +63,7 @@ mod job;
 mod layout;
 mod message;
 mod node;
+mod proposer;
 mod replica;
 mod ring;
 mod row;
@@ -77,6 +79,7 @@ pub use job::{Batch, Done, Holdings, Job, Outcome};
 pub use layout::Layout;
 pub use message::{Hello, Message};
 pub use node::Store;
+pub use proposer::RingProposer;
 pub use replica::{Backlog, Disk, Fault, Replica, Space, Visitor};
 pub use ring::{Command, Conflicts, DEFAULT_KEYSPACE, Keyspace, Life, Members, Ring, RingChange};
 pub use row::{Clock, GRACE_ROUNDS, Row, Write};

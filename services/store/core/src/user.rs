@@ -15,7 +15,7 @@ pub enum Request {
     Status,
     /// The newest ring in the log.
     Ring(Ring),
-    /// This node leads the log and may [propose](Event::Propose) rings for these members.
+    /// Checks once whether a ring for these members is due, and [proposes](Event::Propose) it.
     Lead(Members),
     /// The node's clock and disk state. Send this a few times per second.
     Surroundings {
@@ -24,6 +24,9 @@ pub enum Request {
         /// Whether the disk is too full for more rows.
         is_disk_low: bool,
     },
+    /// Like `Lead`, but the engine keeps the members and proposes whenever a ring is due. Send
+    /// `None` when this node stops leading the log, and while the members change.
+    Leading(Option<Members>),
 }
 
 /// An event from the engine.
@@ -33,7 +36,7 @@ pub enum Event {
     Answered(Token, Result<Answer, Error>),
     /// The store's status.
     Status(Token, View),
-    /// A ring to append to the log with [`Follow`](crate::Command::Follow). The engine proposes
+    /// A ring to append to the log through the [`RingProposer`](crate::RingProposer). The engine proposes
     /// again if it is not committed.
     Propose(Ring),
 }

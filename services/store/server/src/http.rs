@@ -48,7 +48,7 @@ struct Named {
 
 /// Refuses the request until every node can read the command that drops a keyspace.
 async fn upgraded(State(server): State<Server>, request: Request, next: Next) -> Response {
-    let cluster = server.mail.lock().cluster.clone();
+    let cluster = server.mail.cluster();
     let why = match cluster.map(|cluster| cluster.require(FeatureLevel::LIFECYCLE)) {
         Some(Ok(())) => return next.run(request).await,
         Some(Err(not_upgraded)) => not_upgraded.to_string(),

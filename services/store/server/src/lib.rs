@@ -3,7 +3,7 @@
 //! ```text
 //!  clients ──HTTP──▶ http ──▶ Server ──▶ the engine, a group of the node ◀──▶ peers
 //!                               ▲             │ batches
-//!  the log of rings ◀──▶ steward┘             ▼
+//!  the log of rings ◀──▶ relay ─┘             ▼
 //!                                          worker ──▶ Replica ──▶ tables, on disk
 //! ```
 //!
@@ -14,10 +14,11 @@ mod backup;
 mod http;
 mod lifecycle;
 mod metrics;
+mod monitor;
 mod query;
+mod relay;
 mod server;
 mod space;
-mod steward;
 mod tables;
 mod worker;
 

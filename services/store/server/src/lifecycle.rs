@@ -17,8 +17,8 @@ use synod_node::{Lifecycle, Setup};
 use synod_runtime::Outcome;
 use synod_store::{NodeView, View};
 
+use crate::relay;
 use crate::server::{Rings, Server};
-use crate::steward;
 
 /// Time after which a node's trouble is taken for real. Nodes that start are briefly silent.
 const TROUBLE_DELAY: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ pub struct StoreLifecycle {
     pub(crate) rings: Rings,
 }
 
-/// The steward's record of earlier views.
+/// The monitor's record of earlier views.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct History {
     epoch: Option<(u64, Instant)>,
@@ -110,7 +110,7 @@ impl Lifecycle for StoreLifecycle {
         };
         let (history, condition, cluster) = {
             let shared = self.server.mail.lock();
-            (shared.history.clone(), shared.condition.clone(), shared.cluster.clone())
+            (shared.history.clone(), shared.condition.clone(), shared.cluster.borrow().clone())
         };
         health.problems.extend(problems::of_node(&view, &history, &condition));
         if log.role == Role::Leader {
@@ -126,8 +126,8 @@ impl Lifecycle for StoreLifecycle {
     }
 
     async fn departure(&self, node: NodeId) -> Option<Departure> {
-        let cluster = self.server.mail.lock().cluster.clone()?;
-        let members = steward::members(&self.rings.status().log, &cluster)?;
+        let cluster = self.server.mail.cluster()?;
+        let members = relay::members(&self.rings.status().log, &cluster)?;
         // A linearizable read, so that a deposed leader does not answer from an old ring.
         let Outcome::Done(ring) = self.rings.query(()).await else { return None };
         let view = self.server.view().await.ok().filter(|view| view.ring == ring)?;
@@ -135,10 +135,10 @@ impl Lifecycle for StoreLifecycle {
         departure::of(node, &view, &history, members.holders.contains(&node))
     }
 
-    /// The steward takes draining nodes out of the next ring. A restarting node needs nothing: the
+    /// The leader takes draining nodes out of the next ring. A restarting node needs nothing: the
     /// store never replaces the copies of a member.
     async fn follow(&self, cluster: &ClusterState) {
-        self.server.mail.lock().cluster = Some(cluster.clone());
+        self.server.mail.lock().cluster.send_replace(Some(cluster.clone()));
     }
 
     async fn disk_usage(&self) -> DiskUsage {

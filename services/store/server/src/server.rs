@@ -8,14 +8,17 @@ use synod_lifecycle::ClusterState;
 use synod_node::Hosted;
 use synod_runtime::solo::User;
 use synod_runtime::{AnyNode, AnySeed, EngineHandle, Handle, NodeConfig, Oneshot};
-use synod_store::{Answer, Batch, Call, Config, Error, Event, Request, Ring, Store, View};
-use tokio::sync::oneshot;
+use synod_store::{
+    Answer, Batch, Call, Config, Error, Event, Request, Ring, RingProposer, Store, View,
+};
+use tokio::sync::{Notify, oneshot, watch};
 
 use crate::lifecycle::{History, StoreLifecycle};
 use crate::metrics::Metrics;
+use crate::relay::{self, ProposerHandle};
 use crate::space::Volume;
 use crate::worker::{Condition, Worker};
-use crate::{http, steward};
+use crate::{http, monitor};
 
 /// The log of rings.
 pub(crate) type Rings = Handle<Ring, Oneshot<Ring>>;
@@ -25,12 +28,19 @@ pub(crate) type Rings = Handle<Ring, Oneshot<Ring>>;
 #[must_use]
 pub fn seed(node: &NodeConfig, rings: GroupId, group: GroupId) -> (AnySeed, Dormant) {
     let (config, mail) = (Config::new(node.node, Sound), Mail::default());
-    mail.lock().cluster = Some(ClusterState::default());
+    mail.lock().cluster.send_replace(Some(ClusterState::default()));
     let (worker, batches) = mpsc::channel();
     let seed = AnySeed::engine::<Store, _>(group, config, Listener { mail: mail.clone(), worker });
     (
         seed.follows(rings),
-        Dormant { volume: Volume::of(node), config, groups: (rings, group), mail, batches },
+        Dormant {
+            volume: Volume::of(node),
+            config,
+            groups: (rings, group),
+            mail,
+            batches,
+            proposer: None,
+        },
     )
 }
 
@@ -41,6 +51,7 @@ pub struct Dormant {
     groups: (GroupId, GroupId),
     mail: Mail,
     batches: mpsc::Receiver<(TaskId, Batch)>,
+    proposer: Option<ProposerHandle>,
 }
 
 impl Dormant {
@@ -48,8 +59,18 @@ impl Dormant {
     /// that has just started would otherwise give rows back to a draining node.
     #[must_use]
     pub fn awaiting_cluster_state(self) -> Self {
-        self.mail.lock().cluster = None;
+        self.mail.lock().cluster.send_replace(None);
         self
+    }
+
+    /// Proposes rings through the leader duties of the log of rings, whose seed is `rings`.
+    ///
+    /// # Panics
+    /// If that seed does not have the duties [`RingProposer`], or they are already connected.
+    #[must_use]
+    pub fn with_proposer(self, rings: &mut AnySeed) -> Self {
+        let proposer = rings.connect_duties::<Ring, Oneshot<Ring>, RingProposer>();
+        Self { proposer: Some(proposer.expect("the log of rings has a proposer")), ..self }
     }
 
     /// Starts the store on the current tokio runtime, and returns its service for the node's HTTP
@@ -59,7 +80,7 @@ impl Dormant {
     /// If `node` does not host the two groups.
     #[must_use]
     pub fn open(self, node: &mut AnyNode) -> Hosted {
-        let Self { volume, config, groups, mail, batches } = self;
+        let Self { volume, config, groups, mail, batches, proposer } = self;
         let rings: Rings = node.group(groups.0).expect("the node hosts the log of rings");
         let engine = node.engine(groups.1).expect("the node was started with the seed");
         mail.lock().metrics.register(&mut node.metrics);
@@ -71,7 +92,12 @@ impl Dormant {
             if rings.changes().wait_for(|status| !status.log.members.is_empty()).await.is_ok() {
                 let worker = Worker::new(config, volume, server.mail.clone());
                 tokio::task::spawn_blocking(move || worker.run(&batches, &engine));
-                steward::attend(&server, &rings).await;
+                tokio::join!(
+                    monitor::run(&server, &rings),
+                    relay::pass_rings(&server, &rings),
+                    relay::pass_members(&server, &rings),
+                    relay::pass_proposals(&server, &rings, proposer),
+                );
             }
         });
         shown
@@ -87,15 +113,22 @@ pub(crate) struct Shared {
     last_token: u64,
     /// The waiting callers. The engine answers every request, so entries do not leak.
     callers: HashMap<Token, oneshot::Sender<Event>>,
+    /// The newest ring that the engine has proposed, and the signal that there is one.
     proposal: Option<Ring>,
+    proposed: Arc<Notify>,
     metrics: Metrics,
     /// `None` until the node has caught up with the cluster's state.
-    pub(crate) cluster: Option<ClusterState>,
+    pub(crate) cluster: watch::Sender<Option<ClusterState>>,
     pub(crate) condition: Condition,
     pub(crate) history: History,
 }
 
 impl Mail {
+    /// The cluster's state, once the node has caught up with it.
+    pub(crate) fn cluster(&self) -> Option<ClusterState> {
+        self.lock().cluster.borrow().clone()
+    }
+
     pub(crate) fn lock(&self) -> MutexGuard<'_, Shared> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -111,7 +144,10 @@ impl User<Store> for Listener {
     fn told(&mut self, event: Event) {
         let mut waiting = self.mail.lock();
         let token = match event {
-            Event::Propose(ring) => return waiting.proposal = Some(ring),
+            Event::Propose(ring) => {
+                waiting.proposal = Some(ring);
+                return waiting.proposed.notify_one();
+            }
             Event::Answered(token, ref answer) => {
                 waiting.metrics.count(answer);
                 token
@@ -170,13 +206,25 @@ impl Server {
         Ok(view)
     }
 
-    /// Sends the engine a periodic request, which may be dropped.
-    pub(crate) fn notify(&self, request: Request) {
-        self.engine.request(Token(0), request).ok();
+    /// Sends the engine a request that has no answer. Returns false if too many requests wait.
+    pub(crate) fn notify(&self, request: Request) -> bool {
+        self.engine.request(Token(0), request).is_ok()
     }
 
-    pub(crate) fn take_proposal(&self) -> Option<Ring> {
-        self.mail.lock().proposal.take()
+    /// Discards the ring that the engine has proposed, if any.
+    pub(crate) fn discard_proposal(&self) {
+        self.mail.lock().proposal = None;
+    }
+
+    /// Waits until the engine proposes a ring. Safe to cancel.
+    pub(crate) async fn next_proposal(&self) -> Ring {
+        let proposed = self.mail.lock().proposed.clone();
+        loop {
+            if let Some(ring) = self.mail.lock().proposal.take() {
+                return ring;
+            }
+            proposed.notified().await;
+        }
     }
 }
 

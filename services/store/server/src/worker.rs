@@ -24,7 +24,7 @@ pub(crate) const BROKEN_ADVICE: &str = "fix the cause and restart the node; if t
 pub(crate) const FULL_ADVICE: &str = "free space on that disk, delete keys, or add a node; writes \
     resume by themselves";
 
-/// The state of this node's disk, for the steward and for health reports.
+/// The state of this node's disk, for the monitor and for health reports.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Condition {
     /// The reason why the replica is out of service, and advice.

@@ -141,13 +141,16 @@ impl Machine {
         let wall = desk.now() + world.clocks_ahead.get(&desk.node()).copied().unwrap_or_default();
         let (wall_us, is_disk_low) = (wall.as_micros() as u64, desk.disk_is_full());
         desk.request(Token(0), Request::Surroundings { wall_us, is_disk_low });
+        // The ring arrives late, and any nodes may believe that they lead at the same time.
+        let mut leading = None;
         if let Some(members) = &world.members {
             match desk.dice().below(3) {
                 0 => desk.request(Token(0), Request::Ring(world.ring.clone())),
-                1 => desk.request(Token(0), Request::Lead(members.clone())),
+                1 => leading = Some(members.clone()),
                 _ => {}
             }
         }
+        desk.request(Token(0), Request::Leading(leading));
         desk.alarm(Duration::from_millis(world.config.tick_ms), LOOK);
     }
 
@@ -189,6 +192,7 @@ impl App<Node> for Machine {
             Event::Answered(Token(token), answer) => {
                 desk.answer(Caller { client: ClientId(token as u32), call: token >> 32 }, answer);
             }
+            Event::Propose(_) if self.world.borrow().members.is_none() => {}
             Event::Propose(ring) => {
                 let log = &mut self.world.borrow_mut().ring;
                 let has_moved = log.is_moving() && !ring.is_moving();

@@ -1,0 +1,41 @@
+//! Samples the values that change without an event: the wall clock, the state of the disk, and the
+//! engine's view. The views feed the metrics, the health history and the operator's log.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant, SystemTime};
+
+use synod_runtime::Disk;
+use synod_store::{Request, View};
+use tokio::time::sleep;
+
+use crate::server::{Rings, Server};
+
+/// Interval between samples. It equals the engine's tick, at which peers get the samples.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Runs for as long as the node does.
+pub(crate) async fn run(server: &Server, rings: &Rings) {
+    let mut logged = BTreeSet::new();
+    loop {
+        let wall_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
+        let is_disk_low = rings.status().disk == Disk::Low || server.mail.lock().condition.is_full;
+        server.notify(Request::Surroundings { wall_us, is_disk_low });
+        if let Ok(view) = server.view().await {
+            server.mail.lock().history.observe(&view, Instant::now());
+            let lines = summary(&view);
+            lines.difference(&logged).for_each(|line| tracing::info!("store: {line}"));
+            logged = lines;
+        }
+        sleep(SAMPLE_INTERVAL).await;
+    }
+}
+
+fn summary(View { ring, nodes, .. }: &View) -> BTreeSet<String> {
+    let holders = Vec::from_iter(ring.next.keys().map(|node| node.0));
+    let data =
+        format!("data {} nodes {holders:?}", if ring.is_moving() { "moves to" } else { "is on" });
+    let nodes = nodes
+        .iter()
+        .map(|node| format!("node {} {}", node.node.0, node.trouble.as_deref().unwrap_or("is up")));
+    nodes.chain([data]).filter(|_| ring.epoch > 0).collect()
+}

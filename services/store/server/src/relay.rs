@@ -1,0 +1,101 @@
+//! Connects the engine to the log of rings. On each change, passes committed rings and the members
+//! to the engine, and the engine's proposals to the leader's [`RingProposer`](synod_store::RingProposer).
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use synod_consensus::{Role, Seat, Status};
+use synod_lifecycle::ClusterState;
+use synod_runtime::DutiesHandle;
+use synod_store::{Command, Members, Request, Ring};
+use tokio::time::sleep;
+
+use crate::server::{Rings, Server};
+
+/// The connection to the proposer.
+pub(crate) type ProposerHandle = DutiesHandle<Ring, Infallible>;
+
+/// Delay before a request that an overloaded node refused is repeated.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Passes each committed ring to the engine.
+pub(crate) async fn pass_rings(server: &Server, rings: &Rings) {
+    let mut statuses = rings.changes();
+    loop {
+        let applied = statuses.borrow_and_update().log.applied;
+        let ring = rings.look(Clone::clone).await;
+        if !ring.is_some_and(|ring| server.notify(Request::Ring(ring))) {
+            sleep(RETRY_DELAY).await;
+        } else if statuses.wait_for(|status| status.log.applied != applied).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Notifies the engine when this node starts or stops leading, and when the members change.
+pub(crate) async fn pass_members(server: &Server, rings: &Rings) {
+    let (mut statuses, mut clusters) = (rings.changes(), server.mail.lock().cluster.subscribe());
+    let mut sent = None;
+    loop {
+        let cluster = clusters.borrow_and_update().clone();
+        let current = cluster.and_then(|cluster| members(&statuses.borrow().log, &cluster));
+        if current != sent && !server.notify(Request::Leading(current.clone())) {
+            sleep(RETRY_DELAY).await;
+            continue;
+        }
+        sent = current;
+        let changed = tokio::select! {
+            changed = statuses.changed() => changed,
+            changed = clusters.changed() => changed,
+        };
+        if changed.is_err() {
+            return;
+        }
+    }
+}
+
+/// Passes the engine's proposals to the proposer while it runs on this node. If the log was started
+/// without a proposer, proposes them directly.
+pub(crate) async fn pass_proposals(
+    server: &Server,
+    rings: &Rings,
+    proposer: Option<ProposerHandle>,
+) {
+    let Some(mut proposer) = proposer else {
+        loop {
+            let mut command = Vec::new();
+            synod_codec::encode(&Command::Follow(server.next_proposal().await), &mut command);
+            // The engine proposes again unless the ring is committed.
+            let _ = rings.write(command).await;
+        }
+    };
+    while let Some(session) = proposer.next_session().await {
+        // A proposal from an earlier leadership may be for other members.
+        server.discard_proposal();
+        let sender = session.sender();
+        loop {
+            tokio::select! {
+                ring = server.next_proposal() => if sender.send(ring).await.is_err() { break },
+                () = sender.ended() => break,
+            }
+        }
+    }
+}
+
+/// The members of the cluster, if this node leads and they are not changing. Voters hold data
+/// unless they are draining.
+pub(crate) fn members(log: &Status, cluster: &ClusterState) -> Option<Members> {
+    if log.role != Role::Leader || !log.members_settled || log.members.is_joint() {
+        return None;
+    }
+    let seated = |seat| {
+        log.members.iter().filter(move |member| member.seat == seat).map(|member| member.node)
+    };
+    // The survivor of `synod recover` may have been draining.
+    let is_alone = seated(Seat::Voter).count() == 1;
+    let (holders, mut others): (BTreeSet<_>, _) =
+        seated(Seat::Voter).partition(|node| is_alone || !cluster.draining.contains(node));
+    others.extend(seated(Seat::Learner));
+    Some(Members { holders, others })
+}
